@@ -52,18 +52,18 @@ pub(super) async fn consume(
         bytes: 0,
         read: Vec::new(),
     };
-    if !opens.is_empty() {
-        // Open partitions serve the consumer at once. It waits for the others only if it got nothing.
-        shared.assign(queue);
-        let patience = now.checked_add(PATIENCE).unwrap_or(now);
-        if let Some(error) = reader.waiter.wait_for_opens(opens, patience).await
-            && !queue.with(|state| state.deleted || state.is_usable(request.partition))
-        {
-            return Err(QueueError::Storage(error));
-        }
-    }
     loop {
         shared.assign(queue);
+        if !opens.is_empty() {
+            // Open partitions serve the consumer at once. It waits for the others as long as it has got nothing.
+            let patience = now.checked_add(PATIENCE).unwrap_or(now);
+            if let Some(error) = reader.waiter.wait_for_opens(&opens, patience).await
+                && !queue.with(|state| state.deleted || state.is_usable(request.partition))
+            {
+                return Err(QueueError::Storage(error));
+            }
+            shared.assign(queue);
+        }
         reader.waiter.wait(until).await;
         reader.waiter.pick_up();
         if reader.waiter.held.is_empty() {

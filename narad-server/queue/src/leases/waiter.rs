@@ -70,11 +70,11 @@ impl Waiter {
 
     /// Waits until records are assigned, until all `opens` have ended, or until the time `until`. Returns the error if
     /// a partition could not be opened.
-    pub(super) async fn wait_for_opens(&self, opens: Vec<Opening>, until: Instant) -> Option<Error> {
+    pub(super) async fn wait_for_opens(&self, opens: &[Opening], until: Instant) -> Option<Error> {
         let ended = async {
             let mut failure = None;
             for open in opens {
-                failure = open.ended().await.err().or(failure);
+                failure = open.clone().ended().await.err().or(failure);
             }
             failure
         };

@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use narad_core::{
+    format::{Batch, Headers, RecordParts},
     plugin::{Incarnation, PartitionId},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
 };
-use narad_queue::leases::{Consume, QueueError, QueueStats, Settle};
+use narad_queue::{
+    headers::DELIVER_AT,
+    leases::{Consume, QueueError, QueueStats, Settle},
+};
 
 use crate::support::{BOUND, Bed, ID, pinned, text, texts, wait};
 
@@ -194,4 +198,32 @@ async fn a_partition_whose_open_hangs_keeps_nobody_from_what_is_open_and_is_serv
     });
     gate.open();
     assert_eq!(text(&parked.await.unwrap()), "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_message_does_not_hide_a_partition_that_is_still_opening() {
+    // The paused clock stands still while a blocking task runs. So the consumer never runs out of patience.
+    let (_stop_clock, stopped) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || stopped.recv_timeout(BOUND));
+    let bed = Bed::open(&SimDisk::new(seed()));
+    assert_eq!(bed.now().await, None, "opens them");
+    let headers = Headers::new([(DELIVER_AT, Some(&b"99999999999999"[..]))]).unwrap();
+    let mut delayed = Batch::new();
+    delayed.push_parts(RecordParts { headers: headers.view(), ..RecordParts::new(b"", b"later") });
+    bed.log(0).commit(delayed).unwrap();
+    bed.put(1, &["now"]);
+    bed.log(1).close().unwrap();
+    let gate = Gate::new();
+    bed.disk.inject(Fault::hold(CallKind::List, &gate).named("p00001"));
+
+    let open_late = async {
+        while stats(&bed).waiting == 0 {
+            tokio::task::yield_now().await;
+        }
+        tokio::time::advance(Duration::from_millis(10)).await;
+        gate.open();
+    };
+    let (got, ()) = tokio::join!(bed.now(), open_late);
+
+    assert_eq!(got.as_deref(), Some("now"));
 }
