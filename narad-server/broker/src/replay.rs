@@ -9,6 +9,7 @@ use narad_core::{
     plugin::PartitionId,
     store::TopicSpec,
 };
+use narad_produce_log::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{Broker, BrokerError, produce::check_partition};
@@ -138,11 +139,6 @@ impl Broker {
         partition: PartitionId,
         read: impl Fn(&Log) -> F,
     ) -> Result<T, Error> {
-        let log = || self.0.store.log_async(spec, partition);
-        match read(&log().await?).await {
-            // The log was idle and has just been closed.
-            Err(Error::Closed) => read(&log().await?).await,
-            outcome => outcome,
-        }
+        with_open_log(|_| self.0.store.log_async(spec, partition), move |log| read(&log)).await?
     }
 }

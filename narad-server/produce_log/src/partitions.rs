@@ -10,8 +10,8 @@ use narad_core::{
     store::TopicSpec,
 };
 
-/// The most lookups for one use of a log. An idle log may be closed after the lookup and before the use.
-const LOOKUPS: usize = 3;
+/// The most lookups for one use of a log. On a busy machine, an idle log can be closed between lookup and use.
+const LOOKUPS: usize = 8;
 
 /// Finds topics and opens their partitions.
 #[async_trait]
@@ -46,7 +46,7 @@ pub enum Lookup<T> {
     Unavailable(Error),
 }
 
-/// Runs `work` on the log of a partition. If an idle log was closed before `work` used it, looks it up again.
+/// Runs `work` on the log of a partition, with the retries of [`with_open_log`].
 pub async fn on_log<T, W: Future<Output = Result<T>>>(
     partitions: &dyn Partitions,
     topic: &str,
@@ -54,17 +54,39 @@ pub async fn on_log<T, W: Future<Output = Result<T>>>(
     partition: PartitionId,
     work: impl Fn(Log) -> W,
 ) -> Lookup<T> {
-    for _ in 0..LOOKUPS {
-        let log = match partitions.partition(topic, id, partition).await {
-            Lookup::Here(log) => log,
-            Lookup::Gone => return Lookup::Gone,
-            Lookup::Unavailable(error) => return Lookup::Unavailable(error),
-        };
+    let find = |_| async {
+        match partitions.partition(topic, id, partition).await {
+            Lookup::Here(log) => Ok(log),
+            Lookup::Gone => Err(Lookup::Gone),
+            Lookup::Unavailable(error) => Err(Lookup::Unavailable(error)),
+        }
+    };
+    match with_open_log(find, work).await {
+        Ok(done) => done.map_or_else(Lookup::Unavailable, Lookup::Here),
+        Err(not_found) => not_found,
+    }
+}
+
+/// Runs `work` on the log that `find` returns. If the log was closed for being idle before `work` used it, repeats
+/// both. `find` is told whether it is such a retry.
+///
+/// # Errors
+/// The outer error is that of `find`, the inner one that of `work`. They are apart because a log that cannot be opened
+/// says nothing about its records.
+pub async fn with_open_log<T, E, F, W>(
+    find: impl Fn(bool) -> F,
+    work: impl Fn(Log) -> W,
+) -> std::result::Result<Result<T>, E>
+where
+    F: Future<Output = std::result::Result<Log, E>>,
+    W: Future<Output = Result<T>>,
+{
+    for lookup in 0..LOOKUPS {
+        let log = find(lookup > 0).await?;
         match work(log).await {
-            Ok(done) => return Lookup::Here(done),
             Err(Error::Closed) => {}
-            Err(error) => return Lookup::Unavailable(error),
+            done => return Ok(done),
         }
     }
-    Lookup::Unavailable(Error::Closed)
+    Ok(Err(Error::Closed))
 }

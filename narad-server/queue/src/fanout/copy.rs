@@ -17,7 +17,7 @@ use narad_core::{
     store::TopicSpec,
 };
 use narad_produce_log::{
-    partitions::{Lookup, on_log},
+    partitions::{Lookup, on_log, with_open_log},
     placement,
 };
 
@@ -28,9 +28,6 @@ use super::{
     shared::Shared,
 };
 use crate::headers;
-
-/// How often a log that closes between lookup and use is looked up again at once.
-const CLOSED_RETRIES: usize = 3;
 
 /// The result of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -189,7 +186,7 @@ impl Copy<'_> {
         mut next: Offset,
         progress: &mut Progress,
     ) -> Result<(Log, ReadBatch), Stop> {
-        let (mut retries, options) = (CLOSED_RETRIES, &self.shared.options);
+        let options = &self.shared.options;
         let start = self.shared.store.log_start(parent, self.partition);
         if next < start {
             // These offsets were given up together with the parent's messages, so they do not count as dropped here.
@@ -198,19 +195,25 @@ impl Copy<'_> {
             (progress.next, progress.unsaved) = (Some(next), true);
         }
         loop {
-            let log = self.shared.store.log_async(parent, self.partition).await.map_err(failed("open"))?;
-            let end = log.high_watermark();
-            if next > end {
-                tracing::warn!(
-                    parent = %self.link.parent, child = %self.link.child, partition = %self.partition,
-                    cursor = %next, %end, "a child's cursor lies beyond the end of the log; it goes on there"
-                );
-                self.shared.runtime.metrics().error("fanout", "cursor_clamped");
-                next = end;
-                (progress.next, progress.partial, progress.unsaved) = (Some(next), None, true);
-            }
-            match log.read_batch_async(next, options.batch_records, options.batch_bytes).await {
-                Ok(batch) => return Ok((log, batch)),
+            let open = |_| self.shared.store.log_async(parent, self.partition);
+            let read = move |log: Log| async move {
+                let end = log.high_watermark();
+                let batch =
+                    log.read_batch_async(next.min(end), options.batch_records, options.batch_bytes).await?;
+                Ok((log, end, batch))
+            };
+            match with_open_log(open, read).await.map_err(failed("open"))? {
+                Ok((log, end, batch)) => {
+                    if next > end {
+                        tracing::warn!(
+                            parent = %self.link.parent, child = %self.link.child, partition = %self.partition,
+                            cursor = %next, %end, "a child's cursor lies beyond the end of the log; it goes on there"
+                        );
+                        self.shared.runtime.metrics().error("fanout", "cursor_clamped");
+                        (progress.next, progress.partial, progress.unsaved) = (Some(end), None, true);
+                    }
+                    return Ok((log, batch));
+                }
                 Err(Error::Expired { oldest, .. }) if oldest > next => {
                     self.drop_behind(
                         oldest.since(next),
@@ -220,7 +223,6 @@ impl Copy<'_> {
                     progress.partial.take_if(|partial| partial.end <= oldest);
                     (progress.next, progress.unsaved) = (Some(next), true);
                 }
-                Err(Error::Closed) if retries > 0 => retries -= 1,
                 Err(error) => return Err(failed("read")(error)),
             }
         }

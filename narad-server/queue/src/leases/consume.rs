@@ -6,9 +6,10 @@ use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::{Offset, Record},
-    log::ReadBatch,
+    log::{Log, ReadBatch},
     plugin::PartitionId,
 };
+use narad_produce_log::partitions::with_open_log;
 use tokio::time::Instant;
 
 use super::{
@@ -96,10 +97,6 @@ fn check(queue: &TopicQueue, partition: PartitionId) -> Result<(), Error> {
     })
 }
 
-/// How often a read reopens a log that was closed for being idle. On a busy machine, a log can close before the read
-/// begins.
-const MAX_REOPENED: u32 = 8;
-
 /// Reads the records assigned to a waiter. The waiter holds them until [`lease`](Self::lease), so a consumer that
 /// disconnects meanwhile gives all of them back.
 struct Reader<'a> {
@@ -122,9 +119,9 @@ impl Reader<'_> {
         let mut wanted = self.waiter.held.clone();
         wanted.sort_unstable_by_key(|grant| (grant.partition, grant.offset));
         let mut rest = wanted.as_slice();
-        let mut reopened = 0;
         while let Some((partition, run)) = first_run(rest).filter(|_| self.has_room()) {
-            let reached = match self.read_run(partition, &run).await {
+            let find = |reopen| self.shared.log(self.queue, partition, reopen);
+            let reached = match with_open_log(find, |log| self.read_run(log, &run)).await? {
                 Ok(batch) => self.take_in(partition, &run, batch)?,
                 Err(Error::Expired { oldest, .. }) => {
                     self.queue.with(|state| state.jump(partition, oldest, &self.shared.store));
@@ -134,12 +131,6 @@ impl Reader<'_> {
                     let next = run.start.saturating_add(1);
                     self.pass_over(partition, run.start..next);
                     next
-                }
-                // The log was closed for being idle after the records were assigned.
-                Err(Error::Closed) if reopened < MAX_REOPENED => {
-                    reopened += 1;
-                    self.shared.open(self.queue, partition).ended().await?;
-                    continue;
                 }
                 Err(error) => return Err(error),
             };
@@ -154,8 +145,7 @@ impl Reader<'_> {
         self.read.is_empty() || self.bytes < self.max_bytes
     }
 
-    async fn read_run(&self, partition: PartitionId, run: &Range<Offset>) -> Result<ReadBatch, Error> {
-        let log = self.queue.with(|state| state.cell(partition)?.log.clone()).ok_or(Error::Closed)?;
+    async fn read_run(&self, log: Log, run: &Range<Offset>) -> Result<ReadBatch, Error> {
         let records = usize::try_from(run.end.since(run.start)).unwrap_or(usize::MAX);
         if records == 1 {
             // A record that was just committed is still in memory.

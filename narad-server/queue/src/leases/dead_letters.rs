@@ -10,6 +10,7 @@ use narad_core::{
     plugin::PartitionId,
     store::TopicSpec,
 };
+use narad_produce_log::partitions::with_open_log;
 
 use super::{Group, QueueError, Receipt, shared::Shared, topic::TopicQueue};
 
@@ -75,8 +76,9 @@ impl Shared {
     /// Moves one message. Returns false if it is still there.
     async fn move_one(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Dead) -> bool {
         let Dead { partition, offset, deliveries, reason } = dead;
-        let copied = match self.read_dead(queue, partition, offset).await {
-            Ok(record) => {
+        let find = |reopen| self.log(queue, partition, reopen);
+        let copied = match with_open_log(find, |log| log.read_async(offset)).await {
+            Ok(Ok(record)) => {
                 let (topic, group) =
                     queue.with(|state| (Arc::clone(&state.topic.spec), state.topic.group.clone()));
                 let letter = DeadLetter { topic, group, partition, record, deliveries, reason };
@@ -85,31 +87,15 @@ impl Shared {
                     None => false,
                 }
             }
-            Err(error) if error.is_unreadable_record() => {
+            Ok(Err(error)) if error.is_unreadable_record() => {
                 tracing::error!(topic = %queue.id.topic, %partition, %offset, %error, "a dead message cannot be read and is passed over");
                 true
             }
-            Err(Error::Expired { .. }) => true,
-            Err(_) => false,
+            Ok(Err(Error::Expired { .. })) => true,
+            Ok(Err(_)) | Err(_) => false,
         };
         queue.with(|state| state.moved(partition, offset, copied, &self.store));
         copied
-    }
-
-    async fn read_dead(
-        self: &Arc<Self>,
-        queue: &Arc<TopicQueue>,
-        partition: PartitionId,
-        offset: Offset,
-    ) -> Result<Record, Error> {
-        loop {
-            let log = queue.with(|state| state.cell(partition)?.log.clone()).ok_or(Error::Closed)?;
-            match log.read_async(offset).await {
-                // The log was closed for being idle.
-                Err(Error::Closed) if !self.is_closed() => self.open(queue, partition).ended().await?,
-                read => return read,
-            }
-        }
     }
 
     /// Moves a leased message at once. The lease ends, whatever comes of it.

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, format::Offset, plugin::PartitionId, store::RecoveredPosition};
+use narad_core::{Error, format::Offset, log::Log, plugin::PartitionId, store::RecoveredPosition};
 
 use super::{
     QueueTopic,
@@ -62,6 +62,19 @@ impl Shared {
             end(outcome);
         });
         opening
+    }
+
+    /// Returns the log of a partition that was opened before. With `reopen`, opens it again first.
+    pub(super) async fn log(
+        self: &Arc<Self>,
+        queue: &Arc<TopicQueue>,
+        partition: PartitionId,
+        reopen: bool,
+    ) -> Result<Log, Error> {
+        if reopen && !self.is_closed() {
+            self.open(queue, partition).ended().await?;
+        }
+        queue.with(|state| state.cell(partition)?.log.clone()).ok_or(Error::Closed)
     }
 
     async fn open_partition(
