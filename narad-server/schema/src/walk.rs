@@ -1,6 +1,7 @@
 //! Finds the parts of a schema, and tells whether they apply to the value itself or to something in it.
 
 use jsonschema::Draft;
+use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 
 use super::SchemaError;
@@ -89,25 +90,10 @@ pub(super) fn resolve<'a>(root: &'a Value, reference: &str) -> Result<&'a Value,
         )));
     };
     let nowhere = || SchemaError::new(format!("$ref: \"{reference}\" leads nowhere"));
-    let fragment = unescaped(fragment).ok_or_else(nowhere)?;
+    let fragment = percent_decode_str(fragment).decode_utf8().map_err(|_| nowhere())?;
     if !fragment.is_empty() && !fragment.starts_with('/') {
         let reason = format!("$ref: \"{reference}\": refer by a pointer, such as #/$defs/name");
         return Err(SchemaError::new(reason));
     }
     root.pointer(&fragment).ok_or_else(nowhere)
-}
-
-/// Decodes percent encoding.
-fn unescaped(text: &str) -> Option<String> {
-    let (mut out, mut bytes) = (Vec::with_capacity(text.len()), text.bytes());
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let mut digit = || char::from(bytes.next()?).to_digit(16);
-        let (high, low) = (digit()?, digit()?);
-        out.push(u8::try_from(high * 16 + low).ok()?);
-    }
-    String::from_utf8(out).ok()
 }
