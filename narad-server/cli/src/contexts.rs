@@ -12,6 +12,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 use crate::error::CliError;
 
@@ -26,10 +27,10 @@ pub(super) struct Context {
     pub(super) user: Option<String>,
     /// The user's password; `None` to ask for it each time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) password: Option<String>,
+    pub(super) password: Option<Zeroizing<String>>,
     /// An API token, instead of the user and the password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) token: Option<String>,
+    pub(super) token: Option<Zeroizing<String>>,
     /// The certificates to trust, instead of those of the system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ca_file: Option<PathBuf>,

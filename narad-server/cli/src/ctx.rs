@@ -107,7 +107,7 @@ fn context(args: &AddArgs, target: &Target) -> Result<Context, CliError> {
     let tls = TlsFiles { ca: absolute(ca)?, client: absolute(client)? };
     Client::new(&server, &tls)?;
     if let Some(file) = &args.token_file {
-        let token = first_line(file)?.expose_text().map(str::to_owned);
+        let token = first_line(file)?.expose_text().map(|text| text.to_owned().into());
         return Ok(Context {
             server,
             user: None,
@@ -121,7 +121,7 @@ fn context(args: &AddArgs, target: &Target) -> Result<Context, CliError> {
     let password = match &user {
         Some(user) if !args.no_password => {
             let password = args.password.read(PASSWORD_VARIABLE, &format!("password of {user}"))?;
-            password.expose_text().map(str::to_owned)
+            password.expose_text().map(|text| text.to_owned().into())
         }
         _ => None,
     };

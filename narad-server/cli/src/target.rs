@@ -107,7 +107,7 @@ impl Target {
         if let (None, Some(token)) =
             (given(&self.acting_user), context.and_then(|context| context.token.as_deref()))
         {
-            return Ok(Some(Credentials::Token(token.into())));
+            return Ok(Some(Credentials::Token(token.as_str().into())));
         }
         let of_context = context.and_then(|context| context.user.as_deref());
         let Some(user) = given(&self.acting_user).or(of_context) else { return Ok(None) };
@@ -115,7 +115,7 @@ impl Target {
             context.filter(|_| of_context == Some(user)).and_then(|context| context.password.as_deref());
         let password = match (password::of_environment(PASSWORD_VARIABLE)?, kept) {
             (Some(password), _) => password,
-            (None, Some(kept)) => Secret::from(kept),
+            (None, Some(kept)) => Secret::from(kept.as_str()),
             (None, None) => password::typed(&format!("password of {user}"), || PASSWORD_VARIABLE.to_owned())?,
         };
         Ok(Some(Credentials::Password(user.to_owned(), password)))

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use narad_core::units::secret::Secret;
 use narad_tls::{authorities, certificates, private_key};
 use parking_lot::RwLock;
 use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
@@ -57,7 +58,7 @@ struct Files {
 #[derive(PartialEq, Eq)]
 struct Contents {
     cert: Vec<u8>,
-    key: Vec<u8>,
+    key: Secret,
     client_ca: Option<Vec<u8>>,
 }
 
@@ -152,7 +153,7 @@ impl Files {
         let read = |setting, path: &Path| std::fs::read(path).map_err(|error| refuse(setting, path, error));
         Ok(Contents {
             cert: read("http.tls_cert_file", &self.cert)?,
-            key: read("http.tls_key_file", &self.key)?,
+            key: read("http.tls_key_file", &self.key)?.into(),
             client_ca: self
                 .client_ca
                 .as_ref()
@@ -164,8 +165,8 @@ impl Files {
     fn acceptor(&self, contents: &Contents) -> Result<TlsAcceptor, TlsError> {
         let of_cert = |error: String| refuse("http.tls_cert_file", &self.cert, error);
         let chain = certificates(&contents.cert).map_err(of_cert)?;
-        let key =
-            private_key(&contents.key).map_err(|error| refuse("http.tls_key_file", &self.key, error))?;
+        let key = private_key(contents.key.expose())
+            .map_err(|error| refuse("http.tls_key_file", &self.key, error))?;
         let provider = Arc::new(ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
