@@ -117,7 +117,7 @@ pub struct EditArgs {
     schema: SchemaFile,
 }
 
-/// The settings of a new topic, as `/v1` names them. The broker checks most of their bounds.
+/// The settings of a new topic, as `/v1` names them. The broker checks their bounds.
 #[derive(Debug, Args, Serialize)]
 struct NewSettings {
     #[command(flatten)]
@@ -136,8 +136,8 @@ struct NewSettings {
 /// The settings that can change.
 #[derive(Debug, Args, Serialize)]
 struct Settings {
-    /// Partitions, 1 to 1000; they can grow, never shrink
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    /// The number of partitions; it can grow, never shrink
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     #[serde(skip_serializing_if = "Option::is_none")]
     partitions: Option<u32>,
     /// How long messages are kept, as 7d or 12h; `forever` keeps them all. Or a retention policy of the broker: its
@@ -165,7 +165,7 @@ struct Settings {
     #[arg(long, value_name = "TOPIC")]
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter: Option<String>,
-    /// How often a message is delivered before it goes to the dead-letter topic, 1 to 1000; 0 for no limit
+    /// How often a message is delivered before it goes to the dead-letter topic; 0 for no limit
     #[arg(long, value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_deliveries: Option<u32>,

@@ -78,13 +78,13 @@ pub struct TopicSettings {
     /// True if a group gets one message of a key at a time, in order. Fixed when the topic is created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ordered: bool,
-    /// The most bytes that the topic accepts in a second. 0 means no limit, and is left out of JSON. So it is with the next two.
+    /// The most bytes that the topic accepts in a second. Missing without a limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_bytes_per_second: u64,
-    /// The most messages that the topic accepts in a second.
+    /// The most messages that the topic accepts in a second. Missing without a limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_messages_per_second: u64,
-    /// The most bytes that all partitions together store. Beyond it, the topic accepts no messages.
+    /// The most bytes that all partitions together store. Beyond it, the topic accepts no messages. Missing without a limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_bytes: u64,
 }
