@@ -14,6 +14,7 @@ use narad_queue::{
     fanout::{self, Fanout},
     leases::Queues,
 };
+use narad_schema::Checkers;
 use rustix::process::{Resource, getrlimit};
 
 use crate::{
@@ -29,7 +30,6 @@ use crate::{
     metrics::ExtraSeries,
     partition_gauges::PartitionGaugeCache,
     readiness::Startup,
-    schemas::Checkers,
     security::{
         Access, Authenticator, PasswordFile,
         quotas::{InFlightLimit, UserQuotas},

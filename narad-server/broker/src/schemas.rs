@@ -3,21 +3,17 @@
 //! Long work runs on the runtime's workers. All work on schemas together gets at most half of them. Compiled schemas
 //! are kept in bounded memory.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use narad_core::plugin::Incarnation;
 use narad_meta::{SchemaChange, SchemaVersion, Topic, TopicChange};
 use narad_produce_log::Staged;
 use narad_schema::{Checker, Schema};
-use parking_lot::Mutex;
 
 use crate::{Broker, BrokerError, catalog::TopicEntry};
 
 /// The most versions of a topic's schema.
 pub const MAX_SCHEMA_VERSIONS: u32 = 100;
-/// The memory that compiled schemas may take, in bytes, roughly.
-const MAX_READY_BYTES: usize = 256 << 20;
 /// The group of this work among the runtime's workers.
 const GROUP: &str = "schemas";
 
@@ -123,7 +119,7 @@ impl Broker {
     }
 
     async fn checker(&self, topic: &Topic) -> Result<Option<Arc<Checker>>, BrokerError> {
-        let (id, version) = (topic.id, topic.schema_version);
+        let (id, version) = (topic.id.get(), topic.schema_version);
         if version == 0 {
             return Ok(None);
         }
@@ -146,86 +142,4 @@ fn first_refused<'a>(
         .into_iter()
         .enumerate()
         .find_map(|(index, payload)| checker.check(payload).err().map(|refusal| (index, refusal.to_string())))
-}
-
-/// The compiled schemas that were used last.
-#[derive(Debug, Default)]
-pub(super) struct Checkers(Mutex<Kept>);
-
-#[derive(Debug, Default)]
-struct Kept {
-    by_topic: HashMap<Incarnation, Ready>,
-    bytes: usize,
-    uses: u64,
-}
-
-#[derive(Debug)]
-struct Ready {
-    version: u32,
-    checker: Arc<Checker>,
-    used: u64,
-}
-
-impl Kept {
-    fn remove(&mut self, id: Incarnation) {
-        if let Some(ready) = self.by_topic.remove(&id) {
-            self.bytes -= ready.checker.bytes();
-        }
-    }
-}
-
-impl Checkers {
-    fn get(&self, id: Incarnation, version: u32) -> Option<Arc<Checker>> {
-        let mut kept = self.0.lock();
-        kept.uses += 1;
-        let used = kept.uses;
-        let ready = kept.by_topic.get_mut(&id).filter(|ready| ready.version == version)?;
-        ready.used = used;
-        Some(Arc::clone(&ready.checker))
-    }
-
-    fn put(&self, id: Incarnation, version: u32, checker: &Arc<Checker>) {
-        let mut kept = self.0.lock();
-        if kept.by_topic.get(&id).is_some_and(|ready| ready.version > version) {
-            return;
-        }
-        kept.remove(id);
-        while kept.bytes + checker.bytes() > MAX_READY_BYTES {
-            let oldest = kept.by_topic.iter().min_by_key(|(_, ready)| ready.used).map(|(&id, _)| id);
-            let Some(oldest) = oldest else { break };
-            kept.remove(oldest);
-        }
-        kept.uses += 1;
-        kept.bytes += checker.bytes();
-        let ready = Ready { version, checker: Arc::clone(checker), used: kept.uses };
-        kept.by_topic.insert(id, ready);
-    }
-
-    pub(super) fn forget(&self, id: Incarnation) {
-        self.0.lock().remove(id);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_kept_is_bounded_and_what_was_used_last_stays() {
-        let patterns: Vec<_> = (0..64).map(|number| format!(r#"{{"pattern":"{number}"}}"#)).collect();
-        let schema = Schema::new(&format!(r#"{{"anyOf":[{}]}}"#, patterns.join(","))).unwrap();
-        let checker = Arc::new(schema.checker().unwrap());
-        let fits = u64::try_from(MAX_READY_BYTES / checker.bytes()).unwrap();
-        let checkers = Checkers::default();
-        for id in 0..fits {
-            checkers.put(Incarnation::new(id), 1, &checker);
-        }
-        assert!(checkers.get(Incarnation::new(0), 1).is_some());
-        checkers.put(Incarnation::new(fits), 1, &checker);
-        let is_kept = |id: u64| checkers.get(Incarnation::new(id), 1).is_some();
-        assert!(is_kept(0) && !is_kept(1) && is_kept(fits));
-        checkers.put(Incarnation::new(0), 2, &checker);
-        assert!(!is_kept(0), "another version by now");
-        assert!(checkers.get(Incarnation::new(0), 2).is_some());
-    }
 }

@@ -324,7 +324,7 @@ impl Broker {
             broker.settle_links().await;
             broker.0.queues.forget(&name, id);
             broker.0.groups.forget_topic(id);
-            broker.0.checkers.forget(id);
+            broker.0.checkers.forget(id.get());
             tracing::info!(topic = %name, %id, "topic deleted");
             // A client that deletes a topic to free space finds it free, unless there are very many files or the disk
             // hangs.

@@ -4,6 +4,7 @@
 //! Pure computation, which knows neither topics nor HTTP. It never fetches anything, and never runs a regular
 //! expression that backtracks. It refuses schemas with which a document could keep a thread busy for long.
 
+mod cache;
 mod compat;
 mod cost;
 mod nesting;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::Value;
 
-pub use self::{compat::Incompatible, payload::Checker};
+pub use self::{cache::Checkers, compat::Incompatible, payload::Checker};
 use self::{cost::Cost, nesting::parse};
 
 /// The largest text of a schema, in bytes.
