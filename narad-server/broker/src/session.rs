@@ -18,7 +18,7 @@ use crate::{
     Activity, Broker, BrokerError, Child, Description, NewTopic, NewUser, Page, TopicEdit,
     backup::{BackupReport, without_password},
     quotas::Payer,
-    security::{Caller, quotas::Identity},
+    security::{Caller, audit::Change, quotas::Identity},
     users::{admins_only, forbidden},
 };
 
@@ -100,12 +100,7 @@ impl Session {
     /// # Errors
     /// `TopicName`, `NoTopic`, `Forbidden`.
     pub async fn own_topic(&self, name: &str) -> Result<Topic, BrokerError> {
-        match self.find_own(name).await {
-            refused @ Err(BrokerError::Forbidden(_)) => {
-                self.audited("topic.change", name, |_| async { refused }).await
-            }
-            found => found,
-        }
+        self.audit_refusal(Change::new("topic.change", name), self.find_own(name).await).await
     }
 
     async fn find_own(&self, name: &str) -> Result<Topic, BrokerError> {
@@ -134,8 +129,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`topic`](Self::topic); `Invalid` for a partition that the topic does not have. With a group also `NoGroup`,
-    /// and
-    /// `Forbidden` without a grant to consume.
+    /// and `Forbidden` without a grant to consume.
     pub async fn describe(
         &self,
         name: &str,
@@ -168,8 +162,8 @@ impl Session {
     ///
     /// # Errors
     /// `Forbidden`.
-    pub fn may_create(&self, name: &str) -> Result<(), BrokerError> {
-        self.check(Action::Create, name)
+    pub async fn may_create(&self, name: &str) -> Result<(), BrokerError> {
+        self.audit_refusal(Change::new("topic.create", name), self.check(Action::Create, name)).await
     }
 
     /// Creates a topic that belongs to the caller. It takes messages at once.
@@ -179,9 +173,12 @@ impl Session {
     /// `TopicExistsInOtherCase`; `Storage` if something other than a topic's directory is in its place and cannot be
     /// moved. With a parent also the errors of [`attach`](Self::attach); no topic is created then.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        let name = new.name.clone();
-        self.audited("topic.create", &name, |session| async move {
-            session.may_create(&new.name)?;
+        let change = Change::new("topic.create", &new.name)
+            .with_settings(&new.settings)
+            .with("schema", new.schema.is_some().then_some(true))
+            .with("parent", new.parent.as_ref().map(|of| &*of.parent.name));
+        self.audited(change, |session| async move {
+            session.check(Action::Create, &new.name)?;
             if let Some(of) = &new.parent {
                 session.check_owns(&session.broker.0.catalog.same(&of.parent).await?.topic)?;
             }
@@ -198,7 +195,10 @@ impl Session {
     /// `SchemaConflict`; `Link` if the retention is too short for a child's delay.
     pub async fn update_topic(&self, topic: &Topic, edit: TopicEdit) -> Result<Topic, BrokerError> {
         let topic = topic.clone();
-        self.audited("topic.update", &topic.name.clone(), |session| async move {
+        let change = Change::new("topic.update", &topic.name)
+            .with_settings(&edit.settings)
+            .with("schema", edit.schema.is_some().then_some(true));
+        self.audited(change, |session| async move {
             session.check_still_owns(&topic).await?;
             session.broker.update_topic(&session.caller, &topic, edit).await
         })
@@ -219,7 +219,7 @@ impl Session {
     /// is deleted but its directory could not be moved.
     pub async fn delete_topic(&self, topic: &Topic) -> Result<(), BrokerError> {
         let topic = topic.clone();
-        self.audited("topic.delete", &topic.name.clone(), |session| async move {
+        self.audited(Change::new("topic.delete", &topic.name), |session| async move {
             session.check_still_owns(&topic).await?;
             session.broker.delete_topic(&topic).await
         })
@@ -234,7 +234,7 @@ impl Session {
     /// repeated.
     pub async fn accept_loss(&self, topic: &Topic) -> Result<Topic, BrokerError> {
         let topic = topic.clone();
-        self.audited("topic.accept_loss", &topic.name.clone(), |session| async move {
+        self.audited(Change::new("topic.accept_loss", &topic.name), |session| async move {
             session.check_still_owns(&topic).await?;
             session.broker.accept_loss(&topic).await
         })
@@ -250,7 +250,7 @@ impl Session {
     pub async fn attach(&self, parent: &Topic, child: &Topic, delay_ms: u64) -> Result<Topic, BrokerError> {
         let (parent, child) = (parent.clone(), child.clone());
         let name = format!("{}/{}", parent.name, child.name);
-        self.audited("topic.attach", &name, |session| async move {
+        self.audited(Change::new("topic.attach", &name).with("delay_ms", delay_ms), |session| async move {
             session.check_still_owns(&parent).await?;
             session.check_still_owns(&child).await?;
             session.broker.attach(&parent, &child, delay_ms).await
@@ -265,7 +265,7 @@ impl Session {
     /// `NoTopic` for the parent, `Forbidden`; `NoChild`, or `TopicName` when no topic can have that child's name.
     pub async fn detach(&self, parent: &str, child: &str) -> Result<(), BrokerError> {
         let (link, parent, name) = (format!("{parent}/{child}"), parent.to_owned(), child.to_owned());
-        self.audited("topic.detach", &link, |session| async move {
+        self.audited(Change::new("topic.detach", &link), |session| async move {
             // If the child does not exist, only the owner of the parent is told so.
             let own_child = session.find_own(&name).await.ok();
             let parent = match own_child {
@@ -295,7 +295,7 @@ impl Session {
     /// for settings that do not fit.
     pub async fn adopt_topic(&self, directory: &str, settings: GivenSettings) -> Result<Topic, BrokerError> {
         let name = directory.to_owned();
-        self.audited("topic.adopt", directory, |session| async move {
+        self.audited(Change::new("topic.adopt", directory).with_settings(&settings), |session| async move {
             admins_only(&session.caller)?;
             session.broker.adopt_topic(&session.caller, &name, settings).await
         })
@@ -309,7 +309,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; `Invalid`; `BackupRuns`. Later errors are in the report.
     pub async fn begin_backup(&self, to: &str) -> Result<BackupReport, BrokerError> {
         let target = to.to_owned();
-        self.audited("backup.begin", &without_password(to), |session| async move {
+        self.audited(Change::new("backup.begin", &without_password(to)), |session| async move {
             admins_only(&session.caller)?;
             session.broker.begin_backup(&target)
         })
@@ -330,11 +330,10 @@ impl Session {
     /// # Errors
     /// `Forbidden` unless the caller is an admin, and root when `admin` is among the grants; `Invalid`; `UserExists`.
     pub async fn create_user(&self, new: NewUser) -> Result<User, BrokerError> {
-        let name = new.name.clone();
-        self.audited("user.create", &name, |session| async move {
-            session.broker.create_user(&session.caller, new).await
-        })
-        .await
+        let change =
+            Change::new("user.create", &new.name).with("grants", &new.grants).with_fields(new.limits);
+        self.audited(change, |session| async move { session.broker.create_user(&session.caller, new).await })
+            .await
     }
 
     /// Every user, in name order.
@@ -359,7 +358,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin, and always for root; `Invalid` if nothing would change; `NoUser`.
     pub async fn set_limits(&self, name: &str, limits: GivenUserLimits) -> Result<User, BrokerError> {
         let user = name.to_owned();
-        self.audited("user.set_limits", name, |session| async move {
+        self.audited(Change::new("user.set_limits", name).with_fields(limits), |session| async move {
             session.broker.set_limits(&session.caller, &user, limits).await
         })
         .await
@@ -372,7 +371,7 @@ impl Session {
     /// unless the caller is root.
     pub async fn set_grants(&self, name: &str, grants: Vec<Grant>) -> Result<User, BrokerError> {
         let user = name.to_owned();
-        self.audited("user.set_grants", name, |session| async move {
+        self.audited(Change::new("user.set_grants", name).with("grants", &grants), |session| async move {
             session.broker.set_grants(&session.caller, &user, grants).await
         })
         .await
@@ -391,7 +390,7 @@ impl Session {
         current: Option<Secret>,
     ) -> Result<(), BrokerError> {
         let user = name.to_owned();
-        self.audited("user.set_password", name, |session| async move {
+        self.audited(Change::new("user.set_password", name), |session| async move {
             session.broker.set_password(&session.caller, &user, new, current).await
         })
         .await
@@ -403,7 +402,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin, and always for root and for the caller itself; `NoUser`.
     pub async fn delete_user(&self, name: &str) -> Result<(), BrokerError> {
         let user = name.to_owned();
-        self.audited("user.delete", name, |session| async move {
+        self.audited(Change::new("user.delete", name), |session| async move {
             session.broker.delete_user(&session.caller, &user).await
         })
         .await

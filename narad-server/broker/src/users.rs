@@ -112,11 +112,10 @@ impl Broker {
         let mut user = self.record(name, new.password).await?;
         user.grants = new.grants;
         user.limits.set(new.limits);
-        let (broker, by) = (self.clone(), caller.clone());
+        let broker = self.clone();
         self.change(async move {
             let user = broker.0.catalog.meta().create_user(user).await?;
             broker.0.user_quotas.learn(&user.name, &user.limits);
-            tracing::info!(user = %user.name, by = by_whom(&by), "user created");
             Ok(user)
         })
         .await
@@ -159,13 +158,11 @@ impl Broker {
         if self.existing(name).await?.root {
             return Err(forbidden("root needs no grants"));
         }
-        let (broker, by, name) = (self.clone(), caller.clone(), name.to_owned());
+        let (broker, name) = (self.clone(), name.to_owned());
         self.change(async move {
             let change =
                 UserChange { grants: Some(grants), updated_at_ms: broker.now(), ..UserChange::default() };
-            let user = broker.0.catalog.meta().update_user(&name, change).await?;
-            tracing::info!(user = %user.name, by = by_whom(&by), "grants changed");
-            Ok(user)
+            Ok(broker.0.catalog.meta().update_user(&name, change).await?)
         })
         .await
     }
@@ -205,13 +202,12 @@ impl Broker {
             return Err(forbidden("current_password: wrong password"));
         }
         let password = Some(self.0.authenticator.hash(new.clone()).await?);
-        let (broker, by, name) = (self.clone(), caller.clone(), name.to_owned());
+        let (broker, name) = (self.clone(), name.to_owned());
         self.change(async move {
             let updated_at_ms = broker.now();
             let change = UserChange { password, if_password, updated_at_ms, ..UserChange::default() };
             let user = broker.0.catalog.meta().update_user(&name, change).await?;
             broker.0.authenticator.changed(&user, &new);
-            tracing::info!(user = %user.name, by = by_whom(&by), "password changed");
             if user.root {
                 broker.forget_generated_password().await;
             }
@@ -232,11 +228,10 @@ impl Broker {
         if self.existing(name).await?.root {
             return Err(forbidden("root cannot be deleted"));
         }
-        let (broker, by, name) = (self.clone(), caller.clone(), name.to_owned());
+        let (broker, name) = (self.clone(), name.to_owned());
         self.change(async move {
             broker.0.catalog.meta().delete_user(&name).await?;
             broker.0.user_quotas.forget(&name);
-            tracing::info!(user = %name, by = by_whom(&by), "user deleted");
             Ok(())
         })
         .await
@@ -313,8 +308,4 @@ fn check_password(name: &'static str, password: &Secret) -> Result<(), BrokerErr
         return Ok(());
     }
     Err(BrokerError::invalid(name, format!("1 to {MAX_PASSWORD_BYTES} bytes, not {bytes}")))
-}
-
-pub(super) fn by_whom(caller: &Caller) -> &str {
-    caller.name().map_or("anybody", |name| name)
 }

@@ -111,7 +111,7 @@ impl Default for TopicSettings {
 }
 
 /// The settings in a request. Those that are missing stay as they are, or get their defaults in a new topic.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GivenSettings {
     /// 0 means the default. For an adopted directory, that is the number of partitions in it, at least 3.

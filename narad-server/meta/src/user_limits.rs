@@ -28,7 +28,7 @@ pub struct UserLimits {
 }
 
 /// The limits in a request. Those that are missing stay as they are. 0 removes a limit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GivenUserLimits {
     /// The most bytes that the user produces in a second, to all topics together. Counted separately, also the most that it

@@ -4,6 +4,7 @@
 //! an async thread. Only the generated password of the first user is kept, in a file of its own.
 
 mod access;
+pub mod audit;
 mod authenticator;
 mod caller;
 mod grants;

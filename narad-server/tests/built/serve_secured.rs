@@ -102,3 +102,35 @@ async fn security_that_is_turned_off_is_warned_of() {
     assert!(broker.said().contains("security is off"), "{}", broker.said());
     assert!(broker.terminate().await.success());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_of_warnings_has_the_audit_lines_too() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = crate::real_broker::serve(dir.path());
+    command.env("NARAD_LOG_LEVEL", "warn");
+    let broker = Broker::spawn(command).unwrap();
+    broker.ready().await;
+
+    broker.create_topic("orders").await;
+
+    let logged = async {
+        while !broker.said().contains("topic.create") {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), logged).await.expect("an audit line");
+    assert!(!broker.said().contains("topic created"), "{}", broker.said());
+}
+
+#[test]
+fn passwords_beyond_loopback_without_tls_are_a_warning() {
+    for (addr, warns) in [("0.0.0.0:0", true), ("127.0.0.1:0", false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = crate::clean_env::narad();
+        command.args(["serve", "--addr", addr, "--data-dir"]).arg(dir.path());
+
+        let said = Broker::spawn(command).unwrap().said();
+
+        assert_eq!(said.contains("passwords cross the network in clear"), warns, "{said}");
+    }
+}

@@ -357,3 +357,29 @@ async fn the_audit_topic_gets_each_change_with_its_caller_and_outcome() {
     assert!(lines[2]["time"].as_i64().unwrap() > 1_600_000_000_000);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_audit_says_what_was_changed_and_names_plugins_without_their_options() {
+    let narad = Secured::start_with(|config| config.security.audit_topic = Some("audit".to_owned())).await;
+    let grants = json!([{"action": "consume", "patterns": ["*"]}]);
+    let codec = json!({"codec": {"name": "zstd", "level": 3}});
+
+    narad.root(Method::POST, "/v1/topics", &json!({"name": "audit", "partitions": 1})).await.is(201);
+    narad.root(Method::PATCH, "/v1/topics/audit", &codec).await.is(200);
+    narad.user("ann", PASSWORD, grants.clone()).await;
+    narad.ask("ann", PASSWORD, Method::POST, "/v1/topics", &json!({"name": "mine"})).await.error(403);
+    narad.root(Method::DELETE, "/v1/topics/audit/groups/billing", &Value::Null).await.error(404);
+
+    for (action, details) in [
+        ("topic.create", json!({"partitions": 1})),
+        ("topic.update", json!({"codec": "zstd"})),
+        ("user.create", json!({"grants": grants})),
+        ("topic.create", Value::Null),
+        ("topic.delete_group", json!({"group": "billing"})),
+    ] {
+        let answer = narad.root(Method::GET, "/v1/topics/audit/consume?wait=10s", &Value::Null).await;
+        let line = &answer.is(200).json()["payload"];
+        assert_eq!((&line["action"], &line["details"]), (&json!(action), &details));
+    }
+    narad.stop().await;
+}

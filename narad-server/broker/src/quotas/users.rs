@@ -8,7 +8,7 @@ use narad_security::quotas::{Exceeded, RateLimits};
 use crate::{
     Broker, BrokerError,
     security::Caller,
-    users::{admins_only, by_whom, forbidden},
+    users::{admins_only, forbidden},
 };
 
 /// How many topics are read at a time to count them.
@@ -41,13 +41,12 @@ impl Broker {
         if self.user(caller, name).await?.root {
             return Err(forbidden("root has no limits"));
         }
-        let (broker, by, name) = (self.clone(), caller.clone(), name.to_owned());
+        let (broker, name) = (self.clone(), name.to_owned());
         self.change(async move {
             let updated_at_ms = broker.0.runtime.clock().unix_ms();
             let change = UserChange { limits, updated_at_ms, ..UserChange::default() };
             let user = broker.0.catalog.meta().update_user(&name, change).await?;
             broker.0.user_quotas.learn(&user.name, &user.limits);
-            tracing::info!(user = %user.name, by = by_whom(&by), "limits changed");
             Ok(user)
         })
         .await

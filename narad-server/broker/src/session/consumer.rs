@@ -13,8 +13,10 @@ use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
 use super::Session;
 use crate::{
     BrokerError, ConsumerGroup, ReadRun, Replayed, Run,
-    security::quotas::{Amount, Slot, UserRates},
-    tasks::run_to_completion,
+    security::{
+        audit::Change,
+        quotas::{Amount, Slot, UserRates},
+    },
 };
 
 /// Consumes from one topic. Counts as one consume in flight from its first [`consume`](Self::consume) or
@@ -65,7 +67,11 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `NoTopic`, `NoGroup`.
     pub async fn delete_group(&self, name: &str) -> Result<(), BrokerError> {
-        self.session.broker.delete_group(self.topic, name).await
+        let change = Change::new("topic.delete_group", self.topic).with("group", name);
+        let (topic, name) = (self.topic.to_owned(), name.to_owned());
+        self.session
+            .audited(change, |session| async move { session.broker.delete_group(&topic, &name).await })
+            .await
     }
 
     /// Moves a leased message to the dead-letter topic at once. When this returns `Ok`, its copy is synced to disk.
@@ -83,16 +89,17 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`.
     pub async fn redrive(&self, to: Option<&str>, max: usize) -> Result<usize, BrokerError> {
-        if let Some(to) = to {
-            self.session.check(Action::Produce, to)?;
-        }
         self.take_slot()?;
-        let (session, topic, to) = (self.session.clone(), self.topic.to_owned(), to.map(str::to_owned));
-        // If it stopped half way, messages would be in both topics.
-        run_to_completion(async move {
+        let change = Change::new("topic.redrive", self.topic).with("to", to);
+        let (topic, to) = (self.topic.to_owned(), to.map(str::to_owned));
+        // An audited change runs to its end. If this one stopped half way, messages would be in both topics.
+        let redrive = |session: Session| async move {
+            if let Some(to) = &to {
+                session.check(Action::Produce, to)?;
+            }
             session.broker.redrive(&session.caller, &session.payer(), &topic, to.as_deref(), max).await
-        })
-        .await
+        };
+        self.session.audited(change, redrive).await
     }
 
     fn group_name(&self) -> Option<&'a str> {

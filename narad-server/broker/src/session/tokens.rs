@@ -4,7 +4,7 @@ use narad_core::units::secret::Secret;
 use narad_meta::Token;
 
 use super::Session;
-use crate::{BrokerError, NewToken};
+use crate::{BrokerError, NewToken, security::audit::Change};
 
 impl Session {
     /// Creates an API token for the user `name`. Returns the token, which cannot be read again, and its record. Tokens
@@ -15,7 +15,8 @@ impl Session {
     /// that logged in with a token also for its own user and for admins. `Invalid`; `NoUser`; `TooManyTokens`.
     pub async fn create_token(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
         let user = name.to_owned();
-        self.audited("user.create_token", name, |session| async move {
+        let change = Change::new("user.create_token", name).with("description", &new.description);
+        self.audited(change, |session| async move {
             session.broker.create_token(&session.caller, &user, new).await
         })
         .await
@@ -35,7 +36,7 @@ impl Session {
     /// As [`tokens`](Self::tokens); `NoToken`.
     pub async fn delete_token(&self, name: &str, id: &str) -> Result<(), BrokerError> {
         let (user, id) = (name.to_owned(), id.to_owned());
-        self.audited("user.delete_token", name, |session| async move {
+        self.audited(Change::new("user.delete_token", name).with("id", &id), |session| async move {
             session.broker.delete_token(&session.caller, &user, &id).await
         })
         .await

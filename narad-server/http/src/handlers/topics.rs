@@ -116,7 +116,7 @@ pub(crate) async fn create(
     body: Bytes,
 ) -> Result<Response, ApiError> {
     let body: CreateBody = json_body(&body)?;
-    session.may_create(&body.name)?;
+    session.may_create(&body.name).await?;
     let parent = match parent_of(body.parent, body.fanout_delay_ms.map(u64::from))? {
         Some((parent, delay_ms)) => Some(ChildOf { parent: session.own_topic(&parent).await?, delay_ms }),
         None => None,

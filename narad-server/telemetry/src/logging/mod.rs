@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use tracing::Subscriber;
+use tracing::{Level, Subscriber};
 use tracing_subscriber::{
     Layer,
     filter::Targets,
@@ -23,13 +23,20 @@ use self::{
 };
 use crate::settings::{Log, LogFormat};
 
+/// The module that writes the audit lines.
+const AUDIT_TARGET: &str = "narad_security::audit";
+
 /// Creates the layer that writes log lines, and the handle on the repeats it suppresses.
 pub(super) fn layer<S>(settings: &Log) -> (Box<dyn Layer<S> + Send + Sync>, Arc<dyn Repeated>)
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
     // The configuration was validated, so the filter parses.
-    let filter: Targets = settings.level.parse().unwrap_or_default();
+    let mut filter: Targets = settings.level.parse().unwrap_or_default();
+    // A quieter log keeps its audit lines. Only `off` removes them.
+    if filter.would_enable(AUDIT_TARGET, &Level::ERROR) {
+        filter = filter.with_target(AUDIT_TARGET, Level::INFO);
+    }
     let (steady, format) = (Arc::<Steady>::default(), settings.format);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
