@@ -150,7 +150,7 @@ impl Broker {
         };
         let user_quotas = UserQuotas::default();
         match catalog.meta().users().await {
-            Ok(users) => users.iter().for_each(|user| user_quotas.learn(&user.name, &user.limits)),
+            Ok(users) => users.iter().for_each(|user| user_quotas.set_limits(&user.name, &user.limits)),
             Err(error) => {
                 warn_if_unclean(close_files(&catalog, store).await);
                 return Err(error.into());

@@ -48,7 +48,7 @@ mod wake;
 
 /// The caller of a request and its rights, from narad-security.
 pub use narad_security as security;
-pub use narad_security::quotas::{Exceeded, Identity, Whose};
+pub use narad_security::quotas::{Exceeded, Identity, Scope};
 
 // What the calls of a broker take and return, so that a front end needs no other crate.
 pub use narad_core::{

@@ -115,7 +115,7 @@ impl Broker {
         let broker = self.clone();
         self.change(async move {
             let user = broker.0.catalog.meta().create_user(user).await?;
-            broker.0.user_quotas.learn(&user.name, &user.limits);
+            broker.0.user_quotas.set_limits(&user.name, &user.limits);
             Ok(user)
         })
         .await

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_produce_log::Staged;
-use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Whose};
+use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
 
 use super::Payer;
 use crate::{Broker, BrokerError, catalog::TopicEntry};
@@ -40,29 +40,33 @@ impl Broker {
         caller: Option<&Arc<RateLimits>>,
         owner: Option<Owner>,
     ) -> Result<(), Exceeded> {
-        let (now, amount) = (self.0.runtime.clock().monotonic(), Amount::of(staged.iter().map(Staged::size)));
-        let rates = || entry.rates.iter().chain(caller);
-        rates().try_for_each(|rates| rates.check(now))?;
-        let most = entry.topic.settings.max_bytes;
-        if most > 0 {
-            let look = async { self.stored_by(vec![Arc::clone(entry.spec().ok()?)]).await };
-            entry.life.storage.add(amount.bytes, most, now, look).await.map_err(|stored| {
-                Exceeded::Storage { whose: Whose::Topic(Arc::clone(&entry.topic.name)), most, stored }
-            })?;
+        let (clock, amount) = (self.0.runtime.clock(), Amount::of(staged.iter().map(Staged::size)));
+        let max_bytes = entry.topic.settings.max_bytes;
+        let mut storages = Vec::new();
+        if max_bytes > 0 {
+            let measure = async { self.stored_by(vec![Arc::clone(entry.spec().ok()?)]).await };
+            entry.life.storage.refresh(clock.monotonic(), measure).await;
+            storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
         }
-        if let (Some(Owner { most, storage }), Some(name)) = (owner, &entry.topic.owner) {
-            let look = async {
+        if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
+            let measure = async {
                 let mut topics = self.0.catalog.entries();
                 topics.retain(|entry| entry.topic.owner.as_ref() == Some(name));
                 self.stored_by(topics.iter().filter_map(|entry| entry.spec().ok().cloned()).collect()).await
             };
-            storage.add(amount.bytes, most, now, look).await.map_err(|stored| Exceeded::Storage {
-                whose: Whose::User(Arc::clone(name)),
-                most,
-                stored,
-            })?;
+            owner.storage.refresh(clock.monotonic(), measure).await;
+            storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
+        }
+
+        // Check all quotas before any counts, and do not wait in between: waiting requests would all pass together.
+        let (now, rates) = (clock.monotonic(), || entry.rates.iter().chain(caller));
+        rates().try_for_each(|rates| rates.check(now))?;
+        for (scope, storage, most) in &storages {
+            let exceeded = |stored| Exceeded::Storage { scope: scope.clone(), most: *most, stored };
+            storage.check(amount.bytes, *most).map_err(exceeded)?;
         }
         rates().for_each(|rates| rates.take(amount, now));
+        storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::Broker;
 
-/// How long a look may take. If the disk hangs, what was known before counts.
+/// How long a measurement may take. If the disk hangs, what was known before counts.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl Broker {

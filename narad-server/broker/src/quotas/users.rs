@@ -46,7 +46,7 @@ impl Broker {
             let updated_at_ms = broker.0.runtime.clock().unix_ms();
             let change = UserChange { limits, updated_at_ms, ..UserChange::default() };
             let user = broker.0.catalog.meta().update_user(&name, change).await?;
-            broker.0.user_quotas.learn(&user.name, &user.limits);
+            broker.0.user_quotas.set_limits(&user.name, &user.limits);
             Ok(user)
         })
         .await

@@ -2,16 +2,16 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-/// Whose quota it is.
+/// The topic or user that has the quota.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Whose {
+pub enum Scope {
     /// That of a topic.
     Topic(Arc<str>),
     /// That of a user.
     User(Arc<str>),
 }
 
-impl fmt::Display for Whose {
+impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
@@ -25,10 +25,10 @@ impl fmt::Display for Whose {
 #[non_exhaustive]
 pub enum Exceeded {
     /// Too much in a second. Retry after `wait`.
-    #[error("{whose}: {limit} is {most}; try again in {} s", whole_seconds(*wait))]
+    #[error("{scope}: {limit} is {most}; try again in {} s", whole_seconds(*wait))]
     Rate {
-        /// Whose quota it is.
-        whose: Whose,
+        /// The topic or user that has the quota.
+        scope: Scope,
         /// The name of the limit.
         limit: &'static str,
         /// The limit.
@@ -38,12 +38,12 @@ pub enum Exceeded {
     },
     /// Too much would be stored.
     #[error(
-        "{whose}: max_bytes is {most}, and {stored} are stored; wait until retention deletes messages, shorten the \
+        "{scope}: max_bytes is {most}, and {stored} are stored; wait until retention deletes messages, shorten the \
          retention, or raise the limit"
     )]
     Storage {
-        /// Whose quota it is.
-        whose: Whose,
+        /// The topic or user that has the quota.
+        scope: Scope,
         /// The limit.
         most: u64,
         /// What is stored.
@@ -63,10 +63,10 @@ impl Exceeded {
     /// Returns the metric label for a refused produce.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::Rate { whose: Whose::Topic(_), .. } => "topic_rate",
-            Self::Rate { whose: Whose::User(_), .. } => "user_rate",
-            Self::Storage { whose: Whose::Topic(_), .. } => "topic_storage",
-            Self::Storage { whose: Whose::User(_), .. } => "user_storage",
+            Self::Rate { scope: Scope::Topic(_), .. } => "topic_rate",
+            Self::Rate { scope: Scope::User(_), .. } => "user_rate",
+            Self::Storage { scope: Scope::Topic(_), .. } => "topic_storage",
+            Self::Storage { scope: Scope::User(_), .. } => "user_storage",
             Self::Topics { .. } => "user_topics",
         }
     }

@@ -10,7 +10,7 @@ mod storage;
 mod users;
 
 pub(crate) use exceeded::whole_seconds;
-pub use exceeded::{Exceeded, Whose};
+pub use exceeded::{Exceeded, Scope};
 pub use in_flight::{Identity, InFlightLimit, Slot, TooManyInFlight};
 pub use rates::{Amount, RateLimits};
 pub use storage::StoredBytes;

@@ -6,18 +6,18 @@ use narad_meta::{TopicSettings, UserLimits};
 
 use super::{
     bucket::Bucket,
-    exceeded::{Exceeded, Whose},
+    exceeded::{Exceeded, Scope},
 };
 
 /// The two rates of a topic, or of a user in one direction.
 #[derive(Debug)]
 pub struct RateLimits {
-    whose: Whose,
+    scope: Scope,
     bytes: Option<Bucket>,
     messages: Option<Bucket>,
 }
 
-/// What passes.
+/// The size of a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Amount {
     /// The bytes of keys, payloads and headers.
@@ -45,19 +45,19 @@ impl RateLimits {
         before: Option<&Arc<Self>>,
     ) -> Option<Arc<Self>> {
         let limits = (settings.max_bytes_per_second, settings.max_messages_per_second);
-        Self::new(limits, before, || Whose::Topic(Arc::clone(name)))
+        Self::new(limits, before, || Scope::Topic(Arc::clone(name)))
     }
 
     /// Like [`of_topic`](Self::of_topic), for a user in one direction.
     pub fn of_user(name: &Arc<str>, limits: &UserLimits, before: Option<&Arc<Self>>) -> Option<Arc<Self>> {
         let limits = (limits.max_bytes_per_second, limits.max_messages_per_second);
-        Self::new(limits, before, || Whose::User(Arc::clone(name)))
+        Self::new(limits, before, || Scope::User(Arc::clone(name)))
     }
 
     fn new(
         limits: (u64, u64),
         before: Option<&Arc<Self>>,
-        whose: impl FnOnce() -> Whose,
+        scope: impl FnOnce() -> Scope,
     ) -> Option<Arc<Self>> {
         if limits == (0, 0) {
             return None;
@@ -66,7 +66,7 @@ impl RateLimits {
             return Some(Arc::clone(before));
         }
         let (bytes, messages) = (Bucket::new(limits.0), Bucket::new(limits.1));
-        Some(Arc::new(Self { whose: whose(), bytes, messages }))
+        Some(Arc::new(Self { scope: scope(), bytes, messages }))
     }
 
     fn limits(&self) -> (u64, u64) {
@@ -85,14 +85,14 @@ impl RateLimits {
             let Some(bucket) = bucket else { continue };
             let wait = bucket.wait(now);
             if !wait.is_zero() {
-                let (whose, most) = (self.whose.clone(), bucket.per_second());
-                return Err(Exceeded::Rate { whose, limit, most, wait });
+                let (scope, most) = (self.scope.clone(), bucket.per_second());
+                return Err(Exceeded::Rate { scope, limit, most, wait });
             }
         }
         Ok(())
     }
 
-    /// Takes what passes.
+    /// Counts a request against the limits.
     pub fn take(&self, amount: Amount, now: Duration) {
         if let Some(bytes) = &self.bytes {
             bytes.take(amount.bytes, now);

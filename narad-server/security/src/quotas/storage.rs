@@ -1,46 +1,48 @@
 //! How much is stored, compared with a limit.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::sync::Mutex;
 
 /// How long a measured size is used. Until the next measurement, accepted bytes are added to it.
-const CURRENT: Duration = Duration::from_secs(1);
+const MAX_AGE: Duration = Duration::from_secs(1);
+/// The pause after a measurement that the disk did not answer. Producers wait for each measurement.
+const PAUSE: Duration = Duration::from_secs(30);
 
 /// What a topic stores, or all topics of a user.
 #[derive(Debug, Default)]
-pub struct StoredBytes(Mutex<Known>);
-
-#[derive(Debug, Default)]
-struct Known {
-    bytes: u64,
-    /// When the topics were looked at, by the monotonic clock.
-    since: Option<Duration>,
+pub struct StoredBytes {
+    bytes: AtomicU64,
+    /// When the next measurement is due, by the monotonic clock. Locked during a measurement.
+    due: Mutex<Duration>,
 }
 
 impl StoredBytes {
-    /// Adds `bytes` to what is stored. `look` measures what is stored, or returns `None` if the disk does not answer.
+    /// Measures what is stored, if that is due. `measure` returns `None` if the disk does not answer.
+    pub async fn refresh(&self, now: Duration, measure: impl Future<Output = Option<u64>>) {
+        let mut due = self.due.lock().await;
+        if now < *due {
+            return;
+        }
+        let measured = measure.await.inspect(|&bytes| self.bytes.store(bytes, Relaxed));
+        *due = now.saturating_add(if measured.is_some() { MAX_AGE } else { PAUSE });
+    }
+
+    /// Checks that there is room for `bytes`. Adds nothing.
     ///
     /// # Errors
-    /// The stored bytes, if there would be more than `most`. Nothing is added then.
-    pub async fn add(
-        &self,
-        bytes: u64,
-        most: u64,
-        now: Duration,
-        look: impl Future<Output = Option<u64>>,
-    ) -> Result<(), u64> {
-        let mut known = self.0.lock().await;
-        if known.since.is_none_or(|since| now.saturating_sub(since) >= CURRENT) {
-            known.bytes = look.await.unwrap_or(known.bytes);
-            known.since = Some(now);
-        }
-        let after = known.bytes.saturating_add(bytes);
-        if after > most {
-            return Err(known.bytes);
-        }
-        known.bytes = after;
-        Ok(())
+    /// The stored bytes, if there would be more than `max`.
+    pub fn check(&self, bytes: u64, max: u64) -> Result<(), u64> {
+        let stored = self.bytes.load(Relaxed);
+        if stored.saturating_add(bytes) > max { Err(stored) } else { Ok(()) }
+    }
+
+    /// Adds accepted bytes.
+    pub fn add(&self, bytes: u64) {
+        self.bytes.fetch_add(bytes, Relaxed);
     }
 }
 
@@ -51,26 +53,29 @@ mod tests {
     const START: Duration = Duration::from_secs(9);
 
     async fn never() -> Option<u64> {
-        panic!("it was looked at a moment ago")
+        panic!("no measurement is due")
     }
 
     #[tokio::test]
-    async fn what_fits_is_added_up_until_the_next_look() {
+    async fn accepted_bytes_are_added_up_until_the_next_measurement() {
         let storage = StoredBytes::default();
-        assert_eq!(storage.add(30, 100, START, async { Some(50) }).await, Ok(()));
-        assert_eq!(storage.add(21, 100, START, never()).await, Err(80));
-        assert_eq!(storage.add(20, 100, START, never()).await, Ok(()));
-        assert_eq!(storage.add(1, 100, START, never()).await, Err(100));
+        storage.refresh(START, async { Some(50) }).await;
+        storage.add(30);
+        storage.refresh(START, never()).await;
+        assert_eq!((storage.check(21, 100), storage.check(20, 100)), (Err(80), Ok(())));
 
-        let later = START + CURRENT;
-        assert_eq!(storage.add(1, 100, later, async { Some(99) }).await, Ok(()), "retention made room");
+        storage.refresh(START + MAX_AGE, async { Some(79) }).await;
+        assert_eq!(storage.check(21, 100), Ok(()), "retention made room");
     }
 
     #[tokio::test]
-    async fn while_the_disk_hangs_what_was_known_counts() {
+    async fn a_hung_disk_does_not_delay_each_message() {
         let storage = StoredBytes::default();
-        assert_eq!(storage.add(60, 100, START, async { None }).await, Ok(()));
-        assert_eq!(storage.add(60, 100, START + CURRENT, async { None }).await, Err(60));
-        assert_eq!(storage.add(40, 100, START + CURRENT, never()).await, Ok(()), "no wait for each message");
+        storage.add(60);
+
+        storage.refresh(START, async { None }).await;
+        storage.refresh(START + 2 * MAX_AGE, never()).await;
+
+        assert_eq!(storage.check(60, 100), Err(60));
     }
 }

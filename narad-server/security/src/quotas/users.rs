@@ -70,8 +70,8 @@ impl UserQuotas {
         self.owners.read().get(name?).cloned()
     }
 
-    /// Learns how much the topics of a user may store.
-    pub fn learn(&self, name: &Arc<str>, limits: &UserLimits) {
+    /// Sets how much the topics of a user may store.
+    pub fn set_limits(&self, name: &Arc<str>, limits: &UserLimits) {
         let mut owners = self.owners.write();
         if limits.max_bytes == 0 {
             owners.remove(name);
@@ -85,6 +85,6 @@ impl UserQuotas {
     /// Forgets a deleted user.
     pub fn forget(&self, name: &str) {
         self.rates.remove(name);
-        self.learn(&name.into(), &UserLimits::default());
+        self.set_limits(&name.into(), &UserLimits::default());
     }
 }
