@@ -74,7 +74,8 @@ pub struct PubArgs {
     /// Store the message once, although the command is repeated with the same key within 10 minutes
     #[arg(long, value_name = "K", conflicts_with = "lines")]
     idempotency_key: Option<String>,
-    /// Give up when the broker was busy for this long, such as 10s; without it, a message is tried again for some seconds
+    /// Give up when the broker was busy or silent for this long, such as 10s; a request gets at least 5s. Without it, a
+    /// message is tried again for some seconds
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// With --lines: requests in flight at once
@@ -92,6 +93,7 @@ pub struct PubArgs {
 
 /// Runs the command.
 pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
+    let client = &client.within(args.wait);
     let target = Target {
         topic: args.topic,
         key: args.key,

@@ -6,18 +6,21 @@
 use std::{
     future::Future,
     io::{self, Write},
-    time::{Duration, Instant},
+    time::Duration,
 };
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::client::ClientError;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
-/// A server that asks for more than this does not expect that waiting helps: somebody has to do something first.
+/// A server that asks for more than this does not expect that waiting helps: an operator has to act first.
 const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// The shortest pause that is reported.
-const NOTICEABLE: Duration = Duration::from_secs(1);
+/// The shortest time between two reports of a retry. Many requests can wait for the same reason.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often and after which failures to retry.
 #[derive(Debug, Clone, Copy)]
@@ -58,11 +61,8 @@ impl Retry {
             };
             let fits = |pause: &Duration| self.within.is_none_or(|within| begun.elapsed() + *pause <= within);
             let Some(pause) = pause.filter(fits) else { return (result, repeated) };
-            if let Err(error) = &result
-                && pause >= NOTICEABLE
-            {
-                // If standard error is closed, the message is lost.
-                let _ = writeln!(io::stderr(), "{error}; trying again");
+            if let Err(error) = &result {
+                report(error);
             }
             tokio::time::sleep(pause).await;
             repeated += 1;
@@ -78,6 +78,17 @@ impl Retry {
         }
         let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
         Some(error.retry_after().unwrap_or(backoff)).filter(|pause| *pause <= LONGEST_RETRY_AFTER)
+    }
+}
+
+/// Tells the user why the command waits.
+fn report(error: &ClientError) {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    if last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL) {
+        *last = Some(Instant::now());
+        // If standard error is closed, the message is lost.
+        let _ = writeln!(io::stderr(), "{error}; trying again");
     }
 }
 
@@ -117,14 +128,14 @@ mod tests {
         assert!(Retry::RESTART.pause(&refusal(StatusCode::NOT_FOUND, None), 0).is_none());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn all_attempts_end_within_the_given_time() {
         let (retry, begun) =
             (Retry { within: Some(Duration::from_millis(400)), ..Retry::BUSY }, Instant::now());
         let refused = || async { Err::<(), _>(refusal(StatusCode::SERVICE_UNAVAILABLE, None)) };
         let (result, repeated) = retry.run(refused).await;
         assert!(result.is_err() && repeated == 2, "{repeated}");
-        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert!(begun.elapsed() <= Duration::from_millis(400));
     }
 
     #[test]

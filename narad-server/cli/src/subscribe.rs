@@ -89,6 +89,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     if args.peek {
         return peek::run(client, &args.topic, args.partition, args.max, style, out).await;
     }
+    let client = &client.within(args.wait);
     let group = Group { name: args.group, start: args.start };
     create(client, &args.topic, &group, out).await;
     let (mut written, mut receipts_gone) = (0, 0);
@@ -191,7 +192,8 @@ async fn ack(
     out: &Output,
 ) -> Result<u64, ClientError> {
     let receipts = receipts(batch);
-    let (results, _) = Retry::RESTART.run(|| client.settle(topic, group, Settle::Ack, &receipts)).await;
+    let retry = Retry { within: Some(client.timeout), ..Retry::RESTART };
+    let (results, _) = retry.run(|| client.settle(topic, group, Settle::Ack, &receipts)).await;
     let mut gone = 0;
     for (message, settled) in batch.iter().zip(results?) {
         if settled.status != NO_CONTENT {

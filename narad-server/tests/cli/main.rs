@@ -19,3 +19,4 @@ mod stub;
 mod subscribe;
 mod topic;
 mod user;
+mod waiting;

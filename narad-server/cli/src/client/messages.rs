@@ -7,7 +7,7 @@ use hyper::{Method, StatusCode, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ANSWER_TIMEOUT, Client, ClientError, Result,
+    Client, ClientError, Result,
     message::{self, Message, Run},
     present,
 };
@@ -141,7 +141,7 @@ impl Client {
             .query(&[("max", poll.max)])
             .query(&group.to_consume())
             .query(&present(("partition", poll.partition)))
-            .timeout(poll.wait.saturating_add(ANSWER_TIMEOUT));
+            .timeout(poll.wait.saturating_add(self.timeout));
         let response = self.send(request).await?;
         if response.status == StatusCode::NO_CONTENT {
             return Ok(Vec::new());

@@ -36,6 +36,8 @@ use narad_core::units::secret::Secret;
 pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:7942";
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that a request gets even with a shorter `--wait`. A healthy broker can need it when it is busy.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Result<T> = std::result::Result<T, ClientError>;
 
@@ -54,6 +56,8 @@ pub(crate) struct Client {
     connections: Connections,
     server: Url,
     credentials: Option<Credentials>,
+    /// How long to wait for an answer.
+    pub(crate) timeout: Duration,
 }
 
 impl Client {
@@ -62,12 +66,18 @@ impl Client {
         let mut server = parse_server(address)?;
         let tls = tls.config(server.scheme() == "https").map_err(ClientError::Tls)?;
         let credentials = credentials_of(&mut server);
-        Ok(Self { connections: http::connections(tls), server, credentials })
+        Ok(Self { connections: http::connections(tls), server, credentials, timeout: ANSWER_TIMEOUT })
     }
 
     /// Returns the client with these credentials.
     pub(crate) fn with_credentials(self, credentials: Credentials) -> Self {
         Self { credentials: Some(credentials), ..self }
+    }
+
+    /// Returns a client that gives up on an answer after the user's `--wait`, if there is one.
+    pub(crate) fn within(&self, wait: Option<Duration>) -> Self {
+        let timeout = wait.map_or(self.timeout, |wait| wait.clamp(SHORTEST_TIMEOUT, ANSWER_TIMEOUT));
+        Self { timeout, ..self.clone() }
     }
 
     /// Creates a topic with the fields of `topic`.
@@ -202,7 +212,7 @@ impl Client {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
-        let request = Request::new(&self.connections, method, url, ANSWER_TIMEOUT);
+        let request = Request::new(&self.connections, method, url, self.timeout);
         match &self.credentials {
             Some(Credentials::Password(user, password)) => {
                 let password = password.expose_text().ok_or(ClientError::PasswordBytes)?;
