@@ -145,7 +145,7 @@ impl Writer<'_> {
             return Err(io::Error::other("the broker is shutting down"));
         }
         if self.reserve > 0 && self.disk.available_bytes(self.data)? < self.reserve {
-            let reason = "the rest of the disk is for the broker, which writes to it too";
+            let reason = "the backup stopped to leave disk space for the broker";
             return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
         }
         Ok(())

@@ -3,6 +3,7 @@
 use std::{io::IsTerminal, time::Duration};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use narad_core::units::count::counted;
 use tokio::time::sleep;
 
 use crate::{
@@ -43,7 +44,7 @@ pub(super) async fn run(args: BackupArgs, client: &Client, out: &mut Output) -> 
         out.line(summary(&backup))?;
         if let Some(count) = backup.left_out.filter(|count| *count > 0) {
             out.remark(format_args!(
-                "{count} links and the like are not in the backup: its backup.json names them"
+                "{count} symbolic links and special files are not in the backup: its backup.json names them"
             ));
         }
     }
@@ -61,8 +62,8 @@ fn summary(backup: &Backup) -> String {
     };
     let took = Duration::from_millis(backup.took_ms).as_secs_f64();
     format!(
-        "backed up {} topics to {}: {} copied{linked}, {} files in {took:.1} s",
-        backup.topics.unwrap_or_default(),
+        "backed up {} to {}: {} copied{linked}, {} files in {took:.1} s",
+        counted(backup.topics.unwrap_or_default(), "topic"),
         backup.to,
         human_bytes(backup.copied_bytes),
         backup.files,

@@ -76,6 +76,11 @@ pub fn adopt(target: &Target, directory: &str, out: &mut Output) -> Result<Outco
     block_on(topic::adopt(directory, &client, out))
 }
 
+/// Returns true if the broker answers that it has a topic with this name.
+pub fn has_topic(target: &Target, name: &str) -> bool {
+    target.client().and_then(|client| block_on(async { Ok(client.topic(name, None).await?) })).is_ok()
+}
+
 /// Runs a command about a running broker.
 ///
 /// # Errors

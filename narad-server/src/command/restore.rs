@@ -14,9 +14,10 @@ use narad_broker::{
 };
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::{
-    disk::{Disk, FileKind, OsDisk, parent_of},
+    disk::{Disk, OsDisk, parent_of},
     identity::Incarnation,
     store::{RESTORING, mark_directory},
+    units::count::counted,
 };
 use narad_meta::TopicName;
 use serde_json::json;
@@ -27,6 +28,8 @@ use crate::{
     config::{self, Overrides},
     serve::{Builder, backup_folder},
 };
+
+const NAME_TAKEN: &str = "the topic exists; delete it, or restore a copy with --as NEW";
 
 /// What to restore, and where to.
 #[derive(Debug, clap::Args)]
@@ -65,6 +68,10 @@ pub(super) fn run(
         return block_on(async { block_in_place(|| restore_all(&from, &data_dir, out)) });
     };
     let name = new_name.as_ref().unwrap_or(&topic);
+    // A topic has no directory before its first message.
+    if is_in_use(&data_dir) && narad_cli::has_topic(target, name) {
+        return Err(CliError::Other(format!("{name}: {NAME_TAKEN}").into()));
+    }
     let (path, restored) = block_on(async {
         let one = OneTopic { topic: &topic, name, is_copy: new_name.is_some(), data_dir: &data_dir };
         one.restore(&from, config, builder).await
@@ -123,7 +130,8 @@ fn restore_all(from: &str, data_dir: &Path, out: &mut Output) -> Result<Outcome,
         }))?;
     } else {
         out.line(format!(
-            "restored {topics} topics ({} in {files} files) to {}",
+            "restored {} ({} in {files} files) to {}",
+            counted(topics as u64, "topic"),
             human_bytes(bytes),
             data_dir.display()
         ))?;
@@ -163,9 +171,9 @@ impl OneTopic<'_> {
         TopicName::new(self.name).map_err(no_name)?;
         let scratch = topics.join(format!("{RESTORING}{}", self.name));
         // An earlier attempt may have been killed.
-        _ = block_in_place(|| remove(&scratch));
+        _ = block_in_place(|| fs::remove_dir_all(&scratch));
         let restored = self.restore_in(&scratch, &topics.join(self.name), from, config, builder).await;
-        _ = block_in_place(|| remove(&scratch));
+        _ = block_in_place(|| fs::remove_dir_all(&scratch));
         restored
     }
 
@@ -183,8 +191,7 @@ impl OneTopic<'_> {
             move |source| CliError::Keep { path, source }
         };
         if OsDisk.metadata(to).is_ok() {
-            let reason = "the topic exists; delete it, or restore a copy with --as NEW";
-            return Err(keep(to)(io::Error::new(io::ErrorKind::AlreadyExists, reason)));
+            return Err(keep(to)(io::Error::new(io::ErrorKind::AlreadyExists, NAME_TAKEN)));
         }
         let settings = settings(scratch, config, &builder)?;
         let restored = block_in_place(|| {
@@ -244,13 +251,4 @@ fn give_to_owner_of(dir: &Path, path: &Path) -> io::Result<()> {
         }
     }
     lchown(path, Some(owner.uid()), Some(owner.gid()))
-}
-
-/// Removes a directory with everything in it.
-fn remove(dir: &Path) -> io::Result<()> {
-    for entry in OsDisk.list(dir)? {
-        let path = dir.join(entry.name);
-        if entry.kind == FileKind::Directory { remove(&path)? } else { OsDisk.remove_file(&path)? }
-    }
-    OsDisk.remove_dir(dir)
 }

@@ -95,14 +95,14 @@ async fn a_backup_under_load_has_every_message_that_was_accepted_before() {
     let after = accepted.lock().len();
     tasks.iter().for_each(JoinHandle::abort);
 
-    assert!(done.contains("backed up 1 topics"), "{done}");
+    assert!(done.contains("backed up 1 topic "), "{done}");
     assert!(after > before.len(), "the broker serves meanwhile");
     drop(broker);
     let restore = crate::clean_env::narad()
         .args(["restore", text(&backup), "--data-dir", text(&restored)])
         .output()
         .unwrap();
-    assert!(said(&restore, 0).contains("restored 1 topics"));
+    assert!(said(&restore, 0).contains("restored 1 topic "));
     let broker = Broker::start(&restored).await;
     let client = broker.client("orders");
     let found = payloads(&client).await;
@@ -274,7 +274,8 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
     // A topic that has the name already gets none of the old messages.
     broker.create_topic("taken").await;
     let taken = [&restore[..], &["--as", "taken"]].concat();
-    assert!(said(&narad(&broker, &taken).await, 1).contains("taken exists already"));
+    assert!(said(&narad(&broker, &taken).await, 1).contains("taken: the topic exists"));
+    assert!(!data.join("topics/taken/p00001").exists());
     let client = broker.client("taken");
     assert_eq!(client.produce("?partition=1", "new").await.status, 202);
     client.settled().await;

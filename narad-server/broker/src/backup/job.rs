@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     fmt, io,
+    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
@@ -148,7 +149,10 @@ impl Broker {
         // work.
         let thread = std::thread::Builder::new().name("narad-backup".into()).spawn(move || {
             let _entered = runtime.enter();
-            let result = broker.back_up(&running).map_err(|error| error.to_string());
+            // A backup that never ends would keep all later ones from beginning.
+            let result = catch_unwind(AssertUnwindSafe(|| broker.back_up(&running)))
+                .unwrap_or_else(|_| Err(io::Error::other("it panicked; the broker's log says where")))
+                .map_err(|error| error.to_string());
             match &result {
                 Ok(Written { topics, left_out, .. }) => {
                     tracing::info!(to = running.to, topics, left_out, "the backup is complete");
@@ -176,21 +180,15 @@ impl Broker {
         let reserve = self.reserve(&*disk, &target);
         let topics = self.0.catalog.entries().iter().map(|entry| entry.topic.name.to_string()).collect();
         let about = Manifest::new(self.0.runtime.clock().unix_ms(), topics);
-        let snapshot = self.snapshot()?;
-        let paused = snapshot.paused();
-        let written = write(snapshot, about, &target, reserve, &job.progress);
-        match written {
-            Ok(Manifest { topics, left_out, .. }) => {
-                Ok(Written { topics: topics.len(), left_out: left_out.len(), paused })
-            }
-            Err(error) => {
-                clean_up(&target);
-                Err(error)
-            }
-        }
+        let written = self.snapshot().and_then(|snapshot| {
+            let paused = snapshot.paused();
+            let Manifest { topics, left_out, .. } = write(snapshot, about, &target, reserve, &job.progress)?;
+            Ok(Written { topics: topics.len(), left_out: left_out.len(), paused })
+        });
+        written.inspect_err(|_| clean_up(&target))
     }
 
-    /// Takes a snapshot as soon as no change of the disk takes long.
+    /// Takes a snapshot. Retries while a slow write blocks it.
     fn snapshot(&self) -> io::Result<Snapshot> {
         let mut tries = 1;
         loop {
