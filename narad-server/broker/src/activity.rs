@@ -181,19 +181,19 @@ impl Broker {
                 (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
             }
             let topic = Arc::clone(&entry.topic.name);
-            let lag = lags.get(&*topic).copied();
+            let lag = lags.get(&*topic).copied().flatten();
             (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
         };
         entries.into_iter().map(of).collect()
     }
 }
 
-/// Adds up the lags of each topic's partitions. A partition whose lag is not known counts as 0.
-fn lags(gauges: &[PartitionGauges]) -> HashMap<&str, u64> {
+/// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
+fn lags(gauges: &[PartitionGauges]) -> HashMap<&str, Option<u64>> {
     let mut lags = HashMap::new();
     for partition in gauges {
-        let lag: &mut u64 = lags.entry(&*partition.topic).or_default();
-        *lag = lag.saturating_add(partition.group_lag.unwrap_or_default());
+        let sum = lags.entry(&*partition.topic).or_insert(Some(0_u64));
+        *sum = sum.zip(partition.group_lag).map(|(sum, lag)| sum.saturating_add(lag));
     }
     lags
 }
