@@ -164,6 +164,7 @@ def messages():
     letters = [{"payload": {"job": number, "large": 12345678901234567890}, "key": f"key-{number}"} for number in range(120)]
     request("POST", "/v1/topics/jobs/produce/batch", {"messages": letters})
     request("POST", "/v1/topics/jobs/produce", b"\x00\xff\xfe")
+    until(lambda: total("jobs") == 122, "the messages do not reach their partitions")
 
     go("topics/jobs/messages", "jobs")
     sees("50 messages")

@@ -115,6 +115,8 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     assert_eq!(of(request, "server.address").as_deref(), Some("127.0.0.1"));
     let kind_of = |name: &str| received.spans.iter().find(|span| span.name == name).unwrap().kind();
     assert_eq!((kind_of("send t"), kind_of("receive t")), (SpanKind::Producer, SpanKind::Consumer));
+    let receive = received.spans.iter().find(|span| span.name == "receive t").unwrap();
+    assert_eq!(of(receive, "messaging.narad.offset").as_deref(), Some("0"));
     assert!(received.logs.iter().all(|log| log.time_unix_nano > 0));
     let send = named("send t");
     assert_eq!(send.parent_span_id, request.span_id);
@@ -200,6 +202,7 @@ async fn a_lone_message_is_committed_within_the_trace_of_its_producer() {
     .await;
     let above = received.spans.iter().find(|span| span.span_id == commit.parent_span_id).unwrap();
     assert_eq!((above.name.as_str(), send.name.as_str()), ("send t", "send t"));
+    assert!(of(&commit, "messaging.narad.offset").is_some());
     assert!(commit.links.is_empty(), "it is in its producer's trace, and needs no link to it");
     assert_eq!(of(&commit, "messaging.destination.partition.id").as_deref(), Some("0"));
     assert!(broker.terminate().await.success());

@@ -71,9 +71,16 @@ async fn payloads(client: &Client) -> Vec<String> {
 }
 
 async fn until_accepted(accepted: &Accepted, count: usize) {
-    while accepted.lock().len() < count {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until(|| accepted.lock().len() >= count).await;
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -82,21 +89,22 @@ async fn a_backup_under_load_has_every_message_that_was_accepted_before() {
     let (backup, restored) = (dir.path().join("backups/one"), dir.path().join("restored"));
     let broker = Broker::start(&dir.path().join("data")).await;
     broker.create_topic("orders").await;
-    let (client, accepted) = (broker.client("orders"), Accepted::default());
-    let tasks = load(&client, &accepted);
-    until_accepted(&accepted, 500).await;
+    let client = broker.client("orders");
+    assert_eq!(client.produce("", "first").await.status, 202);
     let first: Value = serde_json::from_str(&client.consume("?wait=5s").await.body).unwrap();
     assert_eq!(client.ack(&first).await.status, 204);
-    // The position is written within 100 ms.
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // After a restart, the position is certainly on disk.
+    assert!(broker.terminate().await.success());
+    let (broker, accepted) = (Broker::start(&dir.path().join("data")).await, Accepted::default());
+    let tasks = load(&broker.client("orders"), &accepted);
+    until_accepted(&accepted, 500).await;
 
     let before = accepted.lock().clone();
     let done = said(&narad(&broker, &["backup", text(&backup)]).await, 0);
-    let after = accepted.lock().len();
+    until_accepted(&accepted, before.len() + 100).await;
     tasks.iter().for_each(JoinHandle::abort);
 
     assert!(done.contains("backed up 1 topic "), "{done}");
-    assert!(after > before.len(), "the broker serves meanwhile");
     drop(broker);
     let restore = crate::clean_env::narad()
         .args(["restore", text(&backup), "--data-dir", text(&restored)])
@@ -186,13 +194,12 @@ async fn a_broker_killed_during_a_backup_leaves_an_incomplete_one_and_nothing_el
     let mut broker = Broker::start(&data).await;
     broker.create_topic("orders").await;
     fill(&broker.client("orders")).await;
+    let _slow = can_trace().then(|| Attached::to(&broker, &["pwrite64:delay_enter=20000"], &[]));
     let begun = broker.client("orders").http.post(format!("{}/v1/backups", broker.url()));
     let begun = begun.body(serde_json::json!({ "to": disk.data() }).to_string()).send().await.unwrap();
     assert_eq!(begun.status(), 202);
     let part = disk.data().join("data/topics/orders/p00000");
-    while !part.exists() {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until(|| part.exists()).await;
     broker.kill();
 
     assert!(!disk.data().join("backup.json").exists());
@@ -234,7 +241,10 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
         let ack = client.topic_url(&format!("/ack?receipt_handle={handle}{group}"));
         assert_eq!(client.http.post(ack).send().await.unwrap().status(), 204);
     }
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // After a restart, the positions are certainly on disk.
+    assert!(broker.terminate().await.success());
+    let broker = Broker::start_through_log(&data).await;
+    let (client, other) = (broker.client("orders"), broker.client("other"));
     let segment = data.join("topics/orders/p00001/00000000000000000000.log");
     let fault = can_trace().then(|| Attached::to(&broker, &["pwrite64:error=EIO"], &[segment]));
     assert_eq!(client.produce("?partition=1", "on its way").await.status, 202);

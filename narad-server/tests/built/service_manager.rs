@@ -1,6 +1,9 @@
 //! The built binary under a service manager such as systemd: what it reports, and when the watchdog hears nothing more.
 
-use std::{env, io::ErrorKind, os::unix::net::UnixDatagram, path::Path, process::Command, time::Duration};
+use std::{
+    env, io::ErrorKind, io::Write, net::TcpStream, os::unix::net::UnixDatagram, path::Path, process::Command,
+    time::Duration,
+};
 
 use axum::{Router, routing::get};
 use narad_server::{config::Overrides, serve::Builder};
@@ -66,9 +69,15 @@ async fn the_manager_hears_of_the_start_and_of_the_stop() {
     let broker = Broker::spawn(command).unwrap();
 
     manager.hears("READY=1");
-    assert!(broker.terminate().await.success());
-
+    // An unfinished request keeps the process alive until its report has arrived.
+    let mut request = TcpStream::connect(broker.url().replace("http://", "")).unwrap();
+    request.write_all(b"POST /v1/topics HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n").unwrap();
+    broker.ready().await;
+    let ended = tokio::spawn(broker.terminate());
     let stop = manager.hears("STOPPING=1");
+    drop(request);
+
+    assert!(ended.await.unwrap().success());
     // `http.shutdown_grace` is 10 s.
     assert!(stop.contains("EXTEND_TIMEOUT_USEC=20000000"), "{stop}");
 }

@@ -69,7 +69,7 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
         stream.write_all(&part).unwrap();
         stream
     };
-    let slow: Vec<TcpStream> = std::thread::scope(|scope| {
+    let mut slow: Vec<TcpStream> = std::thread::scope(|scope| {
         let clients: Vec<_> = (0..SLOW).map(|_| scope.spawn(send_slowly)).collect();
         clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
@@ -80,7 +80,11 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
         "another caller has the other half"
     );
     assert_eq!(broker.client("t").produce("", "small").await.status, 202);
-    let mut tries = (0..20).map(|_| send_batch(connect([127, 0, 0, 1], address), 8 * MIB));
+    // Many of them have waited for memory in vain, and have given back what they had.
+    let mut tries = (0..20).map(|_| {
+        slow.push(send_slowly());
+        send_batch(connect([127, 0, 0, 1], address), 8 * MIB)
+    });
     assert!(tries.any(|status| status == "503"), "the slow ones hold the half of their caller");
     let grown = peak(broker.pid()) - before;
     eprintln!("{SLOW} bodies of {SENT} bytes: {} MiB more", grown / MIB);
