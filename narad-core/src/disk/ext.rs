@@ -1,0 +1,104 @@
+//! Helpers that work on every `Disk` and `File`.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::{Disk, File, OpenMode};
+
+/// Helpers built on the calls of [`File`].
+pub trait FileExt: File {
+    /// Reads until `buf` is full or the file ends. Returns the number of bytes read.
+    fn read_full_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let mut filled = 0usize;
+        while let Some(rest) = buf.get_mut(filled..).filter(|rest| !rest.is_empty()) {
+            match self.read_at(rest, offset + filled as u64) {
+                Ok(0) => break,
+                Ok(n) => filled += n,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+
+    /// Fills `buf`. Fails with `UnexpectedEof` when the file ends first.
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        if self.read_full_at(buf, offset)? == buf.len() {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::UnexpectedEof.into())
+        }
+    }
+
+    /// Writes all of `buf`. On an error, the first value is the number of bytes written before it.
+    fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<(), (usize, io::Error)> {
+        let mut written = 0usize;
+        while let Some(rest) = buf.get(written..).filter(|rest| !rest.is_empty()) {
+            match self.write_at(rest, offset + written as u64) {
+                Ok(0) => return Err((written, io::ErrorKind::WriteZero.into())),
+                Ok(n) => written += n,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err((written, error)),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<F: File + ?Sized> FileExt for F {}
+
+/// Adds the path to an error.
+pub fn named(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+/// Helpers over whole files and directory chains, for files small enough to be read at once.
+pub trait DiskExt: Disk {
+    /// Reads a regular file, up to `limit` bytes.
+    fn read_small(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+        let file = self.open(path, OpenMode::Read)?;
+        let mut bytes = vec![0; limit];
+        let len = file.read_full_at(&mut bytes, 0)?;
+        bytes.truncate(len);
+        Ok(bytes)
+    }
+
+    /// Creates the directory `path` with all missing levels above it, and makes each new name durable. Also syncs the
+    /// name of the lowest existing level: an earlier attempt may have failed, or died, after creating it and before
+    /// syncing its parent.
+    fn create_dir_all_durable(&self, path: &Path) -> io::Result<()> {
+        let mut missing: Vec<PathBuf> = Vec::new();
+        let mut level = Some(path);
+        while let Some(dir) = level.filter(|dir| !dir.as_os_str().is_empty()) {
+            match self.metadata(dir) {
+                Ok(_) => break,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => missing.push(dir.to_owned()),
+                Err(error) => return Err(error),
+            }
+            level = dir.parent();
+        }
+        if let Some(existing) = level.filter(|_| !missing.is_empty()) {
+            match self.sync_dir(parent_of(existing)) {
+                // This process can read every directory that it creates, so this level existed before.
+                Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Err(error),
+                _ => {}
+            }
+        }
+        for dir in missing.iter().rev() {
+            match self.create_dir(dir) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                _ => self.sync_dir(parent_of(dir))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<D: Disk + ?Sized> DiskExt for D {}
+
+/// Returns the directory that holds `path`, or `.` for a bare name.
+pub fn parent_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}

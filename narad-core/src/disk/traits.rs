@@ -1,0 +1,196 @@
+//! The traits that a disk implements, and the types in their signatures.
+
+use std::{
+    ffi::OsString,
+    fmt::Debug,
+    io,
+    path::{Path, PathBuf},
+    pin::Pin,
+    time::Duration,
+};
+
+/// How a file is opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OpenMode {
+    /// An existing file, for reading.
+    Read,
+    /// An existing file, for reading and writing.
+    ReadWrite,
+    /// A new file, for reading and writing. Fails with `AlreadyExists` when the name is taken.
+    CreateNew,
+}
+
+/// The kind of a directory entry. Symbolic links are not followed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileKind {
+    /// A regular file.
+    File,
+    /// A directory.
+    Directory,
+    /// A symbolic link, FIFO, socket or device.
+    Other,
+}
+
+/// One entry of a directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DirEntry {
+    /// Its name within the directory.
+    pub name: OsString,
+    /// Its kind.
+    pub kind: FileKind,
+}
+
+/// Tells the files of a disk apart. A file keeps its id when it is renamed. Another file can get the id of one that is
+/// gone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct FileId {
+    /// The file system.
+    pub device: u64,
+    /// The file on it.
+    pub number: u64,
+}
+
+/// Metadata of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Metadata {
+    /// Its kind; symbolic links are not followed.
+    pub kind: FileKind,
+    /// Bytes.
+    pub len: u64,
+    /// The last write, in Unix milliseconds.
+    pub modified_ms: i64,
+    /// `None` if the disk cannot tell its files apart.
+    pub id: Option<FileId>,
+}
+
+/// A file system.
+///
+/// # Contract
+/// 1. A name made by `create` mode, `create_dir` or `rename` survives a power loss only after `sync_dir` on the
+///    directory that holds it.
+/// 2. Files are created with mode 0600, directories with 0700. Existing ones keep their mode.
+/// 3. Every error is passed on as the operating system returned it. A full disk is `StorageFull` or `QuotaExceeded`.
+pub trait Disk: Debug + Send + Sync + 'static {
+    /// Opens a regular file. For any other kind of entry, a symbolic link included, it fails at once: an open never
+    /// waits and never leads elsewhere.
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>>;
+
+    /// Creates one directory. Fails with `AlreadyExists` when the name is taken.
+    fn create_dir(&self, path: &Path) -> io::Result<()>;
+
+    /// Lists the entries of a directory, in any order.
+    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
+
+    /// Returns the metadata of the entry itself; links are not followed.
+    fn metadata(&self, path: &Path) -> io::Result<Metadata>;
+
+    /// Renames an entry, and replaces a file at `to`.
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    /// Gives a regular file a second name, as a hard link. A disk need not be able to do this.
+    ///
+    /// # Errors
+    /// `Unsupported`, and `CrossesDevices` if `to` is on another file system.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        _ = (from, to);
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Unlinks a file. For a link, removes the link itself.
+    fn remove_file(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes an empty directory.
+    fn remove_dir(&self, path: &Path) -> io::Result<()>;
+
+    /// Makes the names in a directory durable.
+    fn sync_dir(&self, path: &Path) -> io::Result<()>;
+
+    /// Takes an exclusive advisory lock on the file at `path`, and creates the file if it is missing. The lock is held
+    /// until the returned value is dropped. Fails with `WouldBlock` when another process, or another lock of this one,
+    /// holds it. The caller decides what the file contains. As with [`open`](Self::open), it must be a regular file.
+    /// Child processes do not inherit the lock.
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn File>>;
+
+    /// Returns how many bytes an ordinary user can still write to the file system that holds `path`.
+    fn available_bytes(&self, path: &Path) -> io::Result<u64>;
+
+    /// Returns the replica of the files, such as a bucket, if the disk has one.
+    fn replica(&self) -> Option<&dyn Replica> {
+        None
+    }
+}
+
+/// A second copy of a disk's files, such as a bucket. [Excluded](Self::exclude) directories are not in it.
+///
+/// A sync may return before the replica has the file. Wait for [`settled`](Self::settled) before you promise anything
+/// that depends on it.
+pub trait Replica: Debug + Send + Sync {
+    /// Waits until the replica has everything that was done before this call.
+    fn settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
+
+    /// Returns how long the replica has not answered; zero if it does.
+    fn away_for(&self) -> Duration;
+
+    /// Keeps a directory out of the replica: what is in it stays on this disk. The directory need not exist yet. It can
+    /// be moved only as a whole. Wait for [`settled`](Self::settled) before you rely on its content.
+    ///
+    /// # Errors
+    /// `AlreadyExists` if the replica has the directory.
+    fn exclude(&self, dir: &Path) -> io::Result<()>;
+
+    /// Copies a directory to the replica, if it is not there yet, and from now on every change of it. Its files can be
+    /// in use meanwhile. Returns when the replica has all of it, however long that takes.
+    ///
+    /// # Errors
+    /// The directory cannot be read, or the replica takes nothing more from this process.
+    fn include(&self, dir: PathBuf) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
+}
+
+/// The expected access pattern of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// Sequential reads: reading ahead helps. This is the default.
+    Sequential,
+    /// Random reads: reading ahead does not help.
+    Random,
+}
+
+/// An open file. Several threads can call it at once.
+pub trait File: Debug + Send + Sync {
+    /// Reads some bytes at `offset`, possibly fewer than fit. Returns 0 at and past the end of the file.
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+
+    /// Writes some bytes at `offset`, possibly fewer than given.
+    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize>;
+
+    /// Makes content and length durable.
+    fn sync_data(&self) -> io::Result<()>;
+
+    /// Sets the length. Bytes beyond it are removed, and new bytes read as zeros.
+    fn set_len(&self, len: u64) -> io::Result<()>;
+
+    /// Announces the access pattern from now on. It changes no result, and a disk may ignore it.
+    fn advise(&self, access: Access) {
+        _ = access;
+    }
+
+    /// Bytes in the file.
+    fn len(&self) -> io::Result<u64>;
+
+    /// Returns the id that [`Metadata`] has for this file, or `None` if the disk cannot tell its files apart.
+    fn id(&self) -> io::Result<Option<FileId>> {
+        Ok(None)
+    }
+
+    /// Returns true if the file has no name any more, so that nothing done to it is visible after a crash. A disk that
+    /// cannot tell returns false.
+    fn is_unlinked(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+
+    /// Returns true if the file is empty.
+    fn is_empty(&self) -> io::Result<bool> {
+        self.len().map(|len| len == 0)
+    }
+}

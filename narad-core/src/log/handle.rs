@@ -1,0 +1,369 @@
+//! `Log`: the handle of an open partition, and the state that its clones share.
+
+use std::{
+    future::Future,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use event_listener::Event;
+
+use super::{
+    Appended, LogOptions, LogStats, ReadBatch, Subscription, Swept,
+    buffer::{Buffer, Gate},
+    codecs::Codecs,
+    group_commit::GroupCommit,
+    view::{HotSet, Times, View},
+    writer::{WriteContext, Writer},
+};
+use crate::{
+    error::{Error, Result},
+    format::{Batch, Offset, Record},
+    metrics::LogMetrics,
+    plugin::{LogIdentity, RetentionPolicy, WakeReason},
+    runtime::{Runtime, TimerEntry},
+    segment::CacheId,
+    sync::{
+        Mutex, RwLock,
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
+    },
+};
+
+/// An open partition. Cloning it gives another handle to the same log.
+///
+/// Dropping the last handle does not close the log. Without a [`close`](Self::close), the next open recovers as after a
+/// crash, which loses nothing that was committed.
+///
+/// A log does no maintenance by itself: [`sweep`](Self::sweep) applies its retention, [`reopen`](Self::reopen) repairs
+/// it after a failed fsync. A [`Store`](crate::store::Store) calls both for all of its logs from time to time.
+///
+/// Every call has a blocking form, which runs in the caller's thread. Where it may touch a file, there is also an async
+/// form, which runs on the runtime's workers.
+#[derive(Debug, Clone)]
+pub struct Log(pub(super) Arc<Inner>);
+
+/// Lock order: `writer`, then `buffer`, then `view`, then a segment's own. Only `writer`, the produce lock, is held
+/// across an fsync, and no reader takes it.
+#[derive(Debug)]
+pub(super) struct Inner {
+    pub(super) runtime: Runtime,
+    pub(super) dir: PathBuf,
+    /// The options given at open. Fields below hold what can change later. Calls into every plugin are timed.
+    pub(super) options: LogOptions,
+    pub(super) codecs: RwLock<Arc<Codecs>>,
+    pub(super) metrics: Arc<LogMetrics>,
+    pub(super) cache_id: CacheId,
+    /// The group under which the pool limits how many workers this log can take.
+    pub(super) group: Arc<str>,
+    /// The offset of the next record at open.
+    pub(super) start: Offset,
+    pub(super) buffer: Mutex<Buffer>,
+    pub(super) group_commit: GroupCommit,
+    pub(super) writer: Mutex<Writer>,
+    pub(super) view: RwLock<View>,
+    pub(super) hot: HotSet,
+    pub(super) high_watermark: AtomicU64,
+    pub(super) retention: RwLock<Arc<dyn RetentionPolicy>>,
+    /// How many partitions the topic has.
+    pub(super) partitions: AtomicU32,
+    pub(super) announced: Event,
+    pub(super) is_silent: bool,
+    /// True if a record was read since frames last entered the cache as they were written.
+    pub(super) read_since_write: AtomicBool,
+    /// The pending timer call, if there is one.
+    pub(super) armed: Mutex<Option<TimerEntry>>,
+    pub(super) pass_queued: AtomicBool,
+    /// When the running commit cycle began; `None` if none is running.
+    pub(super) cycle_since: Mutex<Option<Duration>>,
+    /// Expired segments whose unlink failed.
+    pub(super) unlink_again: Mutex<Vec<PathBuf>>,
+    /// Held while segments are unlinked by path. Once the log is closed, those paths may belong to another log.
+    pub(super) unlinking: Mutex<()>,
+    /// True if the directory holds copies of tails that an open cut off.
+    pub(super) has_copies: AtomicBool,
+}
+
+impl Log {
+    /// Opens the partition in `dir`, and creates the directory if it is missing. Reads only the active segment. Cuts a
+    /// torn tail; damage in the middle is kept and never served. After an unclean close, all records in valid frames
+    /// become visible, durably.
+    ///
+    /// Nothing stops a second log, in this process or another, from opening the same directory, and the two would
+    /// overwrite each other. A [`Store`](crate::store::Store) takes a lock to prevent this.
+    ///
+    /// # Errors
+    /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment named for the
+    /// largest offset, `InvalidArgument` when two codecs have the same number.
+    pub fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Self> {
+        Inner::open(runtime, dir, options).map(Self)
+    }
+
+    /// Like [`open`](Self::open), on the runtime's workers.
+    pub fn open_async(
+        runtime: &Runtime,
+        dir: &Path,
+        options: LogOptions,
+    ) -> impl Future<Output = Result<Self>> + Send + use<> {
+        let (handle, dir, group) = (runtime.clone(), dir.to_owned(), Arc::clone(&options.identity.name));
+        runtime.run_blocking(&group, move || Self::open(&handle, &dir, options))
+    }
+
+    /// Puts records into memory and returns their offsets. They are not durable yet: they are written within 100 ms,
+    /// synced as the log's sync policy says, and visible only after a commit. Never waits for a file: async code can
+    /// call it.
+    ///
+    /// # Errors
+    /// `RecordTooLarge`, `BufferFull` while the disk has not taken earlier appends, `Closed`, `Poisoned`.
+    pub fn append(&self, batch: &Batch) -> Result<Appended> {
+        self.0.append(batch)
+    }
+
+    /// Writes a batch, makes it durable and then visible. One fsync covers it together with all earlier appends and
+    /// concurrent commits, and the frames are read back before they become visible. The offsets of a batch are
+    /// contiguous. A committed batch survives a process crash and a power loss.
+    ///
+    /// # Errors
+    /// After `DiskFull`, `Io`, `Plugin` (the codec) or `RecordTooLarge`, nothing of the batch is left, and the next
+    /// append gets its offset: committing the batch again stores it once. After `Poisoned`, the log takes no records
+    /// until it is reopened, and the failed batch may then come back as a duplicate.
+    pub fn commit(&self, batch: Batch) -> Result<Range<Offset>> {
+        self.0.commit(batch)
+    }
+
+    /// Like [`commit`](Self::commit), on the runtime's workers. The call itself queues the batch. Dropping the future
+    /// before its cycle has started removes the batch; after that, the batch is committed anyway.
+    pub fn commit_async(&self, batch: Batch) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
+        self.0.commit_async(batch, None)
+    }
+
+    /// Reads one record.
+    ///
+    /// # Errors
+    /// `NotYet` at and above the high watermark, `Expired` below the oldest record kept, `Corrupt` for a damaged or
+    /// missing record, `UnknownCodec`, `Io`, and `Closed` for every offset once the log is closed.
+    pub fn read(&self, offset: Offset) -> Result<Record> {
+        self.0.read(offset)
+    }
+
+    /// Like [`read`](Self::read), answered at once from the cache, otherwise on the runtime's workers.
+    pub fn read_async(&self, offset: Offset) -> impl Future<Output = Result<Record>> + Send + use<> {
+        self.on_a_worker_unless(self.0.read_cached(offset), move |log| log.read(offset))
+    }
+
+    /// Reads the records from `from` on: at most `max_records`, and no more than `max_bytes` of keys, payloads and
+    /// headers, but at least one record if there is any. Each frame is decoded once. Empty at the high watermark.
+    ///
+    /// # Errors
+    /// `Expired` when `from` lies below the oldest record kept, `Io` when nothing could be read, `Closed`. Unreadable
+    /// records are not an error: they are skipped and reported in the result.
+    pub fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
+        self.0.read_batch(from, max_records, max_bytes)
+    }
+
+    /// Like [`read_batch`](Self::read_batch), on the runtime's workers.
+    pub fn read_batch_async(
+        &self,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> impl Future<Output = Result<ReadBatch>> + Send + use<> {
+        let cached = self.0.read_batch_cached(from, max_records, max_bytes);
+        self.on_a_worker_unless(cached, move |log| log.read_batch(from, max_records, max_bytes))
+    }
+
+    /// Returns `known` at once if there is one, or else the result of `read`, which runs on a worker.
+    pub(super) fn on_a_worker_unless<T, F>(
+        &self,
+        known: Option<Result<T>>,
+        read: F,
+    ) -> impl Future<Output = Result<T>> + Send + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Self) -> Result<T> + Send + 'static,
+    {
+        let reading = match known {
+            Some(answer) => Err(answer),
+            None => {
+                let log = self.clone();
+                Ok(self.0.runtime.run_blocking(&self.0.group, move || read(&log)))
+            }
+        };
+        async move {
+            match reading {
+                Ok(reading) => reading.await,
+                Err(answer) => answer,
+            }
+        }
+    }
+
+    /// The topic, incarnation and partition of the log.
+    pub fn identity(&self) -> &LogIdentity {
+        &self.0.options.identity
+    }
+
+    /// Its directory.
+    pub fn dir(&self) -> &Path {
+        &self.0.dir
+    }
+
+    /// The exclusive upper bound of what can be read.
+    pub fn high_watermark(&self) -> Offset {
+        self.0.high_watermark()
+    }
+
+    /// The oldest offset kept.
+    pub fn oldest_offset(&self) -> Offset {
+        self.0.view.read().oldest()
+    }
+
+    /// The offset of the next record that is appended.
+    pub fn next_offset(&self) -> Offset {
+        self.0.buffer.lock().next()
+    }
+
+    /// Statistics of the log. Touches no file.
+    pub fn stats(&self) -> LogStats {
+        self.0.stats()
+    }
+
+    /// Returns a wait for the next announcement. Subscribe before the last look for data, so that none is missed.
+    pub fn subscribe(&self) -> Subscription {
+        Subscription(self.0.announced.listen())
+    }
+
+    /// Announces that records may be deliverable again, to subscribers and to the notifier.
+    pub fn wake(&self) {
+        self.0.announce(WakeReason::Requested);
+    }
+
+    /// Deletes whole segments that the retention policy has expired, oldest first. `frontier` is the offset below which
+    /// every consumer has settled everything, for policies that need it.
+    ///
+    /// # Errors
+    /// Fails when an idle active segment cannot be sealed. A failed unlink is not an error: it is counted and retried.
+    pub fn sweep(&self, frontier: Option<Offset>) -> Result<Swept> {
+        self.0.sweep(frontier)
+    }
+
+    /// Replaces the retention policy, its roll age included, from the next write and the next sweep on.
+    pub fn set_retention(&self, policy: Arc<dyn RetentionPolicy>) {
+        let timed = self.0.runtime.metrics().timed_retention(policy);
+        *self.0.retention.write() = timed;
+    }
+
+    /// Sets how many partitions the topic has. The retention policy sees the number from the next sweep on.
+    pub fn set_partitions(&self, partitions: u32) {
+        self.0.partitions.store(partitions, Ordering::Relaxed);
+    }
+
+    /// Scans a poisoned log again, durably cuts everything above its watermark, and lets it take records again. Does
+    /// nothing to a log that is not poisoned.
+    ///
+    /// # Errors
+    /// Whatever stopped the scan or the cut; the log stays poisoned. `Closed`.
+    pub fn reopen(&self) -> Result<()> {
+        self.0.reopen()
+    }
+
+    /// Returns true if an fsync failed. The log then takes no records until it is reopened.
+    pub fn is_poisoned(&self) -> bool {
+        matches!(self.0.buffer.lock().gate(), Gate::Poisoned(_))
+    }
+
+    /// How long the running commit has taken, or `None` if there is none. Use it to detect a hung disk.
+    pub fn committing_for(&self) -> Option<Duration> {
+        let since = (*self.0.cycle_since.lock())?;
+        Some(self.0.runtime.clock().monotonic().saturating_sub(since))
+    }
+
+    /// Returns true if the log was closed.
+    pub fn is_closed(&self) -> bool {
+        self.0.view.read().closed
+    }
+
+    /// Durably frees the space (at most 256 KiB) that was preallocated behind the frames of a busy log, unless the log
+    /// is in use. The store calls it for idle logs. Costs an fsync if there is such space. No crash can lose a record
+    /// by it.
+    pub fn release_space(&self) {
+        self.0.release_space();
+    }
+
+    /// Closes every file descriptor of a log that is idle and clean: nothing is appended, unsynced or uncommitted, no
+    /// commit is running, and the log is not poisoned. Returns true if the log now holds none. A read in progress keeps
+    /// its own. Also frees the memory kept for the next frames. Never waits.
+    ///
+    /// Nothing else changes. The next write or read opens its file again, so it can fail for lack of a descriptor
+    /// ([`Error::is_out_of_descriptors`]). Nothing is lost then, and a retry may succeed. If the active segment is
+    /// missing or its length has changed, commits fail with `Unusable` and do not touch the file.
+    pub fn release_files(&self) -> bool {
+        self.0.release_files()
+    }
+
+    /// Writes and syncs everything appended, writes the exact high watermark, and closes every file. Runs between two
+    /// commits. Later calls return `Closed`; closing again does nothing. A poisoned log is only closed, and its tail
+    /// above the watermark is cut if possible.
+    ///
+    /// # Errors
+    /// Whatever could not be written or synced. The log is closed anyway, and the next open recovers as after a crash:
+    /// nothing committed is lost.
+    pub fn close(&self) -> Result<()> {
+        self.0.close()
+    }
+
+    /// Like [`close`](Self::close), on the runtime's workers.
+    pub fn close_async(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        let log = self.clone();
+        let group = Arc::clone(&self.0.group);
+        self.0.runtime.run_blocking(&group, move || log.close())
+    }
+}
+
+impl Inner {
+    /// Fails when a failed commit has dropped these records.
+    pub(super) fn check_kept(&self, appended: &Appended) -> Result<()> {
+        if !appended.fate.has_dropped(appended.offsets.end) {
+            return Ok(());
+        }
+        self.buffer.lock().check_open()?;
+        Err(Error::Discarded { first: appended.offsets.start })
+    }
+
+    pub(super) fn write_context<'a>(&'a self, codecs: &'a Codecs) -> WriteContext<'a> {
+        WriteContext {
+            disk: &**self.runtime.disk(),
+            codec: &*codecs.writing,
+            log: &self.options.identity,
+            segment_bytes: self.options.segment_bytes,
+            now: self.runtime.clock().monotonic(),
+            now_ms: self.runtime.clock().unix_ms(),
+        }
+    }
+
+    fn stats(&self) -> LogStats {
+        let (next, poisoned) = {
+            let buffer = self.buffer.lock();
+            let poisoned = match buffer.gate() {
+                Gate::Poisoned(error) => Some(error.clone()),
+                Gate::Open | Gate::Closed => None,
+            };
+            (buffer.next(), poisoned)
+        };
+        let view = self.view.read();
+        let oldest_segment_ms = view.segments.front().and_then(|entry| match entry.times {
+            Times::Known { first, .. } => Some(first),
+            Times::File(modified) => Some(modified),
+            Times::Active => self.writer.try_lock()?.active.as_ref()?.first_write_ms,
+        });
+        LogStats {
+            segments: view.segments.len(),
+            oldest: view.oldest(),
+            next,
+            high_watermark: self.high_watermark(),
+            bytes: view.segments.iter().map(|entry| entry.segment.len()).sum(),
+            oldest_segment_ms,
+            poisoned,
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! What a log returns from an append, a read, and a request for statistics.
+
+use std::ops::Range;
+
+use super::buffer::Fate;
+use crate::{
+    error::Error,
+    format::{Offset, Record},
+};
+
+/// Records that were appended and not yet committed.
+#[derive(Debug, Clone)]
+pub struct Appended {
+    /// Their offsets. They hold unless a failed commit drops the records.
+    pub offsets: Range<Offset>,
+    pub(super) fate: Fate,
+}
+
+/// The result of a batch read.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ReadBatch {
+    /// The records, ascending.
+    pub records: Vec<Record>,
+    /// Where the next read should begin: after the last record, or after the damage that ended the batch.
+    pub next: Offset,
+    /// Ranges below `next` that could not be read: damaged, missing, or of an unknown codec.
+    pub unreadable: Vec<Range<Offset>>,
+}
+
+/// Statistics of a log.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct LogStats {
+    /// Segment files.
+    pub segments: usize,
+    /// The oldest offset kept.
+    pub oldest: Offset,
+    /// The offset of the next record.
+    pub next: Offset,
+    /// The exclusive upper bound of what can be read.
+    pub high_watermark: Offset,
+    /// Bytes of all segment files.
+    pub bytes: u64,
+    /// First write of the oldest segment, Unix milliseconds.
+    pub oldest_segment_ms: Option<i64>,
+    /// The failure that poisoned the log, if it is poisoned.
+    pub poisoned: Option<Error>,
+}

@@ -1,0 +1,189 @@
+//! `Runtime`: the handle of the resources that logs share.
+
+use std::{
+    future::Future,
+    io,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    path::Path,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use super::{Due, RuntimeOptions, TimerEntry, notify::Notifications, pool::Pool, promise, timer::Timer};
+use crate::{
+    clock::Clock,
+    disk::{DescriptorHolder, Disk, ReadThrottle, Reclaimer, RetryingDisk, Snapshot, SnapshotDisk},
+    metrics::Metrics,
+    plugin::{LogIdentity, WakeNotifier, WakeReason},
+    segment::{CacheStats, FrameCache},
+};
+
+/// Resources shared by the logs of a process. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Runtime(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    disk: Arc<dyn Disk>,
+    /// `disk`, as the type that can ask for descriptors.
+    descriptors: Arc<RetryingDisk>,
+    /// The disk below, as the type that can take a snapshot.
+    snapshots: Arc<SnapshotDisk>,
+    read_throttle: Arc<ReadThrottle>,
+    reclaimer: Reclaimer,
+    clock: Arc<dyn Clock>,
+    /// `None` in a runtime that is driven by hand: work then runs in the calling thread.
+    pool: Option<Pool>,
+    timer: Timer,
+    notifications: Notifications,
+    cache: FrameCache,
+    metrics: Metrics,
+}
+
+impl Runtime {
+    /// Creates a runtime with threads of its own.
+    pub fn new(options: RuntimeOptions) -> Self {
+        let pool = Pool::new(options.workers);
+        Self::build(options, Some(pool))
+    }
+
+    /// Creates a runtime without threads, for deterministic tests. Background work runs in the thread that causes it,
+    /// and timers run when [`run_due`](Self::run_due) is called.
+    pub fn driven_by_hand(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
+        Self::build(RuntimeOptions { disk, clock, ..RuntimeOptions::default() }, None)
+    }
+
+    fn build(options: RuntimeOptions, pool: Option<Pool>) -> Self {
+        let threaded = pool.is_some();
+        let snapshots = Arc::new(SnapshotDisk::new(options.disk));
+        let descriptors = Arc::new(RetryingDisk::new(Arc::<SnapshotDisk>::clone(&snapshots)));
+        let read_throttle = Arc::<ReadThrottle>::default();
+        let reclaimer = Reclaimer::new(threaded, Arc::clone(&read_throttle));
+        descriptors.add_holder(Arc::downgrade(&reclaimer.holder()));
+        Self(Arc::new(Inner {
+            timer: Timer::new(Arc::clone(&options.clock), threaded),
+            notifications: Notifications::new(threaded),
+            cache: FrameCache::new(options.cache_bytes),
+            metrics: Metrics::new(Arc::clone(&options.clock)),
+            disk: Arc::<RetryingDisk>::clone(&descriptors),
+            descriptors,
+            snapshots,
+            read_throttle,
+            reclaimer,
+            clock: options.clock,
+            pool,
+        }))
+    }
+
+    /// The clock.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.0.clock
+    }
+
+    /// The file system.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.0.disk
+    }
+
+    /// Takes a snapshot of the directory `dir`, without the paths that `skips` selects. See
+    /// [`Store::snapshot`](crate::store::Store::snapshot).
+    pub(crate) fn snapshot(&self, dir: &Path, skips: &dyn Fn(&Path) -> bool) -> io::Result<Snapshot> {
+        self.0.snapshots.take(dir, skips, &*self.0.clock, &self.0.read_throttle)
+    }
+
+    /// The counters.
+    pub fn metrics(&self) -> &Metrics {
+        &self.0.metrics
+    }
+
+    /// Closes file descriptors that logs do not need now. An open that finds no descriptor does the same. Call it when
+    /// another part of the process runs out, for example for a socket. Blocks until the files are closed.
+    pub fn spare_descriptors(&self) {
+        self.0.descriptors.close_unneeded();
+    }
+
+    /// Returns the statistics of the frame cache.
+    pub fn cache_stats(&self) -> CacheStats {
+        self.0.cache.stats()
+    }
+
+    /// Runs blocking work on the pool. `group`, for example a topic's name, limits how many workers the work can take.
+    /// The work runs to its end even if the future is dropped, and belongs to the caller's span. A panic in it
+    /// continues in the future.
+    pub fn run_blocking<T, W>(&self, group: &str, work: W) -> impl Future<Output = T> + Send + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
+        let (deliver, promise) = promise();
+        let span = tracing::Span::current();
+        self.spawn(&Arc::from(group), move || {
+            deliver.deliver(span.in_scope(|| catch_unwind(AssertUnwindSafe(work))));
+        });
+        async move {
+            match promise.await {
+                Some(Ok(value)) => value,
+                Some(Err(panic)) => resume_unwind(panic),
+                // The pool ended before the work ran. That happens only when the last handle to the runtime is dropped.
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Calls the timers that are due, and returns how many. For a runtime driven by hand.
+    pub fn run_due(&self) -> usize {
+        self.0.timer.run_due()
+    }
+
+    /// Returns the number of pending timers. It is 0 while every log is idle.
+    pub fn pending_timers(&self) -> usize {
+        self.0.timer.len()
+    }
+
+    pub(crate) fn spawn(&self, group: &Arc<str>, job: impl FnOnce() + Send + 'static) {
+        match &self.0.pool {
+            Some(pool) => pool.spawn(group, Box::new(job)),
+            None => job(),
+        }
+    }
+
+    pub(crate) fn schedule(&self, at: Duration, due: Weak<dyn Due>) -> TimerEntry {
+        self.0.timer.schedule(at, due)
+    }
+
+    pub(crate) fn cancel(&self, entry: TimerEntry) {
+        self.0.timer.cancel(entry);
+    }
+
+    /// Calls `notifier`, in order. Equal announcements that still wait are merged. The call happens in this thread if
+    /// the notifier is prompt, and otherwise on the runtime's own thread. For notifiers that forward announcements to
+    /// others.
+    pub fn announce(&self, notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
+        self.0.notifications.announce(notifier, log, reason);
+    }
+
+    /// Registers `holder`, which is asked to close descriptors when an open finds none.
+    pub(crate) fn add_descriptor_holder(&self, holder: Weak<dyn DescriptorHolder>) {
+        self.0.descriptors.add_holder(holder);
+    }
+
+    /// Returns the throttle that makes long reads give way to commits.
+    pub(crate) fn read_throttle(&self) -> &Arc<ReadThrottle> {
+        &self.0.read_throttle
+    }
+
+    /// Returns the reclaimer that frees the space of large unlinked files.
+    pub(crate) fn reclaimer(&self) -> &Reclaimer {
+        &self.0.reclaimer
+    }
+
+    pub(crate) fn cache(&self) -> &FrameCache {
+        &self.0.cache
+    }
+}
+
+impl Default for Runtime {
+    fn default() -> Self {
+        Self::new(RuntimeOptions::default())
+    }
+}

@@ -1,0 +1,33 @@
+//! The options of a runtime.
+
+use std::sync::Arc;
+
+use crate::{
+    clock::{Clock, SystemClock},
+    disk::{Disk, OsDisk},
+};
+
+/// The settings of a runtime.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct RuntimeOptions {
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// Threads for blocking file I/O, at most. They start when there is work.
+    pub workers: usize,
+    /// Bytes of decoded frames kept in memory.
+    pub cache_bytes: usize,
+}
+
+impl Default for RuntimeOptions {
+    fn default() -> Self {
+        Self {
+            disk: Arc::new(OsDisk),
+            clock: Arc::new(SystemClock::new()),
+            workers: 16,
+            cache_bytes: 64 << 20,
+        }
+    }
+}

@@ -1,0 +1,449 @@
+//! `Segment`: one file of a log, and how a read finds a frame in it.
+
+use std::{
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{
+    Bounds, DecodedFrame, Place, ReadWindow, SparseIndex, Step, Unreadable, Walk,
+    index::Hole,
+    run::{Run, decode_run, frame_at},
+    verify,
+};
+use crate::{
+    disk::{Disk, File, FileExt, OpenMode},
+    error::{Error, Result},
+    format::{FrameHeader, HEADER_LEN, Offset},
+    plugin::{CodecSet, LogIdentity},
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+/// How far the index of a sealed segment is built ahead of the read that extends it, in bytes.
+const INDEX_AHEAD: u64 = 4 << 20;
+
+/// A segment file. Readers and the log's writer share it.
+#[derive(Debug)]
+pub(crate) struct Segment {
+    pub(super) base: Offset,
+    path: PathBuf,
+    /// Bytes that belong to the segment.
+    pub(super) len: AtomicU64,
+    /// An upper bound of its offsets: the base of the next segment.
+    pub(super) limit: AtomicU64,
+    /// Held during reads that open and index a sealed segment. Sweeps and statistics do not need it.
+    nav: Mutex<Nav>,
+}
+
+/// What is known about the file's content, and the open file.
+#[derive(Debug)]
+struct Nav {
+    file: Option<Arc<dyn File>>,
+    index: SparseIndex,
+    /// True if the index covers the whole segment. It always does for an active segment.
+    complete: bool,
+    /// Where the last read ended: the first offset after its frame, and the position.
+    hint: (Offset, u64),
+}
+
+/// The result of a read at an offset.
+#[derive(Debug)]
+pub(crate) enum Found {
+    /// The frame that contains it.
+    Frame(DecodedFrame),
+    /// No readable frame holds these offsets.
+    Lost(Range<Offset>, Unreadable),
+}
+
+/// The other inputs of a read, besides the segment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadContext<'a> {
+    pub(crate) disk: &'a dyn Disk,
+    pub(crate) codecs: &'a CodecSet,
+    pub(crate) log: &'a LogIdentity,
+}
+
+impl Segment {
+    /// Creates a sealed segment of which only the bounds are known. Opens no file.
+    pub(crate) fn sealed(base: Offset, path: PathBuf, len: u64, limit: Offset) -> Self {
+        let index = SparseIndex::new(base);
+        let nav = Nav { file: None, index, complete: false, hint: (base, 0) };
+        Self {
+            base,
+            path,
+            len: AtomicU64::new(len),
+            limit: AtomicU64::new(limit.get()),
+            nav: Mutex::new(nav),
+        }
+    }
+
+    /// Creates the active segment, scanned up to `len`.
+    pub(crate) fn active(
+        base: Offset,
+        path: PathBuf,
+        file: Arc<dyn File>,
+        index: SparseIndex,
+        len: u64,
+    ) -> Self {
+        let nav = Nav { file: Some(file), index, complete: true, hint: (base, 0) };
+        let limit = AtomicU64::new(Offset::MAX.get());
+        Self { base, path, len: AtomicU64::new(len), limit, nav: Mutex::new(nav) }
+    }
+
+    /// Returns the first offset, according to the file's name.
+    pub(crate) fn base(&self) -> Offset {
+        self.base
+    }
+
+    /// Returns the path of the file.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns how many bytes belong to the segment.
+    pub(crate) fn len(&self) -> u64 {
+        self.len.load(Ordering::Acquire)
+    }
+
+    /// Returns the place after everything that is known to be in the segment.
+    pub(crate) fn place(&self) -> Place {
+        self.nav.lock().index.place()
+    }
+
+    fn limit(&self) -> Offset {
+        Offset::new(self.limit.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
+    }
+
+    /// Returns the bounds for a walk. `seen` is the offset after everything that was found before.
+    fn bounds(&self, seen: Offset) -> Bounds {
+        match self.limit() {
+            Offset::MAX => Bounds::active(seen),
+            end => Bounds::sealed(end),
+        }
+    }
+
+    /// Seals the active segment, which ends at `limit`.
+    pub(crate) fn seal(&self, limit: Offset) {
+        self.limit.store(limit.get(), Ordering::Release);
+    }
+
+    /// Closes the file descriptor of a segment that was just sealed.
+    pub(crate) fn release_file(&self) {
+        self.nav.lock().file = None;
+    }
+
+    /// Closes the file descriptor, and returns false if a read holds the lock. Running reads keep the file open until
+    /// they finish.
+    pub(crate) fn try_release_file(&self) -> bool {
+        self.nav.try_lock().map(|mut nav| nav.file = None).is_some()
+    }
+
+    /// Makes reads use this descriptor, which the writer has opened.
+    pub(crate) fn use_file(&self, file: Arc<dyn File>) {
+        self.nav.lock().file = Some(file);
+    }
+
+    /// Closes the file descriptor and drops the index of a sealed segment that is rarely read. Returns false if a read
+    /// holds the lock.
+    pub(crate) fn try_cool(&self) -> bool {
+        let Some(mut nav) = self.nav.try_lock() else { return false };
+        self.reset(&mut nav);
+        true
+    }
+
+    /// Like [`try_cool`](Self::try_cool), but waits for a running read.
+    pub(crate) fn cool(&self) {
+        self.reset(&mut self.nav.lock());
+    }
+
+    fn reset(&self, nav: &mut Nav) {
+        nav.file = None;
+        nav.index = SparseIndex::new(self.base);
+        nav.complete = false;
+        nav.hint = (self.base, 0);
+    }
+
+    /// Adds written and verified frames to the index: each header with its position.
+    pub(crate) fn note_written(&self, frames: &[(FrameHeader, u64)]) {
+        let mut nav = self.nav.lock();
+        for (header, pos) in frames {
+            let after = Place { pos: pos + header.frame_len(), expected: header.end() };
+            nav.index.push(header.base, *pos, after);
+            self.len.fetch_max(after.pos, Ordering::AcqRel);
+        }
+    }
+
+    /// Removes everything from `place` on from the index, because it was cut from the file.
+    pub(crate) fn note_truncated(&self, place: Place) {
+        let mut nav = self.nav.lock();
+        nav.index.truncate(place);
+        self.len.store(place.pos, Ordering::Release);
+        nav.hint = (self.base, 0);
+    }
+
+    /// Returns where the first frame at or above `offset` starts, and the first offset after the frames before it. The
+    /// caller is about to cut everything after that. So only frames with a valid CRC count, and damage is never a
+    /// reason to cut. Only for the active segment, whose index is complete; `file` is its own file.
+    pub(crate) fn place_of(&self, file: Arc<dyn File>, offset: Offset) -> io::Result<Place> {
+        let (end, from) = {
+            let nav = self.nav.lock();
+            let (base, pos) = nav.index.floor(offset).unwrap_or((self.base, 0));
+            (nav.index.place(), Place { pos, expected: base })
+        };
+        if offset >= end.expected {
+            return Ok(end);
+        }
+        let mut walk = Walk::new(file, end.pos, from, Bounds::active(offset));
+        loop {
+            let before = walk.place();
+            match walk.step()? {
+                Step::Frame { header, .. } if header.base >= offset => return Ok(before),
+                Step::Torn { .. } | Step::End => return Ok(end),
+                Step::Frame { .. } | Step::Misplaced { .. } | Step::Damage { .. } => {}
+            }
+        }
+    }
+
+    /// Reads the frame that contains `offset`.
+    ///
+    /// # Errors
+    /// An I/O error. It says nothing about the record.
+    pub(crate) fn read(
+        &self,
+        offset: Offset,
+        context: ReadContext<'_>,
+        window: &mut ReadWindow,
+    ) -> Result<Found> {
+        if let Some(found) = self.read_on(offset, context, window)? {
+            return Ok(found);
+        }
+        let io = |error| Error::io("read", &self.path, error);
+        let (file, len, start, holes) = {
+            let mut nav = self.nav.lock();
+            let file = self.open(&mut nav, context.disk)?;
+            self.extend_index(&mut nav, &file, offset, context).map_err(io)?;
+            if let Some(lost) = nav.index.lost(offset) {
+                return Ok(Found::Lost(lost, Unreadable::Corrupt("the frame is damaged")));
+            }
+            if offset >= nav.index.place().expected {
+                let lost = offset..self.limit().max(offset.saturating_add(1));
+                return Ok(Found::Lost(lost, Unreadable::Corrupt("the frame is missing")));
+            }
+            let floor = nav.index.floor(offset).map_or(0, |(_, pos)| pos);
+            let start = if nav.hint.0 <= offset { floor.max(nav.hint.1) } else { floor };
+            (file, self.len(), start, Arc::clone(nav.index.holes()))
+        };
+        window.turn_to(&file);
+        let mut pos = start;
+        while pos < len {
+            if let Some(hole) = hole_at(&holes, pos) {
+                pos = hole.resume;
+                continue;
+            }
+            // A skipped frame must be valid too, because its header says where the next one starts.
+            let Some((header, stored)) = frame_at(window, pos, len).map_err(io)? else { break };
+            if offset >= header.end() {
+                pos += header.frame_len();
+                continue;
+            }
+            if offset < header.base {
+                return Ok(Found::Lost(offset..header.base, Unreadable::Corrupt("the frame is missing")));
+            }
+            // Do not join this frame with others across a known hole.
+            let next_hole =
+                holes.get(holes.partition_point(|hole| hole.pos <= pos)).map_or(len, |hole| hole.pos);
+            let run = decode_run(window, (pos, next_hole.min(len)), (header, stored), self.limit(), context);
+            if let Found::Frame(_) = &run.found {
+                self.nav.lock().hint = (run.after.expected, run.after.pos);
+            }
+            return Ok(run.found);
+        }
+        // The index and the file disagree: the file was damaged later. A walk decides.
+        self.walk_for(offset, context, &file, len).map_err(io)
+    }
+
+    /// Reads the frame that begins at `offset` if the index of a sealed segment ends exactly there, and adds the frame
+    /// to the index. So a consumer that reads from start to end builds the index on the way, and no byte is read twice.
+    /// `None` in all other cases.
+    fn read_on(
+        &self,
+        offset: Offset,
+        context: ReadContext<'_>,
+        window: &mut ReadWindow,
+    ) -> Result<Option<Found>> {
+        let (file, place) = {
+            let mut nav = self.nav.lock();
+            if nav.complete || nav.index.place().expected != offset {
+                return Ok(None);
+            }
+            (self.open(&mut nav, context.disk)?, nav.index.place())
+        };
+        window.turn_to(&file);
+        let (len, limit) = (self.len(), self.limit());
+        let frame = frame_at(window, place.pos, len).map_err(|error| Error::io("read", &self.path, error))?;
+        let fits = |header: &FrameHeader| header.base == offset && header.end() <= limit;
+        let Some(frame) = frame.filter(|(header, _)| fits(header)) else { return Ok(None) };
+        let Run { found, frames, after } = decode_run(window, (place.pos, len), frame, limit, context);
+        if matches!(found, Found::Lost(..))
+            || is_contradicted(window, after, len).map_err(|error| Error::io("read", &self.path, error))?
+        {
+            return Ok(None);
+        }
+        let mut nav = self.nav.lock();
+        // Another read may have extended the index meanwhile, or a sweep may have dropped it.
+        if nav.index.place() == place {
+            for (base, after) in frames {
+                let pos = nav.index.place().pos;
+                nav.index.push(base, pos, after);
+            }
+            nav.hint = (after.expected, after.pos);
+        }
+        Ok(Some(found))
+    }
+
+    /// Finds `offset` by a walk that trusts only CRCs, and stores the damage that it finds.
+    fn walk_for(
+        &self,
+        offset: Offset,
+        context: ReadContext<'_>,
+        file: &Arc<dyn File>,
+        len: u64,
+    ) -> io::Result<Found> {
+        let (from, bounds) = {
+            let nav = self.nav.lock();
+            let (base, pos) = nav.index.floor(offset).unwrap_or((self.base, 0));
+            (Place { pos, expected: base }, self.bounds(nav.index.place().expected))
+        };
+        let damaged = |lost: Range<Offset>| {
+            let lost = if lost.contains(&offset) { lost } else { offset..offset.saturating_add(1) };
+            Found::Lost(lost, Unreadable::Corrupt("the frame is damaged"))
+        };
+        // The file is shorter than it was: the missing part counts as damage, not as an error.
+        let len = len.min(file.len()?);
+        let mut walk = Walk::new(Arc::clone(file), len, from, bounds).decoding(context);
+        loop {
+            match walk.step()? {
+                Step::Frame { pos, header, .. } if offset < header.end() => {
+                    if offset < header.base {
+                        return Ok(damaged(offset..header.base));
+                    }
+                    let mut bytes = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
+                    file.read_exact_at(&mut bytes, pos)?;
+                    return Ok(match DecodedFrame::decode(bytes.into(), context.codecs, context.log) {
+                        Ok(frame) => Found::Frame(frame),
+                        Err(why) => Found::Lost(header.base..header.end(), why),
+                    });
+                }
+                Step::Damage { pos, lost } => {
+                    let hole = Hole { pos, resume: walk.place().pos, lost: lost.clone() };
+                    self.nav.lock().index.add_hole(hole);
+                    if lost.contains(&offset) {
+                        return Ok(damaged(lost));
+                    }
+                }
+                Step::Torn { .. } | Step::End => return Ok(damaged(offset..bounds.limit)),
+                Step::Frame { .. } | Step::Misplaced { .. } => {}
+            }
+        }
+    }
+
+    /// Extends the index of a sealed segment to `offset` and some way beyond.
+    fn extend_index(
+        &self,
+        nav: &mut Nav,
+        file: &Arc<dyn File>,
+        offset: Offset,
+        context: ReadContext<'_>,
+    ) -> io::Result<()> {
+        if nav.complete || nav.index.place().expected > offset {
+            return Ok(());
+        }
+        let enough = nav.index.place().pos.saturating_add(INDEX_AHEAD);
+        let len = self.len().min(file.len()?);
+        let bounds = self.bounds(Offset::ZERO);
+        let mut walk = Walk::new(Arc::clone(file), len, nav.index.place(), bounds).decoding(context);
+        // After damage, the rest of the file is in memory already. Reading it again for each part would be slow.
+        while walk.has_read_rest() || nav.index.place().expected <= offset || nav.index.place().pos < enough {
+            let step = walk.step()?;
+            nav.index.note(&step, walk.place());
+            if matches!(step, Step::Torn { .. } | Step::End) {
+                nav.complete = true;
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the open file, and opens it if necessary.
+    fn open(&self, nav: &mut Nav, disk: &dyn Disk) -> Result<Arc<dyn File>> {
+        if let Some(file) = &nav.file {
+            return Ok(Arc::clone(file));
+        }
+        let file =
+            disk.open(&self.path, OpenMode::Read).map_err(|error| Error::io("open", &self.path, error))?;
+        Ok(Arc::clone(nav.file.insert(Arc::from(file))))
+    }
+
+    /// Returns the first offset after the segment. For a sealed one, that is the base of the next segment.
+    pub(crate) fn end(&self) -> Offset {
+        let limit = self.limit();
+        if limit == Offset::MAX { self.place().expected } else { limit }
+    }
+
+    /// Returns the commit time of the first record, if it can be read.
+    pub(crate) fn first_commit_ms(&self, context: ReadContext<'_>) -> Option<i64> {
+        self.first_commit(context).ok().flatten()
+    }
+
+    /// Returns the commit time of the first record, or `None` if no frame has a readable one. Does not leave the file
+    /// open if it was closed before.
+    ///
+    /// # Errors
+    /// An I/O error. It says nothing about the record.
+    pub(crate) fn first_commit(&self, context: ReadContext<'_>) -> io::Result<Option<i64>> {
+        // A read that holds the lock may be waiting for a slow disk, so do not wait for the lock.
+        let open = self.nav.try_lock().and_then(|nav| nav.file.clone());
+        let len = self.len();
+        let file = match open {
+            Some(file) => file,
+            None => Arc::from(context.disk.open(&self.path, OpenMode::Read)?),
+        };
+        let len = len.min(file.len()?);
+        let start = Place { pos: 0, expected: self.base };
+        let mut walk = Walk::new(Arc::clone(&file), len, start, self.bounds(Offset::ZERO)).decoding(context);
+        let (pos, header) = loop {
+            match walk.step()? {
+                Step::Frame { pos, header, .. } => break (pos, header),
+                Step::Torn { .. } | Step::End => return Ok(None),
+                Step::Damage { .. } | Step::Misplaced { .. } => {}
+            }
+        };
+        let mut bytes =
+            vec![0; usize::try_from(header.frame_len()).map_err(|_| io::ErrorKind::FileTooLarge)?];
+        file.read_exact_at(&mut bytes, pos)?;
+        let frame = DecodedFrame::decode(bytes.into(), context.codecs, context.log).ok();
+        let record = frame.and_then(|frame| frame.record(header.base).ok());
+        Ok(record.map(|record| record.committed_at_ms))
+    }
+}
+
+/// Returns true if the frame with this header can be read back from the file.
+pub(crate) fn is_written(file: &dyn File, pos: u64, header: &FrameHeader) -> io::Result<bool> {
+    verify::is_written(file, pos, header)
+}
+
+/// Returns true if the next frame has offsets that the frames before it claim too.
+fn is_contradicted(window: &mut ReadWindow, after: Place, len: u64) -> io::Result<bool> {
+    let header = window.get(len, after.pos, HEADER_LEN)?;
+    let next = header.first_chunk().and_then(|bytes| FrameHeader::decode(bytes).ok());
+    Ok(next.is_some_and(|next| next.base < after.expected))
+}
+
+fn hole_at(holes: &[Hole], pos: u64) -> Option<&Hole> {
+    holes.binary_search_by_key(&pos, |hole| hole.pos).ok().and_then(|index| holes.get(index))
+}

@@ -1,0 +1,406 @@
+//! `Store`: the handle of an open data directory, and the state that its clones share.
+
+use std::{
+    collections::BTreeSet,
+    future::Future,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+
+use super::{
+    Ailment, ConsumerPosition, Followers, OpenFailure, PartitionStats, RecoveredPosition, StoreCounts,
+    StoreOptions, TopicSpec, background::Background, cold_walk::ColdWalk, consumer_state::Committer, files,
+    followers::FollowersSeat, layout::Layout, lock, maintenance::Maintenance, plugin_place::TopicPlugins,
+    reaper::Reaper, topics::Topics,
+};
+use crate::{
+    Error, Result,
+    disk::{DiskExt, File},
+    format::{CodecNumber, Offset},
+    log::Log,
+    plugin::{Codec, CodecSet, Incarnation, PartitionId, PluginPlace, RetentionPolicy},
+    runtime::Runtime,
+};
+
+/// An open data directory. Cloning it gives another handle. Call [`close`](Self::close) before dropping the last one.
+/// Otherwise the logs close as after a crash, and the [background threads](Self::start) may hold the directory briefly.
+#[derive(Debug, Clone)]
+pub struct Store {
+    pub(super) inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+pub(super) struct Inner {
+    pub(super) runtime: Runtime,
+    pub(super) layout: Layout,
+    pub(super) options: StoreOptions,
+    pub(super) topics: Topics,
+    pub(super) committer: Committer,
+    pub(super) reaper: Reaper,
+    pub(super) cold_walk: ColdWalk,
+    pub(super) maintenance: Maintenance,
+    pub(super) background: Background,
+    pub(super) counters: Counters,
+    pub(super) followers: FollowersSeat,
+    /// True if files of deleted topics could not be removed yet.
+    pub(super) has_leftovers: AtomicBool,
+    /// True if the files of a partition have ever been missing.
+    pub(super) has_missing: AtomicBool,
+    closed: AtomicBool,
+    /// Held as long as the store is open. It is the last field so that it is dropped last.
+    lock: Mutex<Option<Box<dyn File>>>,
+}
+
+/// See [`StoreCounts`].
+#[derive(Debug, Default)]
+pub(super) struct Counters {
+    pub(super) evicted: AtomicU64,
+    pub(super) cold_swept: AtomicU64,
+    pub(super) cold_panics: AtomicU64,
+    pub(super) reaper_restarts: AtomicU64,
+    pub(super) lost_to_retention: AtomicU64,
+}
+
+impl Store {
+    /// Opens the data directory, creates it if it is missing, and removes leftovers of interrupted deletes. Opens no
+    /// log.
+    ///
+    /// # Errors
+    /// `Locked` when another process, or another store of this one, has it open. `Unusable` when one of its own
+    /// directories is something else, for example a symbolic link. `data_dir` itself may be a link.
+    pub fn open(runtime: &Runtime, data_dir: &Path, options: StoreOptions) -> Result<Self> {
+        let (disk, layout) = (&**runtime.disk(), Layout::new(data_dir));
+        let create =
+            |dir: &Path| disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error));
+        create(data_dir)?;
+        let lock = lock::take(disk, &layout)?;
+        for dir in [layout.topics(), layout.meta(), layout.produce_log_parent(), layout.produce_log()] {
+            create(&dir)?;
+            // The lock covers what lies below this directory. A linked directory could belong to another store as well.
+            files::require_directory(disk, &dir)?;
+        }
+        // An earlier process may have died after it created these names and before they were durable.
+        files::sync_dir(disk, data_dir)?;
+        let after = |interval: Duration| runtime.clock().monotonic().saturating_add(interval);
+        let inner = Inner {
+            runtime: runtime.clone(),
+            layout,
+            reaper: Reaper::new(after(options.sweep_interval)),
+            cold_walk: ColdWalk::new(after(options.cold_walk.unwrap_or_default())),
+            maintenance: Maintenance::new(after(options.codec_maintenance)),
+            options,
+            topics: Topics::default(),
+            committer: Committer::default(),
+            background: Background::default(),
+            counters: Counters::default(),
+            followers: FollowersSeat::default(),
+            has_leftovers: AtomicBool::new(false),
+            has_missing: AtomicBool::new(false),
+            closed: AtomicBool::new(false),
+            lock: Mutex::new(Some(lock)),
+        };
+        inner.remove_leftovers()?;
+        let inner = Arc::new(inner);
+        let spares: Weak<Inner> = Arc::downgrade(&inner);
+        runtime.add_descriptor_holder(spares);
+        Ok(Self { inner })
+    }
+
+    /// Returns the partition's log, and opens it if necessary. Cheap if it is open. The store may close it once it has
+    /// been neither requested here nor written to for [`idle_eviction`](StoreOptions::idle_eviction). Blocks while a
+    /// log of the same topic is being opened or closed, never because of another topic.
+    ///
+    /// The first open of a topic marks its directory with the incarnation. If the directory belongs to another
+    /// incarnation, it is renamed to `<name>.stale-<id>`; the store never serves it and does not remove it here.
+    ///
+    /// # Errors
+    /// `Closed` after [`close`](Self::close); `InvalidArgument` for a partition that the topic does not have, an
+    /// invalid topic name, and an incarnation that was deleted or replaced; `Missing` when the partition's
+    /// [`history`](Self::history) tells of messages that are not on disk; any error of [`Log::open`].
+    pub fn log(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Log> {
+        self.inner.log(spec, partition)
+    }
+
+    /// Like [`log`](Self::log), without blocking the executor: returns an open log at once and opens others on the
+    /// runtime's pool.
+    pub fn log_async(
+        &self,
+        spec: &TopicSpec,
+        partition: PartitionId,
+    ) -> impl Future<Output = Result<Log>> + Send + 'static + use<> {
+        let answer = match self.inner.open_log(spec, partition) {
+            Ok(Some(open)) => Ok(Ok(open.log.clone())),
+            Ok(None) => Err((self.inner.clone(), spec.clone())),
+            Err(error) => Ok(Err(error)),
+        };
+        async move {
+            match answer {
+                Ok(at_once) => at_once,
+                Err((store, spec)) => {
+                    let (runtime, group) = (store.runtime.clone(), spec.name.clone());
+                    runtime.run_blocking(&group, move || store.log(&spec, partition)).await
+                }
+            }
+        }
+    }
+
+    /// Returns the log of a partition if it is open, and counts this as use. Opens nothing and never waits.
+    pub fn opened(&self, spec: &TopicSpec, partition: PartitionId) -> Option<Log> {
+        self.inner.open_log(spec, partition).ok().flatten().map(|open| open.log.clone())
+    }
+
+    /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: one per core, at most 8).
+    /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
+    pub fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {
+        self.inner.open_all(specs, parallelism)
+    }
+
+    /// Returns the statistics of a partition. Opens no log and creates nothing. Waits while a log of the topic is being
+    /// opened or closed.
+    pub fn stats(&self, spec: &TopicSpec, partition: PartitionId) -> Result<PartitionStats> {
+        self.inner.stats(spec, partition)
+    }
+
+    /// Returns the statistics of an open partition, or `None` if its log is not open. Reads only memory, and does not
+    /// count as use.
+    pub fn open_stats(&self, spec: &TopicSpec, partition: PartitionId) -> Option<PartitionStats> {
+        self.inner.unused(spec, partition).map(|log| log.stats().into())
+    }
+
+    /// Returns the bytes of all segment files of a topic. Opens no log. Cheap enough to be called once a second: looks
+    /// at the files of a closed partition only the first time. Blocking.
+    ///
+    /// # Errors
+    /// `Closed`; `Io` if a directory cannot be listed.
+    pub fn stored_bytes(&self, spec: &TopicSpec) -> Result<u64> {
+        self.inner.stored_bytes(spec)
+    }
+
+    /// Returns when a record of an open log was committed, in Unix milliseconds, or `None` if the log is not open or
+    /// the record cannot be read. Does not count as use. Blocking.
+    pub fn committed_at_ms(&self, spec: &TopicSpec, partition: PartitionId, offset: Offset) -> Option<i64> {
+        let log = self.inner.unused(spec, partition)?;
+        log.read(offset).ok().map(|record| record.committed_at_ms)
+    }
+
+    /// Returns the open logs that accept no messages now: poisoned ones, and those whose commit has run for `patience`.
+    /// Reads only memory, so it works while a disk hangs.
+    pub fn ailments(&self, patience: Duration) -> Vec<(Arc<str>, PartitionId, Ailment)> {
+        self.inner.ailments(patience)
+    }
+
+    /// Replaces the retention of a topic's open logs at once. Logs that are opened later use their [`TopicSpec`]. Never
+    /// blocks on file I/O.
+    pub fn set_retention(&self, topic: &str, policy: Arc<dyn RetentionPolicy>) {
+        if let Some(topic) = self.inner.topics.get(topic) {
+            topic.set_retention(&policy);
+        }
+    }
+
+    /// Sets the source of follower positions. Retention asks it how far the topic's followers have read, in addition to
+    /// its consumers. Call it before [`start`](Self::start). Without it, topics have no followers.
+    pub fn set_followers(&self, followers: Arc<dyn Followers>) {
+        self.inner.followers.set(followers);
+    }
+
+    /// Replaces the codec of a topic's open logs, for frames begun from now on. Older frames stay readable if their
+    /// codec is in `readable`. Logs that are opened later use their [`TopicSpec`]. Never blocks on file I/O.
+    ///
+    /// # Errors
+    /// `InvalidArgument` when two codecs have the same number; nothing changes then.
+    pub fn set_codec(&self, topic: &str, codec: &Arc<dyn Codec>, mut readable: CodecSet) -> Result<()> {
+        readable.insert(codec.clone())?;
+        if let Some(topic) = self.inner.topics.get(topic) {
+            topic.set_codec(codec, &readable);
+        }
+        Ok(())
+    }
+
+    /// Returns the numbers of the codecs that the topic's frames on disk were written with, or `None` while that is not
+    /// known. The caller can forget every other codec of the topic, except the one for new frames. Call it some time
+    /// after a change of codec, and again when retention has deleted segments. If one codec wraps another, only the
+    /// outer one is returned.
+    ///
+    /// Reads the headers of all frames. The result is cached for sealed segments; the last segment of each partition is
+    /// read at each call. Blocks, gives commits precedence, and opens no log. Ignores quarantined segments.
+    ///
+    /// The result is unknown while appended records of an open log wait for a commit, while a log is poisoned, and
+    /// while there is a frame of a newer format.
+    ///
+    /// # Errors
+    /// `Missing` and `Io`. Keep every codec then.
+    pub fn codecs_in_use(&self, spec: &TopicSpec) -> Result<Option<BTreeSet<CodecNumber>>> {
+        self.inner.codecs_in_use(spec)
+    }
+
+    /// Closes the logs of a topic's incarnation and deletes its files. From now on, the store returns no log of that
+    /// incarnation and forgets its consumers' positions. Idempotent; works without opening any log.
+    ///
+    /// After a crash the topic is either complete or gone. The directory of another incarnation is left alone. If the
+    /// owner is unknown (a directory without a valid marker, a link, a file), the entry is kept as `<name>.stale-<id>`.
+    ///
+    /// # Errors
+    /// Fails when the directory could not be renamed; the topic's files are complete then. Files that cannot be removed
+    /// afterwards are not an error: the next start removes them.
+    pub fn delete_topic(&self, name: &str, incarnation: Incarnation) -> Result<()> {
+        self.inner.delete_topic(name, incarnation)
+    }
+
+    /// Makes sure that a new topic can use its name. A link, a file, or a directory whose marker is not a regular file
+    /// is durably renamed from `topics/<name>` to `<name>.stale-0000000000000000` and kept. Every other directory
+    /// stays. Call it before the topic's metadata exist, because an existing topic's entry may lead to its data.
+    ///
+    /// # Errors
+    /// Fails when the entry cannot be examined or renamed. The error names its path.
+    pub fn free_name(&self, name: &str) -> Result<()> {
+        self.inner.free_name(name)
+    }
+
+    /// Checks again which incarnation owns a topic's directory. Call it when the topic's metadata have changed. Closes
+    /// logs of other incarnations than `spec`'s, forgets their consumers' positions, and quarantines a directory of
+    /// another incarnation. Idempotent. Waits while a log of the topic is being opened or closed.
+    ///
+    /// # Errors
+    /// As [`log`](Self::log), for a directory that cannot be examined or created.
+    pub fn check_incarnation(&self, spec: &TopicSpec) -> Result<()> {
+        self.inner.check_incarnation(spec)
+    }
+
+    /// Returns counts of the store's work since it was opened.
+    pub fn counts(&self) -> StoreCounts {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let counters = &self.inner.counters;
+        StoreCounts {
+            evicted: count(&counters.evicted),
+            cold_swept: count(&counters.cold_swept),
+            cold_panics: count(&counters.cold_panics),
+            reaper_restarts: count(&counters.reaper_restarts),
+            lost_to_retention: count(&counters.lost_to_retention),
+            open_logs: self.inner.open_count(),
+        }
+    }
+
+    /// Returns the position of the partition's consumers: the last recorded one, or the one in the files. If the log is
+    /// open, a position outside its bounds is corrected. Blocking; creates nothing.
+    ///
+    /// # Errors
+    /// `Io` when a file cannot be read. This is never treated as "nothing settled".
+    pub fn consumer_position(&self, spec: &TopicSpec, partition: PartitionId) -> Result<ConsumerPosition> {
+        self.recover_position(spec, partition).map(|recovered| recovered.position)
+    }
+
+    /// Like [`consumer_position`](Self::consumer_position), and also reports whether the position was out of bounds and
+    /// had to be corrected. Each correction is reported once.
+    ///
+    /// # Errors
+    /// As [`consumer_position`](Self::consumer_position).
+    pub fn recover_position(&self, spec: &TopicSpec, partition: PartitionId) -> Result<RecoveredPosition> {
+        self.inner.recover_position(spec, partition)
+    }
+
+    /// Returns the frontier, as last recorded or as the files state it: the highest offset at and below which
+    /// everything is settled, or `None` if nothing is. Does not correct a position outside the log's bounds. Blocking;
+    /// creates nothing.
+    ///
+    /// # Errors
+    /// As [`consumer_position`](Self::consumer_position).
+    pub fn stated_frontier(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Option<Offset>> {
+        self.inner.stated_frontier(spec, partition)
+    }
+
+    /// Records a new position. It is written to the page cache within 100 ms, synced within
+    /// [`consumer_commit_interval`](StoreOptions::consumer_commit_interval), and exact on disk after
+    /// [`close`](Self::close). Cheap, and never blocks on file I/O. Has no effect if the incarnation was deleted or the
+    /// store is closed.
+    pub fn record_position(&self, spec: &TopicSpec, partition: PartitionId, position: ConsumerPosition) {
+        self.inner.record_position(spec, partition, position);
+    }
+
+    /// Returns the place for files of this topic incarnation's plugins, for the
+    /// [`PluginContext`](crate::plugin::PluginContext) that they are built with. Touches no file. Calls on the place
+    /// wait while a log of the topic is being opened or closed, and fail once the incarnation was deleted or the store
+    /// closed.
+    pub fn plugin_place(&self, topic: &str, incarnation: Incarnation) -> Arc<dyn PluginPlace> {
+        Arc::new(TopicPlugins::new(Arc::downgrade(&self.inner), topic.into(), incarnation))
+    }
+
+    /// The directory of the broker's produce log.
+    pub fn produce_log_dir(&self) -> PathBuf {
+        self.inner.layout.produce_log()
+    }
+
+    /// The directory of the produce log for topics that only this disk has, while a [`Replica`](crate::disk::Replica)
+    /// has the others.
+    pub fn local_produce_log_dir(&self) -> PathBuf {
+        self.inner.layout.local_produce_log()
+    }
+
+    /// The directory of a topic, which need not exist. `name` is a valid topic name, or comes from
+    /// [`directories`](Self::directories).
+    pub fn topic_dir(&self, name: &str) -> PathBuf {
+        self.inner.layout.entry(name).dir().to_owned()
+    }
+
+    /// The directory of the metastore.
+    pub fn meta_dir(&self) -> PathBuf {
+        self.inner.layout.meta()
+    }
+
+    /// Runs one step of the background work, by the runtime's clock: positions, reopening, retention, eviction, the
+    /// retention of closed logs, and codec maintenance. If background threads run, it also replaces hung ones.
+    pub fn tick(&self) {
+        let (store, now) = (&self.inner, self.inner.now());
+        if self.inner.check_open().is_ok() {
+            store.background.replace_those_that_hang(store, now);
+            let _ = store.committer.pass(store, now, false);
+            store.reaper.step(store, now);
+            store.cold_walk.step(store, now);
+            store.maintenance.step(store, now);
+        }
+    }
+
+    /// Starts the threads for the background work. They run until [`close`](Self::close).
+    ///
+    /// # Errors
+    /// Fails when the system cannot create a thread.
+    pub fn start(&self) -> Result<()> {
+        self.inner.check_open()?;
+        self.inner.background.start(&self.inner)
+    }
+
+    /// Closes every log, writes every position exactly, and releases the directory. Idempotent.
+    ///
+    /// # Errors
+    /// Returns the first failure. Everything else is closed anyway.
+    pub fn close(&self) -> Result<()> {
+        let store = &self.inner;
+        if store.closed.swap(true, Ordering::SeqCst) {
+            return Ok(());
+        }
+        store.background.stop();
+        let logs = store.close_all();
+        let (_, positions) = store.committer.pass(store, store.now(), true);
+        store.lock.lock().take();
+        logs.and(positions)
+    }
+}
+
+impl Inner {
+    pub(super) fn now(&self) -> Duration {
+        self.runtime.clock().monotonic()
+    }
+
+    pub(super) fn check_open(&self) -> Result<()> {
+        if self.closed.load(Ordering::SeqCst) { Err(Error::Closed) } else { Ok(()) }
+    }
+
+    pub(super) fn count_error(&self, kind: &'static str) {
+        self.runtime.metrics().error("storage", kind);
+    }
+}
