@@ -1,0 +1,342 @@
+//! `Client`: sends requests to a broker, and has the routes for topics.
+
+use std::time::Duration;
+
+use hyper::{Method, StatusCode, header::RETRY_AFTER};
+use narad_core::units::secret::Secret;
+use percent_encoding::percent_decode_str;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+use url::Url;
+
+use super::{
+    ClientError, TlsFiles,
+    http::{self, Connections, Failure, Request, Response},
+    model::{Attach, Children, Directories, Groups, Schemas, Topic, TopicPage},
+};
+
+/// The server's address if none is given.
+pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:7942";
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that a request gets even with a shorter `--wait`. A healthy broker can need it when it is busy.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) type Result<T> = std::result::Result<T, ClientError>;
+
+/// What the client logs in with.
+#[derive(Debug, Clone)]
+pub(crate) enum Credentials {
+    /// A user and its password.
+    Password(String, Secret),
+    /// An API token.
+    Token(Secret),
+}
+
+/// A connection pool for one server. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Client {
+    pub(super) connections: Connections,
+    server: Url,
+    pub(super) credentials: Option<Credentials>,
+    /// How long to wait for an answer.
+    pub(crate) timeout: Duration,
+}
+
+impl Client {
+    /// Creates a client for the server at `address`: `HOST:PORT` or a URL. Does not connect yet.
+    pub(crate) fn new(address: &str, tls: &TlsFiles) -> Result<Self> {
+        let mut server = parse_server(address)?;
+        let tls = tls.config(server.scheme() == "https").map_err(ClientError::Tls)?;
+        let credentials = credentials_of(&mut server);
+        Ok(Self { connections: http::connections(tls), server, credentials, timeout: ANSWER_TIMEOUT })
+    }
+
+    /// Returns the client with these credentials.
+    pub(crate) fn with_credentials(self, credentials: Credentials) -> Self {
+        Self { credentials: Some(credentials), ..self }
+    }
+
+    /// Returns a client that gives up on an answer after the user's `--wait`, if there is one.
+    pub(crate) fn within(&self, wait: Option<Duration>) -> Self {
+        let timeout = wait.map_or(self.timeout, |wait| wait.clamp(SHORTEST_TIMEOUT, ANSWER_TIMEOUT));
+        Self { timeout, ..self.clone() }
+    }
+
+    /// Creates a topic with the fields of `topic`.
+    pub(crate) async fn create_topic(&self, topic: &impl Serialize) -> Result<Topic> {
+        let request = self.request(Method::POST, &["topics"])?.json(topic);
+        self.json(request).await
+    }
+
+    /// Returns the directories that belong to no topic.
+    pub(crate) async fn directories(&self) -> Result<Directories> {
+        self.json(self.request(Method::GET, &["directories"])?).await
+    }
+
+    /// Turns a directory without a topic into a topic.
+    pub(crate) async fn adopt(&self, directory: &str, settings: &impl Serialize) -> Result<Topic> {
+        let request = self.request(Method::POST, &["directories", directory, "adopt"])?.json(settings);
+        self.json(request).await
+    }
+
+    /// Returns one page of topics in name order. An empty token returns the first page.
+    async fn topics(&self, page_token: &str) -> Result<TopicPage> {
+        let request = self.request(Method::GET, &["topics"])?;
+        let request = request.query(&[("limit", "1000"), ("page_token", page_token)]);
+        self.json(request).await
+    }
+
+    /// Returns all topics in name order.
+    pub(crate) async fn all_topics(&self) -> Result<Vec<Topic>> {
+        let (mut topics, mut page_token) = (Vec::new(), String::new());
+        loop {
+            let page = self.topics(&page_token).await?;
+            topics.extend(page.topics);
+            // Stop if the server repeats a token, or this loop would never end.
+            if page.next_page_token.is_empty() || page.next_page_token == page_token {
+                return Ok(topics);
+            }
+            page_token = page.next_page_token;
+        }
+    }
+
+    /// Returns a topic with statistics of all its partitions, or only of `partition`.
+    pub(crate) async fn topic(&self, name: &str, partition: Option<u32>) -> Result<Topic> {
+        self.topic_of_group(name, partition, None).await
+    }
+
+    /// Like [`topic`](Self::topic), with the positions of a consumer group.
+    pub(crate) async fn topic_of_group(
+        &self,
+        name: &str,
+        partition: Option<u32>,
+        group: Option<&str>,
+    ) -> Result<Topic> {
+        let request = self.request(Method::GET, &["topics", name])?.query(&present(("partition", partition)));
+        self.json(request.query(&present(("group", group)))).await
+    }
+
+    /// Changes the fields of a topic that `change` has.
+    pub(crate) async fn edit_topic(&self, name: &str, change: &impl Serialize) -> Result<Topic> {
+        let request = self.request(Method::PATCH, &["topics", name])?.json(change);
+        self.json(request).await
+    }
+
+    /// Gives up the messages of partitions whose files are missing.
+    pub(crate) async fn accept_loss(&self, name: &str) -> Result<Topic> {
+        self.json(self.request(Method::POST, &["topics", name, "accept-loss"])?).await
+    }
+
+    /// Returns the versions of a topic's schema.
+    pub(crate) async fn schemas(&self, topic: &str) -> Result<Schemas> {
+        self.json(self.request(Method::GET, &["topics", topic, "schema"])?).await
+    }
+
+    /// Deletes a topic with all its messages.
+    pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
+        self.send(self.request(Method::DELETE, &["topics", name])?).await.map(drop)
+    }
+
+    /// Returns the consumer groups of a topic.
+    pub(crate) async fn groups(&self, topic: &str) -> Result<Groups> {
+        self.json(self.request(Method::GET, &["topics", topic, "groups"])?).await
+    }
+
+    /// Creates a consumer group that begins at `start`. Returns false if it is there already.
+    pub(crate) async fn create_group(&self, topic: &str, name: &str, start: Option<&str>) -> Result<bool> {
+        let start = start.map(|start| start.parse::<u64>().map_or_else(|_| start.into(), Value::from));
+        let request = self.request(Method::PUT, &["topics", topic, "groups", name])?;
+        let answer = self.send(request.json(&json!({ "start": start }))).await?;
+        Ok(answer.status == StatusCode::CREATED)
+    }
+
+    /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved.
+    pub(crate) async fn redrive(&self, topic: &str, to: Option<&str>, max: u64) -> Result<u64> {
+        #[derive(Deserialize)]
+        struct Moved {
+            moved: u64,
+        }
+        let body = json!({ "to": to, "max": max });
+        let request = self.request(Method::POST, &["topics", topic, "redrive"])?.json(&body);
+        self.json(request).await.map(|Moved { moved }| moved)
+    }
+
+    /// Makes a topic the child of another, and returns the parent.
+    pub(crate) async fn attach(&self, parent: &str, link: &Attach) -> Result<Topic> {
+        self.json(self.request(Method::POST, &["topics", parent, "children"])?.json(link)).await
+    }
+
+    /// Removes the link between a parent and a child topic.
+    pub(crate) async fn detach(&self, parent: &str, child: &str) -> Result<()> {
+        self.send(self.request(Method::DELETE, &["topics", parent, "children", child])?).await.map(drop)
+    }
+
+    /// Returns the children of a topic.
+    pub(crate) async fn children(&self, parent: &str) -> Result<Children> {
+        self.json(self.request(Method::GET, &["topics", parent, "children"])?).await
+    }
+
+    pub(super) fn request(&self, method: Method, path: &[&str]) -> Result<Request> {
+        // URLs drop these segments, so the request would go to another resource.
+        if let Some(name) = path.iter().find(|segment| ["", ".", ".."].contains(segment)) {
+            return Err(ClientError::TopicName((*name).to_owned()));
+        }
+        self.at(method, std::iter::once("v1").chain(path.iter().copied()))
+    }
+
+    /// Builds a request for a path outside `/v1`, such as `healthz`.
+    pub(super) fn outside_v1(&self, method: Method, name: &'static str) -> Result<Request> {
+        self.at(method, [name])
+    }
+
+    fn at<'a>(&self, method: Method, path: impl IntoIterator<Item = &'a str>) -> Result<Request> {
+        let mut url = self.server.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().extend(path);
+        }
+        let request = Request::new(&self.connections, method, url, self.timeout);
+        match &self.credentials {
+            Some(Credentials::Password(user, password)) => {
+                let password = password.expose_text().ok_or(ClientError::PasswordBytes)?;
+                Ok(request.basic_auth(user, password))
+            }
+            Some(Credentials::Token(token)) => request.bearer_auth(token),
+            None => Ok(request),
+        }
+    }
+
+    pub(super) async fn send(&self, request: Request) -> Result<Response> {
+        let response = request.send().await.map_err(|failure| self.failed(failure))?;
+        let status = response.status;
+        if status.is_success() {
+            return Ok(response);
+        }
+        let retry_after = response
+            .headers
+            .get(RETRY_AFTER)
+            .and_then(|value| value.to_str().ok()?.trim().parse().ok())
+            .map(Duration::from_secs);
+        let message = error_message(&String::from_utf8_lossy(&response.body), status);
+        Err(ClientError::Refused { status, message, retry_after })
+    }
+
+    pub(super) async fn json<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
+        let response = self.send(request).await?;
+        let (text, asked) = self.text(response)?;
+        serde_json::from_str(&text).map_err(|error| self.not_understood(asked, error.to_string()))
+    }
+
+    /// Returns the response's body and the requested path.
+    pub(super) fn text(&self, Response { body, path, .. }: Response) -> Result<(String, String)> {
+        match String::from_utf8(body.into()) {
+            Ok(text) => Ok((text, path)),
+            Err(_) => Err(self.not_understood(path, "it is not UTF-8".into())),
+        }
+    }
+
+    fn failed(&self, failure: Failure) -> ClientError {
+        let server = self.name();
+        match failure {
+            Failure::Invalid(reason) => ClientError::Request(reason),
+            Failure::Unreachable(reason) => ClientError::Unreachable { server, reason },
+            Failure::Untrusted(reason) => ClientError::Untrusted { server, reason },
+            Failure::Rejected(reason) => ClientError::Rejected { server, reason },
+            Failure::Lost(reason) => ClientError::Lost { server, reason },
+        }
+    }
+
+    pub(super) fn not_understood(&self, request: String, reason: String) -> ClientError {
+        ClientError::Answer { server: self.name(), request, reason }
+    }
+
+    /// Returns the server's address.
+    fn name(&self) -> String {
+        self.server.as_str().trim_end_matches('/').to_owned()
+    }
+}
+
+/// Parses `HOST:PORT`, `:PORT` or an `http` URL.
+fn parse_server(given: &str) -> Result<Url> {
+    let refuse = |reason: &str| ClientError::Address { given: given.to_owned(), reason: reason.to_owned() };
+    let full = match given {
+        url if url.contains("://") => url.to_owned(),
+        port if port.starts_with(':') => format!("http://127.0.0.1{port}"),
+        host => format!("http://{host}"),
+    };
+    let url = Url::parse(&full).map_err(|error| refuse(&error.to_string()))?;
+    match url.scheme() {
+        "http" | "https" if url.has_host() => Ok(url),
+        "http" | "https" => Err(refuse("no host in it")),
+        _ => Err(refuse("not an http URL")),
+    }
+}
+
+/// Builds a query parameter from an optional value.
+pub(super) fn present<T: Copy>((name, value): (&'static str, Option<T>)) -> Vec<(&'static str, T)> {
+    value.map(|value| (name, value)).into_iter().collect()
+}
+
+/// Returns the message of a refusal, or the meaning of the status if there is none.
+fn error_message(body: &str, status: StatusCode) -> String {
+    #[derive(Deserialize)]
+    struct Body {
+        error: String,
+    }
+    match serde_json::from_str::<Body>(body) {
+        Ok(body) => body.error,
+        Err(_) if body.trim().is_empty() => status.canonical_reason().unwrap_or("refused").to_lowercase(),
+        Err(_) => body.trim().chars().take(200).collect(),
+    }
+}
+
+/// Takes the user and the password out of a URL.
+fn credentials_of(server: &mut Url) -> Option<Credentials> {
+    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let (user, password) = (decoded(server.username()), decoded(server.password().unwrap_or_default()));
+    // These fail only for a URL without a host, which `parse_server` refuses.
+    _ = server.set_password(None);
+    _ = server.set_username("");
+    (!user.is_empty()).then(|| Credentials::Password(user, Secret::from(password)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_come_with_and_without_a_scheme() {
+        let parsed = |given| parse_server(given).unwrap().to_string();
+        assert_eq!(parsed("localhost:7942"), "http://localhost:7942/");
+        assert_eq!(parsed(":7942"), "http://127.0.0.1:7942/");
+        assert_eq!(parsed("[::1]:7942"), "http://[::1]:7942/");
+        assert_eq!(parsed("http://broker/narad"), "http://broker/narad");
+        for bad in ["ftp://broker", "http://", "a b", ""] {
+            assert!(matches!(parse_server(bad), Err(ClientError::Address { .. })), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn topic_names_are_escaped_in_paths() {
+        let client = Client::new("http://broker/base/", &TlsFiles::default()).unwrap();
+        let url = |name| client.request(Method::GET, &["topics", name]).unwrap().url().clone();
+        assert_eq!(url("a/b?c").as_str(), "http://broker/base/v1/topics/a%2Fb%3Fc");
+        assert!(matches!(client.request(Method::GET, &["topics", ".."]), Err(ClientError::TopicName(_))));
+    }
+
+    #[test]
+    fn credentials_in_the_address_are_not_shown() {
+        let client = Client::new("http://me:secr%40t@broker:1", &TlsFiles::default()).unwrap();
+        assert_eq!(client.name(), "http://broker:1");
+        let Some(Credentials::Password(user, password)) = client.credentials else { panic!("no password") };
+        assert_eq!((&*user, password.expose_text()), ("me", Some("secr@t")));
+    }
+
+    #[test]
+    fn a_refusal_is_told_in_the_servers_words() {
+        let status = StatusCode::NOT_FOUND;
+        assert_eq!(error_message(r#"{"error":"topic x does not exist"}"#, status), "topic x does not exist");
+        assert_eq!(error_message("", status), "not found");
+        assert_eq!(error_message("<html>", status), "<html>");
+    }
+}

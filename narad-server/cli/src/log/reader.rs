@@ -1,0 +1,117 @@
+//! Reads the files of a log with the codecs that they need.
+
+use std::{
+    borrow::Cow,
+    io,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use narad_core::{
+    disk::{Disk, DiskExt},
+    format::CodecNumber,
+    log::inspect::{Inspected, Summary, inspect},
+    plugin::{CodecSet, LogIdentity, PartitionId, PluginContext, PluginPlace, Registry, Visit},
+};
+
+use crate::error::CliError;
+
+/// Reads log files with those codecs of this build that need no configuration.
+pub(super) struct Reader<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) disk: Arc<dyn Disk>,
+}
+
+/// Read-only access to the files that plugins keep beside a log.
+#[derive(Debug)]
+struct Kept {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+}
+
+impl PluginPlace for Kept {
+    fn look(&self, visit: Visit<'_>) -> narad_core::Result<()> {
+        visit(&*self.disk, &self.dir)
+    }
+
+    fn change(&self, _: Visit<'_>) -> narad_core::Result<()> {
+        let reason = format!("{} is only looked at", self.dir.display());
+        Err(narad_core::Error::InvalidArgument { name: "plugin file", reason })
+    }
+}
+
+/// Why a walk through a log ended early.
+#[derive(Debug)]
+pub(super) enum WalkError {
+    /// The files could not be read.
+    Look(narad_core::Error),
+    /// The visitor returned an error.
+    Visit(io::Error),
+}
+
+impl WalkError {
+    pub(super) fn in_dir(self, dir: &Path) -> CliError {
+        match self {
+            Self::Look(error) => CliError::CannotLook { dir: dir.to_owned(), reason: error.to_string() },
+            Self::Visit(error) => CliError::Output(error),
+        }
+    }
+}
+
+/// Identifies the log at `dir`: a partition according to its topic's marker, or else a log that stands alone. Frames
+/// may be bound to this identity.
+fn identity_of(disk: &dyn Disk, dir: &Path) -> LogIdentity {
+    let partition = || {
+        let number = dir.file_name()?.to_str()?.strip_prefix('p')?.parse().ok()?;
+        let topic = dir.parent()?;
+        let marker = disk.read_small(&topic.join("incarnation"), 64).ok()?;
+        let incarnation = str::from_utf8(&marker).ok()?.trim_end().parse().ok()?;
+        Some(LogIdentity::partition(topic.file_name()?.to_str()?, incarnation, PartitionId(number)))
+    };
+    partition().unwrap_or_else(|| LogIdentity::named(dir.display().to_string()))
+}
+
+impl Reader<'_> {
+    /// Returns the codecs for the partition at `dir`, with access to their files in the topic's directory.
+    fn codecs(&self, dir: &Path, identity: &LogIdentity) -> narad_core::Result<CodecSet> {
+        let mut context = PluginContext::new(identity.clone());
+        if let Some(topic) = dir.parent() {
+            context =
+                context.in_place(Arc::new(Kept { disk: Arc::clone(&self.disk), dir: topic.join("plugins") }));
+        }
+        self.registry
+            .readable_codecs(&context)
+            .map_err(|error| narad_core::Error::InvalidArgument { name: "codec", reason: error.to_string() })
+    }
+
+    /// Visits everything in the partition at `dir` in offset order. Stops if `visit` fails.
+    pub(super) fn walk(
+        &self,
+        dir: &Path,
+        visit: &mut dyn FnMut(Inspected<'_>) -> io::Result<()>,
+    ) -> Result<Summary, WalkError> {
+        let identity = identity_of(&*self.disk, dir);
+        let codecs = self.codecs(dir, &identity).map_err(WalkError::Look)?;
+        let mut gave_up = None;
+        let summary = inspect(&*self.disk, dir, &identity, &codecs, &mut |found| match visit(found) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(error) => {
+                gave_up = Some(error);
+                ControlFlow::Break(())
+            }
+        });
+        match gave_up {
+            Some(error) => Err(WalkError::Visit(error)),
+            None => summary.map_err(WalkError::Look),
+        }
+    }
+
+    /// Returns a codec's name, or its number if this build does not have it.
+    pub(super) fn codec_name(&self, number: CodecNumber) -> Cow<'_, str> {
+        match self.registry.plugins().find(|plugin| plugin.number == Some(number)) {
+            Some(codec) => codec.name.into(),
+            None => number.to_string().into(),
+        }
+    }
+}
