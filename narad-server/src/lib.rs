@@ -17,18 +17,12 @@
 //! | [`serve`] | this one | a running server: open, listen, shut down |
 //! | [`cli`] | this one, narad-cli | the command `narad` |
 
+pub mod broker;
 pub mod command;
 pub mod config;
 pub mod serve;
 mod stock_plugins;
-
-/// The use cases, from narad-broker, and the default plugins.
-pub mod broker {
-    #[doc(inline)]
-    pub use narad_broker::*;
-
-    pub use crate::stock_plugins::default_plugins;
-}
+pub mod telemetry;
 
 pub use command as cli;
 pub use narad_broker::security;
@@ -37,17 +31,6 @@ pub use narad_http as http;
 pub use narad_meta as meta;
 pub use narad_produce_log as produce_log;
 pub use narad_queue::{fanout, leases as queue};
-
-/// The log output and the export to a collector, from narad-telemetry.
-pub mod telemetry {
-    #[doc(inline)]
-    pub use narad_telemetry::*;
-
-    /// Starts the log and the export with the settings in `config`. See [`narad_telemetry::start`].
-    pub fn start(config: &crate::config::Config) -> Telemetry {
-        narad_telemetry::start(&config.log, &config.telemetry, &config.node.id)
-    }
-}
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/plugins.md")]

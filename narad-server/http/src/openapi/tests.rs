@@ -1,5 +1,7 @@
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::*;
 
 /// Calls `each` with the method and path of every operation, and with its description.

@@ -1,7 +1,10 @@
+use std::collections::HashSet;
+
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
-use super::*;
+use super::{comparison::mentions, *};
+use crate::Schema;
 
 fn check_values(old: &Value, new: &Value) -> Outcome {
     let schema =

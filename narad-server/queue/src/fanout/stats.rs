@@ -1,0 +1,43 @@
+//! What the fan-out reports about a link, such as how far its child is behind.
+
+use std::sync::Arc;
+
+use narad_core::plugin::PartitionId;
+
+/// The messages that a child has not received yet, including delayed ones that are not due.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Lag {
+    /// Messages committed to the parent and not yet copied, summed over the partitions where this is known.
+    pub messages: u64,
+    /// True if the count is known for every partition.
+    pub complete: bool,
+}
+
+/// Statistics of one link since the process started.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct LinkStats {
+    /// The parent.
+    pub parent: Arc<str>,
+    /// The child.
+    pub child: Arc<str>,
+    /// Messages copied, including repeats.
+    pub committed: u64,
+    /// Messages that the child never receives, because retention deleted them first or they could not be read.
+    pub dropped: u64,
+    /// One entry for each partition of the parent.
+    pub partitions: Vec<PartitionLag>,
+}
+
+/// The messages of one partition that a child has not received yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionLag {
+    /// The parent's partition.
+    pub partition: PartitionId,
+    /// Messages committed and not yet copied; `None` if the log would have to be opened to count them.
+    pub messages: Option<u64>,
+    /// How long the first of them has been due, in seconds.
+    pub due_seconds: u64,
+}

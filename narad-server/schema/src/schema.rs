@@ -1,0 +1,172 @@
+//! `Schema`: parses and compiles a JSON Schema, within limits on its size.
+
+use std::sync::Arc;
+
+use jsonschema::{Draft, PatternOptions, Validator};
+use serde_json::Value;
+
+use crate::{Incompatible, compat, cost::Cost, nesting::parse};
+
+/// The largest text of a schema, in bytes.
+pub const MAX_SCHEMA_BYTES: usize = 64 << 10;
+/// The deepest nesting of objects and arrays, in a schema and in a payload that is checked.
+pub const MAX_DEPTH: usize = 256;
+/// The most regular expressions in a schema.
+pub(crate) const MAX_PATTERNS: usize = 64;
+/// The largest compiled regular expression, and the largest cache of a running one, in bytes.
+pub(crate) const MAX_PATTERN_BYTES: usize = 256 << 10;
+/// The most characters that an error quotes of a text.
+const MAX_QUOTE: usize = 300;
+
+/// A schema that a topic may have.
+#[derive(Debug, Clone)]
+pub struct Schema {
+    pub(crate) text: Arc<str>,
+    pub(crate) value: Arc<Value>,
+    pub(crate) draft: Draft,
+    pub(crate) cost: Cost,
+}
+
+/// Why a topic cannot have a schema.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SchemaError(String);
+
+impl SchemaError {
+    pub(crate) fn new(reason: impl Into<String>) -> Self {
+        Self(reason.into())
+    }
+}
+
+impl Schema {
+    /// Parses and checks a schema. This takes milliseconds if it is large: do not call it on an async thread.
+    ///
+    /// # Errors
+    /// The text is not JSON, or not a schema of a known draft. The schema refers to something outside itself, has a
+    /// regular expression that could backtrack, or exceeds a limit.
+    pub fn new(text: &str) -> Result<Self, SchemaError> {
+        if text.len() > MAX_SCHEMA_BYTES {
+            let reason = format!("{} bytes; at most {MAX_SCHEMA_BYTES} are taken", text.len());
+            return Err(SchemaError(reason));
+        }
+        let (value, _) = parse(text.as_bytes(), MAX_DEPTH).map_err(SchemaError)?;
+        if !matches!(value, Value::Object(_) | Value::Bool(_)) {
+            return Err(SchemaError::new("a JSON Schema is an object, true or false"));
+        }
+        let draft = draft_of(&value)?;
+        let cost = Cost::of(&value, draft)?;
+        let schema = Self { text: text.into(), value: Arc::new(value), draft, cost };
+        schema.compiled()?;
+        Ok(schema)
+    }
+
+    /// The text that [`new`](Self::new) was given.
+    pub fn text(&self) -> &Arc<str> {
+        &self.text
+    }
+
+    /// Returns true if both say the same, apart from white space and the order of fields.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.value == other.value
+    }
+
+    /// Checks that this schema takes every document that `current` takes. `docs/http-api.md` states the rule.
+    ///
+    /// # Errors
+    /// The first place in this schema that takes less, or might take less.
+    pub fn check_successor_of(&self, current: &Self) -> Result<(), Incompatible> {
+        compat::check(current, self)
+    }
+
+    pub(crate) fn compiled(&self) -> Result<Validator, SchemaError> {
+        compile(&self.value, self.draft)
+    }
+}
+
+fn draft_of(value: &Value) -> Result<Draft, SchemaError> {
+    let Some(named) = value.get("$schema") else { return Ok(Draft::Draft202012) };
+    let known = named.as_str().map(|uri| match uri.trim_end_matches('#') {
+        "http://json-schema.org/draft-04/schema" => Some(Draft::Draft4),
+        "http://json-schema.org/draft-06/schema" => Some(Draft::Draft6),
+        "http://json-schema.org/draft-07/schema" => Some(Draft::Draft7),
+        "https://json-schema.org/draft/2019-09/schema" => Some(Draft::Draft201909),
+        "https://json-schema.org/draft/2020-12/schema" => Some(Draft::Draft202012),
+        _ => None,
+    });
+    known.flatten().ok_or_else(|| {
+        let reason = "$schema: draft 4, 6, 7, 2019-09 or 2020-12 of json-schema.org is expected, not";
+        SchemaError(format!("{reason} {}", quoted(&named.to_string())))
+    })
+}
+
+pub(crate) fn compile(value: &Value, draft: Draft) -> Result<Validator, SchemaError> {
+    let expressions = PatternOptions::regex().size_limit(MAX_PATTERN_BYTES).dfa_size_limit(MAX_PATTERN_BYTES);
+    let built =
+        jsonschema::options().offline().with_draft(draft).with_pattern_options(expressions).build(value);
+    built.map_err(|error| {
+        let (place, reason) = (error.instance_path().to_string(), error.to_string());
+        SchemaError(if place.is_empty() { quoted(&reason) } else { format!("{place}: {}", quoted(&reason)) })
+    })
+}
+
+/// Shortens `text` if it is long, as a text from a client can be.
+pub(crate) fn quoted(text: &str) -> String {
+    match text.char_indices().nth(MAX_QUOTE) {
+        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schemas_of_every_draft_are_taken() {
+        for text in [
+            "true",
+            "{}",
+            r##"{"type":"object","properties":{"a":{"$ref":"#/$defs/b"}},"$defs":{"b":{"type":"integer"}}}"##,
+            r#"{"$schema":"http://json-schema.org/draft-04/schema#","minimum":1,"exclusiveMinimum":true}"#,
+            r##"{"$schema":"http://json-schema.org/draft-07/schema#","definitions":{"a":{}},"$ref":"#/definitions/a"}"##,
+            r#"{"$id":"https://example.org/a","$ref":"https://example.org/a#/$defs/x","$defs":{"x":true}}"#,
+            r##"{"properties":{"left":{"$ref":"#"},"right":{"$ref":"#"},"$ref":{"type":"string"}}}"##,
+        ] {
+            assert!(Schema::new(text).is_ok(), "{text}: {:?}", Schema::new(text).err());
+        }
+    }
+
+    #[test]
+    fn what_is_no_schema_for_a_topic_is_named() {
+        let deep = format!("{}true{}", r#"{"not":"#.repeat(300), "}".repeat(300));
+        let long = format!(r#"{{"title":"{}"}}"#, "x".repeat(MAX_SCHEMA_BYTES));
+        let patterns: Vec<_> =
+            (0..=MAX_PATTERNS).map(|number| format!(r#"{{"pattern":"{number}"}}"#)).collect();
+        let patterns = format!(r#"{{"anyOf":[{}]}}"#, patterns.join(","));
+        for (text, name) in [
+            ("\"{}\"", "object"),
+            ("{", "JSON"),
+            (r#"{"type":"strin"}"#, "/type"),
+            (r#"{"properties":{"a":{"minimum":"1"}}}"#, "/properties/a/minimum"),
+            (r#"{"$ref":"http://example.org/x.json"}"#, "http://example.org/x.json"),
+            (r#"{"$defs":{"unused":{"$ref":"file:///etc/passwd"}}}"#, "/etc/passwd"),
+            (r#"{"items":{"$ref":"other.json#/a"}}"#, "other.json#/a"),
+            (r##"{"$ref":"#/$defs/none"}"##, "/$defs/none"),
+            (r##"{"$ref":"#"}"##, "itself"),
+            (r##"{"$defs":{"a":{"allOf":[{"$ref":"#/$defs/a"}]}},"$ref":"#/$defs/a"}"##, "itself"),
+            (r##"{"$defs":{"x":{"$anchor":"x"}},"$ref":"#x"}"##, "pointer"),
+            (r##"{"$dynamicRef":"#x"}"##, "$dynamicRef"),
+            (r#"{"items":{"$id":"https://example.org/b"}}"#, "$id"),
+            (r#"{"$schema":"http://example.org/meta"}"#, "http://example.org/meta"),
+            (r#"{"pattern":"(?=a)"}"#, "/pattern"),
+            (r#"{"pattern":"(a{1000}){1000}"}"#, "/pattern"),
+            (&deep, "256"),
+            (&long, "65536"),
+            (&patterns, "64"),
+        ] {
+            let error = Schema::new(text).unwrap_err().to_string();
+            assert!(error.contains(name), "{text:.80}: {error}");
+            assert!(error.len() < 1000, "{error}");
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Why a server could not start or had to stop.
+
+use std::{io, path::PathBuf};
+
+use narad_broker::{BrokerError, front_end::ListenError};
+
+use super::BucketError;
+use crate::config::ConfigErrors;
+
+/// Why the server did not start, or did not shut down cleanly.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// The settings cannot be used.
+    #[error(transparent)]
+    Config(#[from] ConfigErrors),
+    /// A configured plugin is unknown or cannot be built, or two plugins claim the same name. Nothing was opened.
+    #[error(transparent)]
+    Plugins(#[from] narad_core::plugin::RegistryError),
+    /// The data directory is in use or cannot be used.
+    #[error("cannot open the data directory: {}", why_not_open(.0))]
+    Open(#[source] BrokerError),
+    /// The data directory is a copy of a bucket, and no bucket is given. The copy may lack files.
+    #[error("{} is a copy of a bucket and can lack files: start it with --bucket. If a download or a restore was interrupted, delete it and repeat that", .0.display())]
+    IsCopy(PathBuf),
+    /// The bucket cannot be used.
+    #[error("cannot use the bucket: {0}")]
+    Bucket(#[from] BucketError),
+    /// Two front ends have the same name.
+    #[error("there are two front ends with the name {0}")]
+    SameName(String),
+    /// The files for TLS cannot be used.
+    #[error(transparent)]
+    Tls(#[from] narad_http::TlsError),
+    /// A front end cannot listen on its address.
+    #[error("{front_end}: {source}{}", way_out(front_end, source))]
+    Listen {
+        /// The name of the front end.
+        front_end: String,
+        /// What is wrong with the address.
+        source: ListenError,
+    },
+    /// The first user could not be created.
+    #[error("cannot make the first user: {0}")]
+    FirstUser(#[source] BrokerError),
+    /// The signal handlers could not be installed.
+    #[error("cannot listen to signals: {0}")]
+    Signals(#[source] io::Error),
+    /// Another broker has taken the bucket over, and this program could not be started again.
+    #[error("another broker has taken the bucket over, and this one cannot start again: {0}")]
+    StartOver(#[source] io::Error),
+    /// Something could not be closed. All acknowledged messages are on disk nevertheless.
+    #[error("could not close everything: {0}")]
+    Close(#[source] BrokerError),
+}
+
+/// Reports a directory in use without calling it a storage failure.
+fn why_not_open(error: &BrokerError) -> String {
+    match error {
+        BrokerError::Storage(locked @ narad_core::Error::Locked { .. }) => locked.to_string(),
+        other => other.to_string(),
+    }
+}
+
+/// Says what to do if the address of the API is taken.
+fn way_out(front_end: &str, error: &ListenError) -> &'static str {
+    match error {
+        ListenError::Taken { source, .. }
+            if front_end == "http" && source.kind() == io::ErrorKind::AddrInUse =>
+        {
+            "; another narad may be running there: stop it, or give another address with --addr HOST:PORT"
+        }
+        _ => "",
+    }
+}

@@ -1,0 +1,121 @@
+//! Runs a server as a process, from reading the settings to the shutdown.
+
+use std::{
+    env,
+    io::{self, IsTerminal, Write},
+    os::unix::process::CommandExt,
+    process::Command,
+    time::Duration,
+};
+
+use narad_broker::{check_plugins, security::Access};
+use narad_core::units::secret::Secret;
+use tokio::time::Instant;
+
+use super::{Builder, ServeError, Server, limits, service_manager, signals};
+use crate::{
+    config::{self, Overrides},
+    telemetry,
+};
+
+/// How long a shutdown waits for the telemetry collector.
+const FLUSH: Duration = Duration::from_secs(5);
+
+/// Runs the server until SIGTERM or SIGINT. Once it listens, it writes a line to standard error: `listening on
+/// http://HOST:PORT`, or `https://` with TLS. Each other front end has a line `NAME: listening on HOST:PORT`.
+///
+/// If the shutdown cannot write everything to disk, this is logged and is not an error: all acknowledged messages are
+/// there.
+///
+/// # Errors
+/// The server could not start.
+pub async fn run(overrides: Overrides) -> Result<(), ServeError> {
+    Builder::new()?.run(overrides).await
+}
+
+/// Replaces this process with a new one that starts as a standby. Returns only if that fails.
+fn start_over() -> ServeError {
+    tracing::warn!("another broker has taken the bucket over; starting again as a standby");
+    let arguments =
+        env::args_os().skip(1).filter(|argument| argument != "--take-over" && argument != "--standby");
+    let error = match env::current_exe() {
+        Ok(program) => Command::new(program).args(arguments).arg("--standby").exec(),
+        Err(error) => error,
+    };
+    ServeError::StartOver(error)
+}
+
+/// Says where the generated password of the first user is. Only a terminal shows the password itself, because other
+/// output is kept in logs. Written directly, because the log level might suppress it.
+async fn tell_password(server: &Server) {
+    if server.broker().access() != Access::Users {
+        return;
+    }
+    let mut stderr = io::stderr();
+    if stderr.is_terminal()
+        && let Some(password) = server.generated_password().and_then(Secret::expose_text)
+    {
+        let _ = writeln!(stderr, "admin password: {password}");
+    }
+    if let Some(file) = server.broker().password_file().await {
+        let _ = writeln!(stderr, "the password of admin is in {} until you change it", file.display());
+    }
+}
+
+pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<(), ServeError> {
+    let settings = config::read(&overrides, config::environment()?, |storage| {
+        check_plugins(builder.registry(), storage)
+    })?;
+    let config = settings.config;
+    let mut telemetry = telemetry::start(&config);
+    let grace = config.http.shutdown_grace.0;
+    for name in settings.strangers {
+        tracing::warn!(%name, "this environment variable is no setting of this version, and is ignored");
+    }
+    limits::raise_descriptors();
+    let mut signals = signals::Signals::new().map_err(ServeError::Signals)?;
+    service_manager::feed_watchdog();
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this is a development build: it is slow. For production, build with `--profile dist`"
+        );
+    }
+    if config.security.access(config.dev) == Access::Anybody {
+        tracing::warn!(addr = %config.http.addr, "security is off: every client of the API may do everything");
+    }
+    let has_bucket = config.bucket.url.is_some();
+    let scheme = if config.http.tls_cert_file.is_some() { "https" } else { "http" };
+    let server = tokio::select! {
+        server = builder.start(config) => server?,
+        // A standby can wait for days.
+        signal = signals.first(), if has_bucket => {
+            tracing::info!(signal, "ended before it was active");
+            return Ok(());
+        }
+    };
+    telemetry.send_series(server.series());
+    tell_password(&server).await;
+    // `eprintln` would panic if standard error cannot be written, for example to a file on a full disk.
+    let _ = writeln!(io::stderr(), "listening on {scheme}://{}", server.addr());
+    for (name, addr) in server.front_ends().skip(1) {
+        let _ = writeln!(io::stderr(), "{name}: listening on {addr}");
+    }
+    service_manager::serves();
+    tokio::select! {
+        signal = signals.first() => tracing::info!(signal, "shutting down"),
+        () = server.replaced() => return Err(start_over()),
+    }
+    service_manager::stops(grace);
+    let end = Instant::now() + grace;
+    match server.shutdown().await {
+        Ok(()) => tracing::info!("ended"),
+        // This is not a failure of the process. For example, a full disk may prevent saving exact positions, and the
+        // next start recovers them.
+        Err(error) => {
+            tracing::error!(%error, "ended without making everything exact on disk; the next start recovers it");
+        }
+    }
+    // Use the rest of the grace period, but not more than a working collector needs.
+    telemetry.shutdown(end.min(Instant::now() + FLUSH)).await;
+    Ok(())
+}

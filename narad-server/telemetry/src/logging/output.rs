@@ -1,0 +1,84 @@
+//! Builds the layer that writes the log, and reports repeated lines at intervals.
+
+use std::{
+    io::{self, IsTerminal},
+    sync::Arc,
+    time::Instant,
+};
+
+use tracing::{Level, Subscriber};
+use tracing_subscriber::{
+    Layer,
+    filter::Targets,
+    fmt::format::{Format, JsonFields},
+    registry::LookupSpan,
+};
+
+use super::{
+    lines::Lines,
+    steady::{PERIOD, SUMMARY_TARGET, Steady},
+};
+use crate::settings::{Log, LogFormat};
+
+/// The module that writes the audit lines.
+const AUDIT_TARGET: &str = "narad_security::audit";
+
+/// Creates the layer that writes log lines, and the handle on the repeats it suppresses.
+pub(crate) fn layer<S>(settings: &Log) -> (Box<dyn Layer<S> + Send + Sync>, Arc<dyn Repeated>)
+where
+    S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
+{
+    // The configuration was validated, so the filter parses.
+    let mut filter: Targets = settings.level.parse().unwrap_or_default();
+    // A quieter log keeps its audit lines. Only `off` removes them.
+    if filter.would_enable(AUDIT_TARGET, &Level::ERROR) {
+        filter = filter.with_target(AUDIT_TARGET, Level::INFO);
+    }
+    let (steady, format) = (Arc::<Steady>::default(), settings.format);
+    let lines = tracing_subscriber::fmt::layer()
+        .with_writer(io::stderr)
+        .with_ansi(io::stderr().is_terminal())
+        // If a line cannot be written, because the disk is full or the reader is gone, it is lost. Reporting that on
+        // standard error would panic in the middle of the code that logs.
+        .log_internal_errors(false);
+    let remembered = Arc::clone(&steady);
+    let layer = match format {
+        LogFormat::Json => {
+            let inner = Format::default().json().flatten_event(true);
+            lines.fmt_fields(JsonFields::new()).event_format(Lines { inner, format, steady }).boxed()
+        }
+        LogFormat::Text => lines.event_format(Lines { inner: Format::default(), format, steady }).boxed(),
+    };
+    (layer.with_filter(filter).boxed(), remembered)
+}
+
+/// Reports suppressed log messages that were not reported otherwise.
+pub(crate) trait Repeated: Send + Sync {
+    /// Writes a line for each message that was suppressed and has not recurred for a while.
+    fn say(&self);
+}
+
+impl Repeated for Steady {
+    fn say(&self) {
+        for left in self.take_ended(Instant::now()) {
+            let (times, place, what) = (left.times, left.target, left.message);
+            // Use the original level: below WARN, readers of the original messages might not see this one.
+            if left.is_error {
+                tracing::error!(target: SUMMARY_TARGET, path = %format!("{place}: {what}"), times, "said again, and left out of the log");
+            } else {
+                tracing::warn!(target: SUMMARY_TARGET, path = %format!("{place}: {what}"), times, "said again, and left out of the log");
+            }
+        }
+    }
+}
+
+/// Reports suppressed messages for as long as the process runs.
+pub(crate) fn keep_saying(repeated: Arc<dyn Repeated>) {
+    tokio::spawn(async move {
+        let mut ticks = tokio::time::interval(PERIOD / 6);
+        loop {
+            ticks.tick().await;
+            repeated.say();
+        }
+    });
+}

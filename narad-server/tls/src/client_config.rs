@@ -1,0 +1,51 @@
+//! Builds the TLS configuration of a client.
+
+use std::{fmt::Display, fs, path::Path, sync::Arc};
+
+use rustls::{ClientConfig, RootCertStore, crypto::ring};
+
+use crate::{authorities, certificates, private_key};
+
+/// Whose certificates a client trusts.
+#[derive(Debug, Clone, Copy)]
+pub enum Trust<'a> {
+    /// Nobody's. For connections without TLS.
+    Nobody,
+    /// Those of the system's authorities.
+    System,
+    /// Those of the authorities in this file.
+    File(&'a Path),
+}
+
+/// Returns the settings of a client. `identity` is a file with the client's certificate and its key.
+///
+/// # Errors
+/// Names the file, and what is wrong with it.
+pub fn client(trust: Trust<'_>, identity: Option<&Path>) -> Result<ClientConfig, String> {
+    let roots = match trust {
+        Trust::Nobody => RootCertStore::empty(),
+        Trust::System => {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            roots
+        }
+        Trust::File(path) => authorities(&read(path)?).map_err(|error| of(path, error))?,
+    };
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots);
+    let Some(path) = identity else { return Ok(builder.with_no_client_auth()) };
+    let pem = read(path)?;
+    let own = certificates(&pem).and_then(|chain| Ok((chain, private_key(&pem)?)));
+    let (chain, key) = own.map_err(|error| of(path, error))?;
+    builder.with_client_auth_cert(chain, key).map_err(|error| of(path, error))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    fs::read(path).map_err(|error| of(path, error))
+}
+
+fn of(path: &Path, error: impl Display) -> String {
+    format!("{}: {error}", path.display())
+}
