@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use narad_core::format::{Header, Headers, Record};
 use narad_meta::{Action, GivenSettings, Topic, TopicSettings};
-use narad_produce_log::{Staged, placement};
+use narad_produce_log::{Staged, partitioner};
 use narad_queue::{
     headers::PREFIX,
     leases::{DeadLetter, DeadLetters, Receipt},
@@ -208,7 +208,7 @@ pub(crate) fn restage<'h>(
     let partitions = target.topic.settings.partitions;
     let partition = match &*record.key {
         [] => target.life.next_partition(partitions),
-        key => placement::of_key(key, partitions),
+        key => partitioner::of_key(key, partitions),
     };
     Ok(Staged {
         created_at_ms: record.created_at_ms,

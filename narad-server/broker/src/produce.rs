@@ -11,7 +11,7 @@ use narad_core::{
 };
 use narad_meta::{MAX_DELAY_MS, TopicChange, TopicSettings};
 use narad_produce_log::{
-    ProduceLogError, Staged, placement,
+    ProduceLogError, Staged, partitioner,
     spans::{self, Operation},
 };
 use tracing::Instrument;
@@ -256,7 +256,7 @@ fn stage(
     let partition = match partition {
         Some(partition) => check_partition(partition, partitions)?,
         None if key.is_empty() => **turn,
-        None => placement::of_key(&key, partitions),
+        None => partitioner::of_key(&key, partitions),
     };
     let headers = headers::with_delivery(headers::with_trace(headers, trace), deliver_at);
     Ok(Staged { pinned, ..entry.staged(partition, key, payload, headers)? })

@@ -29,9 +29,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Staged,
+    destination::Route,
     lane::Pending,
     partitions::{Lookup, Partitions},
-    route::Route,
 };
 
 const FILES: [&str; 2] = ["committed-0", "committed-1"];

@@ -26,13 +26,13 @@ use tokio::{
 
 use crate::{
     backlog::Backlog,
+    destination::{self, Route, Routes},
     direct::Direct,
     failing::{Failing, later, siblings},
     job::{self, Context, End, Report},
     lane::{Lane, Pending},
     progress::Progress,
     reads::Reads,
-    route::{self, Route, Routes},
 };
 
 /// Limits of one read of the produce log.
@@ -342,7 +342,7 @@ impl Dispatcher {
 
     /// Puts a record into its partition's lane.
     fn accept(&mut self, record: Record, now: Instant) {
-        let address = route::decode(&record.key);
+        let address = destination::decode(&record.key);
         let route = address.as_ref().and_then(|address| self.routes.of(address));
         let Some((address, route)) = address.zip(route) else {
             return self.lose_up_to(record.offset.saturating_add(1));

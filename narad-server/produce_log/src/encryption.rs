@@ -8,10 +8,10 @@ use narad_core::{Error, store::TopicSpec};
 
 use crate::{
     ProduceLogOptions,
+    destination::Route,
     job::{End, Report, lose, put_back},
     lane::Pending,
     partitions::{Lookup, Partitions},
-    route::Route,
 };
 
 /// What became of the records of one commit.

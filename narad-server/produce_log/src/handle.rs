@@ -31,6 +31,7 @@ use crate::{
     checkpoint::CheckpointFile,
     checkpoint_task::CheckpointTask,
     commit_notes::CommitNotes,
+    destination,
     direct::{Direct, Handover, Tried},
     dispatcher::Dispatcher,
     encryption,
@@ -38,7 +39,7 @@ use crate::{
     job::Context,
     partitions::Partitions,
     retention::DoneSegments,
-    route, spans,
+    spans,
     trace_contexts::TraceContexts,
     unfinished::Unfinished,
 };
@@ -172,7 +173,7 @@ impl ProduceLog {
         if messages.is_empty() {
             return Ok(());
         }
-        let bytes: usize = messages.iter().map(route::stored_len).sum();
+        let bytes: usize = messages.iter().map(destination::stored_len).sum();
         let wait_until = Instant::now().checked_add(inner.options.produce_wait).unwrap_or_else(Instant::now);
         let room =
             timeout_at(wait_until, inner.room_for(bytes)).await.map_err(|_| ProduceLogError::Full)??;
@@ -396,7 +397,7 @@ fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, ProduceLogErro
     let mut batch = Batch::with_room(messages.len(), bytes);
     let mut field = Vec::new();
     for message in messages {
-        route::encode(message, &mut field).ok_or_else(|| {
+        destination::encode(message, &mut field).ok_or_else(|| {
             let reason = format!("{} bytes do not fit the produce log", message.topic.len());
             ProduceLogError::Failed(Error::InvalidArgument { name: "topic", reason })
         })?;

@@ -14,10 +14,10 @@ use tracing::{Instrument, Span};
 use crate::{
     ProduceLogOptions,
     commit_notes::CommitNotes,
+    destination::{self, Route},
     encryption,
     lane::{Pending, Work},
     partitions::{Lookup, Partitions, on_log},
-    route::{self, Route},
     spans::{self, Operation},
     trace_contexts::TraceContexts,
 };
@@ -121,7 +121,7 @@ async fn reread(
         for record in read.records.into_iter().filter(|record| record.offset < reached) {
             lose(expected..record.offset, report);
             expected = record.offset.saturating_add(1);
-            match route::decode(&record.key) {
+            match destination::decode(&record.key) {
                 Some(address) => {
                     let pending = Pending::new(address, record);
                     cost += pending.cost();

@@ -17,8 +17,8 @@ use narad_core::{
     store::TopicSpec,
 };
 use narad_produce_log::{
+    partitioner,
     partitions::{Lookup, on_log, with_open_log},
-    placement,
 };
 
 use super::{
@@ -298,7 +298,7 @@ impl Copy<'_> {
     fn place(&self, key: &[u8], partitions: u32) -> PartitionId {
         match key {
             [] => PartitionId(self.partition.0.checked_rem(partitions).unwrap_or(0)),
-            key => placement::of_key(key, partitions),
+            key => partitioner::of_key(key, partitions),
         }
     }
 

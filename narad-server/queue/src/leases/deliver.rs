@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_core::format::{Headers, Record};
-use narad_produce_log::placement;
+use narad_produce_log::partitioner;
 
 use super::{Receipt, shared::Shared, topic::State};
 use crate::headers::{DELIVER_AT, GROUP, own};
@@ -31,7 +31,7 @@ impl State {
             None
         } else if ordered
             && !record.key.is_empty()
-            && !queue.keep_order(offset, nonce, placement::hash(&record.key)).ok()?
+            && !queue.keep_order(offset, nonce, partitioner::hash(&record.key)).ok()?
         {
             None
         } else if let Some(due) = due.filter(|&due| due > shared.unix_ms()) {

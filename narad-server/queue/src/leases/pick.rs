@@ -8,7 +8,7 @@ use narad_core::{
     log::Log,
     plugin::PartitionId,
 };
-use narad_produce_log::placement;
+use narad_produce_log::partitioner;
 
 use super::{
     Delivery, QueueError, QueueTopic, Queues, Receipt,
@@ -24,7 +24,7 @@ impl State {
         let (is_ours, due) = self.read(&record.headers);
         let is_ordered = self.topic.ordered && !record.key.is_empty();
         let Some(queue) = self.queue(lease.partition) else { return false };
-        let before = is_ordered.then(|| queue.first_of_key(placement::hash(&record.key))).flatten();
+        let before = is_ordered.then(|| queue.first_of_key(partitioner::hash(&record.key))).flatten();
         let is_next = before.is_none_or(|before| {
             before >= lease.offset || picked.iter().any(|one| one.receipt.offset == before)
         });
