@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, ops::Range};
 use bytes::Bytes;
 use narad_core::{
     format::{CodecNumber, FRAME_MAGIC, FrameHeader, HEADER_LEN, Offset, Record, split_records},
-    plugin::{FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::FrameContext,
 };
 
 use crate::{directory::Directory, watch};

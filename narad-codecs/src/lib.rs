@@ -8,7 +8,7 @@
 //! A log can hold frames of both: the header of a frame names its codec. [`register`] adds them to a [`Registry`]:
 //!
 //! ```
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //! use serde_json::json;
 //!
 //! let mut registry = Registry::new();

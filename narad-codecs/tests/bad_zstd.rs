@@ -4,7 +4,8 @@
 use narad_codecs::{Zstd, ZstdError};
 use narad_core::{
     format::Offset,
-    plugin::{Codec, FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext},
 };
 
 const MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];

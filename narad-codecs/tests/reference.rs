@@ -6,7 +6,8 @@
 use narad_codecs::{None, Zstd};
 use narad_core::{
     format::{FrameHeader, HEADER_LEN, StoredCodec, records},
-    plugin::{Codec, FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext},
 };
 use serde_json::Value;
 use sha2::{Digest, Sha256};

@@ -29,8 +29,8 @@ use std::{
 use narad_codecs::None as NoCodec;
 use narad_core::{
     format::Batch,
+    identity::{Incarnation, PartitionId},
     log::{Log, LogOptions},
-    plugin::{Incarnation, PartitionId},
     runtime::{Runtime, RuntimeOptions},
     store::{Store, StoreOptions, TopicSpec},
     testkit::ManualClock,

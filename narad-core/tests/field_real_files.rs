@@ -18,8 +18,8 @@ use narad_core::{
     Error,
     disk::{Disk, OpenMode, OsDisk},
     format::{Batch, Offset},
+    identity::Incarnation,
     log::Log,
-    plugin::Incarnation,
     runtime::Runtime,
     store::{Store, StoreOptions},
 };

@@ -286,7 +286,7 @@ fn an_unreadable_marker_moves_and_deletes_nothing() {
         let fault = bench.disk.inject(Fault::fail(CallKind::Open, failure).named("incarnation").onwards());
         let store = bench.open();
         assert!(matches!(store.log(&topic("orders", 1), p(0)), Err(Error::Io { .. })), "{failure:?}");
-        let id = narad_core::plugin::Incarnation::new(1);
+        let id = narad_core::identity::Incarnation::new(1);
         assert!(matches!(store.delete_topic("orders", id), Err(Error::Io { .. })), "{failure:?}");
         assert_eq!(bench.disk.paths(), before, "{failure:?}");
         bench.disk.remove_fault(fault);

@@ -8,7 +8,7 @@ use narad_core::{
     Error,
     disk::Disk,
     format::Batch,
-    plugin::Incarnation,
+    identity::Incarnation,
     store::Store,
     testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };

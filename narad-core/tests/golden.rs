@@ -20,11 +20,12 @@ use narad_core::{
     Error,
     disk::OsDisk,
     format::{Batch, FrameHeader, HEADER_LEN, Offset, Record, decode_consumer_offset, split_records},
+    identity::LogIdentity,
     log::{
         Log,
         inspect::{Inspected, inspect},
     },
-    plugin::{Codec, FrameContext, LogIdentity},
+    plugin::{Codec, FrameContext},
     runtime::Runtime,
 };
 

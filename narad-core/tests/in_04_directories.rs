@@ -7,7 +7,7 @@ use narad_core::{
     Error,
     disk::Disk,
     format::Batch,
-    plugin::Incarnation,
+    identity::Incarnation,
     store::{Store, TopicDirectory, TopicSpec},
     testkit::{CallKind, Failure, Fault, Survival, seed},
 };

@@ -14,8 +14,8 @@ use common::options;
 use disk::{DIR, Rig, Said, read_all, say};
 use narad_core::{
     format::Batch,
+    identity::LogIdentity,
     log::Log,
-    plugin::LogIdentity,
     testkit::{SeedGuard, Survival, seed},
 };
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use narad_core::{
     format::{Batch, CodecNumber},
+    identity::{Incarnation, PartitionId},
     log::{Log, LogOptions},
     metrics::PluginCalls,
-    plugin::{Codec, FrameContext, Incarnation, PartitionId, PluginError},
+    plugin::{Codec, FrameContext, PluginError},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk},

@@ -19,9 +19,9 @@ use narad_core::{
     Error,
     disk::Disk,
     format::Batch,
+    identity::{Incarnation, LogIdentity},
     plugin::{
-        Codec, Incarnation, LogIdentity, MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginContext, PluginDir,
-        PluginPlace, Registry,
+        Codec, MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginContext, PluginDir, PluginPlace, Registry,
     },
     store::Store,
     testkit::{Failure, Fault, SimDisk, seed},

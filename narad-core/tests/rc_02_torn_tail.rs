@@ -102,7 +102,7 @@ fn rc_02_opening_for_reading_cuts_nothing() {
     let rig = Rig::with([(0, &[&made.bytes[..], b"torn"].concat()[..])]);
     let before = rig.files();
     let codecs = common::codecs();
-    let name = narad_core::plugin::LogIdentity::named("test");
+    let name = narad_core::identity::LogIdentity::named("test");
     let mut records = 0;
     let summary = narad_core::log::inspect::inspect(&rig.disk, DIR.as_ref(), &name, &codecs, &mut |what| {
         records += usize::from(matches!(what, narad_core::log::inspect::Inspected::Record { .. }));

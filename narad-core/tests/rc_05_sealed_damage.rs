@@ -14,8 +14,8 @@ use disk::{Made, Rig, Said, assert_reads, frame, none, payload, read_all, say, s
 use narad_core::{
     Error,
     format::Batch,
+    identity::LogIdentity,
     log::inspect::{Inspected, inspect},
-    plugin::LogIdentity,
     testkit::{CallKind, Failure, Fault},
 };
 

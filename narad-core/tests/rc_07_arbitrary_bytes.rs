@@ -13,7 +13,8 @@ use common::{codecs, offset};
 use disk::{DIR, Made, Rig, Said, frame, none, payload, say, segment, zstd};
 use narad_core::{
     format::{Batch, FrameHeader, HEADER_LEN, Record, split_records},
-    plugin::{FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::FrameContext,
 };
 use proptest::{prelude::*, test_runner::RngSeed};
 

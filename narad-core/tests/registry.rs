@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use narad_core::{
     format::CodecNumber,
+    identity::LogIdentity,
     plugin::{
-        Codec, FrameContext, Lacking, LogIdentity, MAX_NESTING, Origin, PluginContext, PluginError,
-        PluginKind, Registry, RegistryError, RetentionPolicy, SilentWake,
+        Codec, FrameContext, Lacking, MAX_NESTING, Origin, PluginContext, PluginError, PluginKind, Registry,
+        RegistryError, RetentionPolicy, SilentWake,
     },
 };
 use serde_json::{Value, json};

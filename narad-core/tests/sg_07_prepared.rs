@@ -11,8 +11,9 @@ use std::path::Path;
 use narad_core::{
     disk::Disk,
     format::{FrameHeader, HEADER_LEN},
+    identity::LogIdentity,
     log::{Log, LogOptions, inspect},
-    plugin::{CodecSet, LogIdentity},
+    plugin::CodecSet,
     testkit::{CallKind, Failure, Fault, SimDisk, Survival},
 };
 use needed::{Machine, file_sync, truncate};

@@ -8,7 +8,7 @@ use std::path::Path;
 use narad_core::{
     Error,
     disk::Disk,
-    plugin::Incarnation,
+    identity::Incarnation,
     store::Store,
     testkit::{CallKind, Failure, Fault, seed},
 };

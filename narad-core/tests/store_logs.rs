@@ -15,8 +15,8 @@ use narad_core::{
     Error,
     disk::Disk,
     format::{Batch, Offset},
+    identity::Incarnation,
     log::Log,
-    plugin::Incarnation,
     testkit::{CallKind, Failure, Fault, Gate, seed},
 };
 use store_support::{Bench, at, p, position, topic};

@@ -10,8 +10,9 @@ use std::{
 
 use narad_core::{
     format::Batch,
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Incarnation, PartitionId, RetentionDecision, RetentionPolicy, RetentionView},
+    plugin::{RetentionDecision, RetentionPolicy, RetentionView},
     store::{Followed, Followers, StoreOptions},
 };
 use store_support::{Bench, TakeAll, TakeSettled, at, p, position, topic};

@@ -15,8 +15,9 @@ use std::{
 
 use narad_core::{
     format::Batch,
+    identity::LogIdentity,
     log::{Log, LogOptions},
-    plugin::{LogIdentity, WakeNotifier, WakeReason},
+    plugin::{WakeNotifier, WakeReason},
     testkit::{CallKind, Failure, SimDisk},
 };
 use parking_lot::Mutex;

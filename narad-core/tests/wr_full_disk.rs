@@ -79,7 +79,7 @@ fn cm_05_a_hanging_fsync_holds_up_neither_reads_nor_appends_nor_other_logs() {
         let runtime = runtime(Arc::new(disk.clone()), 4);
         let open = |name: &str| {
             let mut options = options();
-            options.identity = narad_core::plugin::LogIdentity::named(name);
+            options.identity = narad_core::identity::LogIdentity::named(name);
             Log::open(&runtime, Path::new(&format!("/{name}")), options).unwrap()
         };
         let (slow, other) = (open("slow"), open("other"));

@@ -11,7 +11,7 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //! use serde_json::json;
 //!
 //! let mut registry = Registry::new();

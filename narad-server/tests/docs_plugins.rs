@@ -9,11 +9,12 @@ use std::{
 
 use narad_core::{
     format::{Batch, CodecNumber, Offset},
+    identity::LogIdentity,
     log::{Log, LogOptions},
     origin,
     plugin::{
-        Codec, FrameContext, Lacking, LogIdentity, Origin, PluginContext, PluginError, Registry,
-        RetentionDecision, RetentionPolicy, RetentionView,
+        Codec, FrameContext, Lacking, Origin, PluginContext, PluginError, Registry, RetentionDecision,
+        RetentionPolicy, RetentionView,
     },
     runtime::Runtime,
     testkit::{ManualClock, SimDisk, conformance},

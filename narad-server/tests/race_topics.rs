@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use narad_core::{
-    plugin::PartitionId,
+    identity::PartitionId,
     testkit::{SeedGuard, seed},
 };
 use narad_server::{

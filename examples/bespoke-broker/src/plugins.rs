@@ -8,9 +8,10 @@ use std::{
 
 use narad_core::{
     format::CodecNumber,
+    identity::LogIdentity,
     plugin::{
-        Codec, FrameContext, LogIdentity, PluginError, RetentionDecision, RetentionPolicy, RetentionView,
-        WakeNotifier, WakeReason,
+        Codec, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView, WakeNotifier,
+        WakeReason,
     },
 };
 use schemars::JsonSchema;

@@ -8,8 +8,9 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use custom_codec::RunLength;
 use narad_core::{
     format::{Batch, Offset},
+    identity::LogIdentity,
     log::{Log, LogOptions},
-    plugin::{Codec, FrameContext, LogIdentity, PluginError},
+    plugin::{Codec, FrameContext, PluginError},
     runtime::Runtime,
     testkit::Verbatim,
 };

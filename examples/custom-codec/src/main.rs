@@ -6,8 +6,9 @@ use std::{env, path::PathBuf};
 
 use narad_core::{
     format::Batch,
+    identity::LogIdentity,
     log::{Log, LogOptions},
-    plugin::{LogIdentity, PluginContext, Registry},
+    plugin::{PluginContext, Registry},
     runtime::Runtime,
 };
 use serde_json::json;

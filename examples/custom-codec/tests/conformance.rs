@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use custom_codec::{RunLength, register};
 use narad_core::{
-    plugin::{LogIdentity, PluginContext, Registry},
+    identity::LogIdentity,
+    plugin::{PluginContext, Registry},
     testkit::conformance,
 };
 use serde_json::json;

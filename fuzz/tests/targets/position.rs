@@ -6,7 +6,7 @@ use std::{path::Path, time::Duration};
 use bolero::{check, produce};
 use narad_core::{
     format::{AheadSlots, Offset, decode_consumer_offset},
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::{ConsumerPosition, Store, StoreOptions, TopicSpec},
 };
 use narad_fuzz::{

@@ -5,8 +5,8 @@ use std::{ops::ControlFlow, path::Path};
 
 use bolero::{check, produce};
 use narad_core::{
+    identity::LogIdentity,
     log::inspect::{Inspected, inspect},
-    plugin::LogIdentity,
 };
 use narad_fuzz::{
     directory::{Directory, Entry, Source, contents, segment_name},

@@ -21,8 +21,9 @@ use super::{
 use crate::{
     error::{Error, Result},
     format::{Batch, Offset, Record},
+    identity::LogIdentity,
     metrics::LogMetrics,
-    plugin::{LogIdentity, RetentionPolicy, WakeReason},
+    plugin::{RetentionPolicy, WakeReason},
     runtime::{Runtime, TimerEntry},
     segment::CacheId,
     sync::{

@@ -12,7 +12,8 @@ use crate::{
     disk::{Disk, File, FileExt, OpenMode},
     error::{Error, Result},
     format::{CodecNumber, FrameHeader, HEADER_LEN, Offset, Record},
-    plugin::{CodecSet, LogIdentity},
+    identity::LogIdentity,
+    plugin::CodecSet,
     segment::{Bounds, DecodedFrame, Place, ReadContext, Step, Unreadable, Walk},
 };
 

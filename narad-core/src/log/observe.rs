@@ -12,7 +12,7 @@ use super::{
     recover::Survey,
     writer::{Failure, WriteContext, Writer},
 };
-use crate::{error::Result, metrics::LogMetrics, plugin::LogIdentity};
+use crate::{error::Result, identity::LogIdentity, metrics::LogMetrics};
 
 /// How many callers a group commit links to, at most.
 const LINKS: usize = 64;

@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
+    identity::LogIdentity,
     metrics::Metrics,
     plugin::{
-        BatchedSync, Codec, CodecSet, LogIdentity, RetentionDecision, RetentionPolicy, RetentionView,
-        SilentWake, SyncPolicy, WakeNotifier,
+        BatchedSync, Codec, CodecSet, RetentionDecision, RetentionPolicy, RetentionView, SilentWake,
+        SyncPolicy, WakeNotifier,
     },
 };
 

@@ -18,7 +18,8 @@ use crate::{
     disk::{Disk, File, FileExt, parent_of},
     error::{Error, Result},
     format::{Batch, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
-    plugin::{Codec, LogIdentity, Unsynced},
+    identity::LogIdentity,
+    plugin::{Codec, Unsynced},
     segment::{EncodeError, Place, Segment, encode_frame, is_written, may_hold_frame},
 };
 

@@ -10,7 +10,7 @@ use super::{
     Deleted,
     histogram::{Histogram, HistogramSnapshot, WAIT_BOUNDS},
 };
-use crate::{plugin::LogIdentity, sync::Mutex};
+use crate::{identity::LogIdentity, sync::Mutex};
 
 /// The counters of a log, in this process.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{LogMetrics, PluginCalls};
 use crate::{
     clock::Clock,
-    plugin::{Incarnation, LogIdentity},
+    identity::{Incarnation, LogIdentity},
     sync::Mutex,
 };
 

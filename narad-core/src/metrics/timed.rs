@@ -7,9 +7,10 @@ use bytes::Bytes;
 use super::{Metrics, PluginCalls};
 use crate::{
     format::CodecNumber,
+    identity::LogIdentity,
     plugin::{
-        Codec, CodecSet, FrameContext, LogIdentity, PluginError, RetentionDecision, RetentionPolicy,
-        RetentionView, Sample, SyncDecision, SyncPolicy, Synced, Unsynced, WakeNotifier, WakeReason,
+        Codec, CodecSet, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView,
+        Sample, SyncDecision, SyncPolicy, Synced, Unsynced, WakeNotifier, WakeReason,
     },
 };
 

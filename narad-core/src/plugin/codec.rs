@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{LogIdentity, PluginError};
+use super::PluginError;
+use crate::identity::LogIdentity;
 use crate::{
     error::{Error, Result},
     format::{CodecNumber, Offset, Record},

@@ -5,10 +5,10 @@ use std::{fmt, path::PathBuf, sync::Arc};
 use serde_json::Value;
 
 use super::{
-    CodecSet, LogIdentity, Plugin, PluginDir, PluginFiles, PluginPlace, Registry, RegistryError,
+    CodecSet, Plugin, PluginDir, PluginFiles, PluginPlace, Registry, RegistryError,
     dir::{Alone, InPlace},
 };
-use crate::disk::Disk;
+use crate::{disk::Disk, identity::LogIdentity};
 
 /// How many plugins can contain one another, as a codec over a codec does.
 pub const MAX_NESTING: u8 = 8;

@@ -19,6 +19,8 @@ mod sync;
 mod unbuilt;
 mod wake;
 
+// Their former path, so that existing plugins build.
+#[doc(hidden)]
 pub use crate::identity::{Incarnation, LogIdentity, PartitionId};
 pub use codec::{Codec, CodecSet, FrameContext, Sample};
 pub use context::{MAX_NESTING, PluginContext};

@@ -2,7 +2,7 @@
 
 use std::{any::Any, fmt::Debug};
 
-use super::LogIdentity;
+use crate::identity::LogIdentity;
 
 /// Why a log may have records to deliver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -30,7 +30,7 @@ pub enum WakeReason {
 ///
 /// ```
 /// use std::sync::atomic::{AtomicU64, Ordering};
-/// use narad_core::plugin::{LogIdentity, WakeNotifier, WakeReason};
+/// use narad_core::{identity::LogIdentity, plugin::{WakeNotifier, WakeReason}};
 ///
 /// #[derive(Debug, Default)]
 /// struct Count(AtomicU64);

@@ -13,8 +13,9 @@ use super::{Due, RuntimeOptions, TimerEntry, notify::Notifications, pool::Pool, 
 use crate::{
     clock::Clock,
     disk::{DescriptorHolder, Disk, ReadThrottle, Reclaimer, RetryingDisk, Snapshot, SnapshotDisk},
+    identity::LogIdentity,
     metrics::Metrics,
-    plugin::{LogIdentity, WakeNotifier, WakeReason},
+    plugin::{WakeNotifier, WakeReason},
     segment::{CacheStats, FrameCache},
 };
 

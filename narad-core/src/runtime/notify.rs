@@ -8,7 +8,8 @@ use std::{
 };
 
 use crate::{
-    plugin::{LogIdentity, WakeNotifier, WakeReason},
+    identity::LogIdentity,
+    plugin::{WakeNotifier, WakeReason},
     sync::{Condvar, Mutex, thread},
 };
 

@@ -13,7 +13,8 @@ use crate::{
         FrameHeader, HEADER_LEN, Offset, Record, RecordError, StoredCodec, crc32c_append, header_crc,
         read_extended_codec, record_starts,
     },
-    plugin::{Codec, CodecSet, FrameContext, Lacking, LogIdentity},
+    identity::LogIdentity,
+    plugin::{Codec, CodecSet, FrameContext, Lacking},
 };
 
 /// Why the records of a frame cannot be read.

@@ -7,7 +7,8 @@ use memchr::memmem;
 use crate::{
     error::{Error, Result},
     format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset, write_extended_codec},
-    plugin::{Codec, FrameContext, LogIdentity, PluginError},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext, PluginError},
 };
 
 /// The codec's output is too large for one frame: the caller must split the records.

@@ -17,7 +17,8 @@ use crate::{
     disk::{Disk, File, FileExt, OpenMode},
     error::{Error, Result},
     format::{FrameHeader, HEADER_LEN, Offset},
-    plugin::{CodecSet, LogIdentity},
+    identity::LogIdentity,
+    plugin::CodecSet,
     sync::{
         Mutex,
         atomic::{AtomicU64, Ordering},

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Inner, TopicSpec};
-use crate::{Result, format::CodecNumber, plugin::PartitionId};
+use crate::{Result, format::CodecNumber, identity::PartitionId};
 
 impl Inner {
     /// See [`Store::codecs_in_use`](super::Store::codecs_in_use).

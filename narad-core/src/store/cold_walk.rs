@@ -19,8 +19,9 @@ use super::{
 use crate::{
     Result,
     format::Offset,
+    identity::PartitionId,
     log::{Log, peek_segments},
-    plugin::{PartitionId, RetentionView, SegmentInfo},
+    plugin::{RetentionView, SegmentInfo},
 };
 
 /// How long to skip a partition after its visit panicked.

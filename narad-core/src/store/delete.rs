@@ -11,7 +11,7 @@ use super::{
     incarnation::{self, Owner},
     layout,
 };
-use crate::{Error, Result, disk::FileKind, plugin::Incarnation};
+use crate::{Error, Result, disk::FileKind, identity::Incarnation};
 
 impl Inner {
     pub(super) fn delete_topic(&self, name: &str, id: Incarnation) -> Result<()> {

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     Error, Result,
     disk::FileKind,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 
 /// How many retired incarnations are remembered. When one drops off the list, no caller uses it any more.

@@ -11,7 +11,7 @@ use crate::{
     Error, Result,
     disk::{DiskExt, File, FileExt, FileKind, OpenMode},
     format::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor},
-    plugin::PartitionId,
+    identity::PartitionId,
 };
 
 /// Longer than any valid cursor.

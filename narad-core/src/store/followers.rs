@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use super::{Inner, topic::Topic};
 use crate::{
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 
 /// Returns the positions of a topic's followers. Set with [`Store::set_followers`](super::Store::set_followers).

@@ -23,8 +23,9 @@ use crate::{
     Error, Result,
     disk::{DiskExt, File},
     format::{CodecNumber, Offset},
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Codec, CodecSet, Incarnation, PartitionId, PluginPlace, RetentionPolicy},
+    plugin::{Codec, CodecSet, PluginPlace, RetentionPolicy},
     runtime::Runtime,
 };
 

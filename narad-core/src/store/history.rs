@@ -6,7 +6,7 @@
 
 use parking_lot::RwLock;
 
-use crate::{format::Offset, plugin::PartitionId};
+use crate::{format::Offset, identity::PartitionId};
 
 /// After a loss, offsets continue at the next multiple of this.
 const STEP: u64 = 1 << 32;

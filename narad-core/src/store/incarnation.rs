@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     Error, Result,
     disk::{Disk, DiskExt, FileExt, FileKind, OpenMode},
-    plugin::Incarnation,
+    identity::Incarnation,
     store::{
         files::{create_dir, kind, open_or_create, sync_dir, unusable},
         layout::{Layout, TopicPaths},

@@ -24,7 +24,7 @@ use std::{
 use crate::{
     Error, Result,
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 
 const MAX_NAME_BYTES: usize = 200;

@@ -25,8 +25,8 @@ use super::{
 use crate::{
     Error, Result,
     disk::DescriptorHolder,
+    identity::PartitionId,
     log::{self, Log},
-    plugin::PartitionId,
 };
 
 /// The default number of logs opened, or topics closed, at the same time.

@@ -14,7 +14,7 @@ use crate::{
     Error, Result,
     disk::FileKind,
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 
 impl Store {

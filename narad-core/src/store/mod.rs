@@ -5,7 +5,7 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use narad_core::{format::Batch, plugin::{Incarnation, PartitionId}, runtime::Runtime};
+//! use narad_core::{format::Batch, identity::{Incarnation, PartitionId}, runtime::Runtime};
 //! use narad_core::store::{ConsumerPosition, Store, StoreOptions, TopicSpec};
 //!
 //! # let dir = tempfile::tempdir().unwrap();

@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use super::backoff::Backoff;
 use crate::{
     format::Offset,
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Incarnation, PartitionId, RetentionPolicy},
+    plugin::RetentionPolicy,
 };
 
 /// The consumers' frontier of a partition, if it is known without reading files.

@@ -9,7 +9,8 @@ use super::{Inner, directory::Guarded, files, incarnation::Owner};
 use crate::{
     Error, Result,
     disk::{DiskExt, FileKind},
-    plugin::{Incarnation, PluginPlace, Visit},
+    identity::Incarnation,
+    plugin::{PluginPlace, Visit},
 };
 
 /// The file storage for one incarnation's plugins.

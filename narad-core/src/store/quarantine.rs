@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Error, Result,
     disk::FileKind,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 
 /// The id for quarantined entries of unknown origin.

@@ -5,10 +5,9 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     Error, Result,
     format::Offset,
+    identity::{Incarnation, LogIdentity, PartitionId},
     log::{ClosedStats, LogOptions, LogStats},
-    plugin::{
-        Codec, CodecSet, Incarnation, LogIdentity, PartitionId, RetentionPolicy, SyncPolicy, WakeNotifier,
-    },
+    plugin::{Codec, CodecSet, RetentionPolicy, SyncPolicy, WakeNotifier},
 };
 
 /// The settings of a store.

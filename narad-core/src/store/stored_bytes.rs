@@ -2,11 +2,7 @@
 //! log or the cold walk changes them, and the cold walk updates the cache.
 
 use super::{Inner, TopicSpec, topic::Topic};
-use crate::{
-    Result,
-    log::peek_segments,
-    plugin::{PartitionId, SegmentInfo},
-};
+use crate::{Result, identity::PartitionId, log::peek_segments, plugin::SegmentInfo};
 
 impl Inner {
     pub(super) fn stored_bytes(&self, spec: &TopicSpec) -> Result<u64> {

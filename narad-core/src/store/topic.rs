@@ -18,8 +18,9 @@ use super::{
 };
 use crate::{
     Result,
+    identity::{Incarnation, PartitionId},
     log::KnownCodecs,
-    plugin::{Codec, CodecSet, Incarnation, PartitionId, RetentionPolicy},
+    plugin::{Codec, CodecSet, RetentionPolicy},
 };
 
 #[derive(Debug)]

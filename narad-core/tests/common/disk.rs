@@ -7,8 +7,9 @@ use narad_codecs::{None as NoCodec, Zstd};
 use narad_core::{
     Error,
     format::{Batch, FrameHeader, HEADER_LEN, Offset, write_extended_codec},
+    identity::LogIdentity,
     log::{Log, LogOptions},
-    plugin::{Codec, FrameContext, LogIdentity},
+    plugin::{Codec, FrameContext},
     runtime::Runtime,
     testkit::{ManualClock, SimDisk},
 };

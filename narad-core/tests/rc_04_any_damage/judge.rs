@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use narad_core::{
     format::Batch,
+    identity::LogIdentity,
     log::inspect::{Inspected, inspect},
-    plugin::LogIdentity,
 };
 
 use crate::{

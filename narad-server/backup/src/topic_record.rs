@@ -6,7 +6,7 @@ use std::{io, path::Path, sync::Arc};
 use narad_core::{
     disk::{Disk, FileExt, OpenMode},
     format::Offset,
-    plugin::Incarnation,
+    identity::Incarnation,
 };
 use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSettings, UpTo};
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::plugin::Incarnation;
+use narad_core::identity::Incarnation;
 use parking_lot::Mutex;
 
 use crate::{

@@ -17,8 +17,9 @@ use std::{
 use async_trait::async_trait;
 use dashmap::{DashMap, Entry};
 use narad_core::{
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Incarnation, PartitionId, RegistryError},
+    plugin::RegistryError,
     runtime::Runtime,
     store::{Store, TopicHistory, TopicSpec},
 };

@@ -9,8 +9,8 @@ use std::{
 };
 
 use narad_core::{
+    identity::PartitionId,
     metrics::{Histogram, WAIT_BOUNDS},
-    plugin::PartitionId,
 };
 use parking_lot::Mutex;
 

@@ -13,7 +13,7 @@ use narad_backup::TopicRecord;
 use narad_core::{
     Error,
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::TopicDirectory,
 };
 use narad_meta::{GivenSettings, Topic, UpTo};

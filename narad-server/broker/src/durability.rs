@@ -12,7 +12,7 @@ use std::{
 use narad_core::{
     Error,
     disk::{Disk, DiskExt},
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::Store,
 };

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{format::Offset, plugin::PartitionId, units::duration::millis};
+use narad_core::{format::Offset, identity::PartitionId, units::duration::millis};
 use narad_meta::{Group, GroupStart, Topic, is_group_name};
 use tokio::time::{sleep, timeout};
 

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use narad_core::{
     Error,
     format::Headers,
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Incarnation, PartitionId},
     store::{Store, TopicSpec},
 };
 use narad_meta::Durability;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use narad_core::{
     Error,
     format::Offset,
+    identity::PartitionId,
     log::Log,
-    plugin::PartitionId,
     store::{OpenFailure, PartitionHistory, TopicHistory, TopicSpec},
 };
 use narad_meta::{Learned, Topic};

@@ -8,11 +8,11 @@ use std::{
 };
 
 use narad_core::{
+    identity::Incarnation,
     metrics::{
         LogMetrics, PluginCalls,
         series::{Families, Labels, Source},
     },
-    plugin::Incarnation,
 };
 use narad_queue::fanout::LinkStats;
 use parking_lot::RwLock;

@@ -11,8 +11,8 @@ use std::{
 
 use narad_core::{
     format::Offset,
+    identity::{Incarnation, PartitionId},
     metrics::{LogMetrics, series::Labels},
-    plugin::{Incarnation, PartitionId},
     store::{PartitionStats, Store, TopicSpec},
 };
 use narad_queue::leases::{QueueStats, Queues};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use narad_core::{
     clock::Clock,
     format::{FULL_RECORD_VERSION, Headers},
-    plugin::PartitionId,
+    identity::PartitionId,
     units::duration::{millis, shown},
 };
 use narad_meta::{MAX_DELAY_MS, TopicChange, TopicSettings};

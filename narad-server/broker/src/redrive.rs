@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::{
     format::{Header, Headers, Offset},
-    plugin::PartitionId,
+    identity::PartitionId,
 };
 use narad_meta::Action;
 use narad_queue::{

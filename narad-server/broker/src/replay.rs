@@ -5,8 +5,8 @@ use std::time::Duration;
 use narad_core::{
     Error,
     format::{Offset, Record},
+    identity::PartitionId,
     log::{Log, OffsetAt},
-    plugin::PartitionId,
     store::TopicSpec,
 };
 use narad_produce_log::partitions::with_open_log;

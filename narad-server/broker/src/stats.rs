@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     Error,
     format::Offset,
-    plugin::PartitionId,
+    identity::PartitionId,
     store::{PartitionStats, StoreCounts, TopicSpec},
 };
 use narad_meta::Topic;

@@ -10,9 +10,10 @@ use std::{
 
 use narad_core::{
     format::CodecNumber,
+    identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{
-        Codec, CodecSet, Incarnation, LogIdentity, PartitionId, PluginContext, PluginKind, Registry,
-        RegistryError, RetentionPolicy, SilentWake, WakeNotifier,
+        Codec, CodecSet, PluginContext, PluginKind, Registry, RegistryError, RetentionPolicy, SilentWake,
+        WakeNotifier,
     },
     store::{Store, TopicSpec},
 };

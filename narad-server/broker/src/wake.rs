@@ -4,7 +4,8 @@
 use std::{any::Any, sync::Arc};
 
 use narad_core::{
-    plugin::{LogIdentity, SilentWake, WakeNotifier, WakeReason},
+    identity::LogIdentity,
+    plugin::{SilentWake, WakeNotifier, WakeReason},
     runtime::Runtime,
 };
 

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
-use narad_core::plugin::Incarnation;
+use narad_core::identity::Incarnation;
 use redb::{ReadableTable, WriteTransaction};
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_core::{format::Offset, plugin::Incarnation};
+use narad_core::{format::Offset, identity::Incarnation};
 use redb::{ReadTransaction, ReadableTable, Table, WriteTransaction};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use narad_core::{
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::{PartitionHistory, TopicHistory},
 };
 use redb::WriteTransaction;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use narad_core::{format::Offset, plugin::Incarnation, units::duration::shown};
+use narad_core::{format::Offset, identity::Incarnation, units::duration::shown};
 
 use crate::Topic;
 

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use narad_core::plugin::Incarnation;
+use narad_core::identity::Incarnation;
 use redb::{ReadTransaction, ReadableTable, Table, WriteTransaction};
 
 use crate::{

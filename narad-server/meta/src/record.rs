@@ -1,6 +1,6 @@
 //! Encodes a topic as JSON with a layout number, so that later versions can read earlier layouts.
 
-use narad_core::{format::Offset, plugin::Incarnation, store::PartitionHistory};
+use narad_core::{format::Offset, identity::Incarnation, store::PartitionHistory};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

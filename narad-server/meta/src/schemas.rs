@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_core::plugin::Incarnation;
+use narad_core::identity::Incarnation;
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use narad_core::{plugin::Incarnation, store::PartitionHistory};
+use narad_core::{identity::Incarnation, store::PartitionHistory};
 use serde_json::Value;
 
 use crate::{ChildLink, GivenSettings, ParentLink, TopicSettings, names::is_name};

@@ -20,8 +20,8 @@ use futures_util::{StreamExt, stream};
 use narad_core::{
     disk::{Disk, DiskExt, File, FileExt, OpenMode},
     format::Offset,
+    identity::{Incarnation, PartitionId},
     log::CommitObserver,
-    plugin::{Incarnation, PartitionId},
     runtime::Runtime,
 };
 use parking_lot::Mutex;

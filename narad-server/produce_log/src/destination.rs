@@ -17,7 +17,7 @@
 use std::{collections::HashMap, io::Write, sync::Arc};
 
 use bytes::Bytes;
-use narad_core::plugin::{Incarnation, PartitionId};
+use narad_core::identity::{Incarnation, PartitionId};
 
 use crate::Staged;
 

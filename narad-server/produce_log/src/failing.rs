@@ -4,7 +4,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use narad_core::{Error, plugin::PartitionId};
+use narad_core::{Error, identity::PartitionId};
 use tokio::time::Instant;
 
 use crate::{ProduceLogOptions, destination::Route};
@@ -110,7 +110,7 @@ pub(crate) fn later(now: Instant, wait: Duration) -> Instant {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::plugin::Incarnation;
+    use narad_core::identity::Incarnation;
 
     use super::*;
 

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use narad_core::{
     Error,
     format::{Batch, Headers, Offset, RecordParts},
+    identity::Incarnation,
     log::{CommitObserver, Log, LogOptions},
-    plugin::Incarnation,
     runtime::Runtime,
 };
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
 //! Chooses the partition of a message, both for produced messages and for copies from a parent topic.
 
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 
 /// Returns the partition of a key: 32-bit FNV-1a, modulo the number of partitions. This must never change: other
 /// engines that write this format place keys the same way.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use narad_core::{
     format::{Headers, RecordParts},
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::TopicSpec,
 };
 

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use narad_core::{
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 use parking_lot::Mutex;
 

@@ -107,7 +107,7 @@ impl Caller {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::plugin::Incarnation;
+    use narad_core::identity::Incarnation;
     use narad_meta::{Grant, PasswordHash, TopicName, TopicSettings, UserName};
 
     use super::*;

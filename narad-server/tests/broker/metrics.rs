@@ -203,7 +203,7 @@ async fn a_look_at_partitions_keeps_no_log_open_and_closed_ones_keep_their_serie
     session(&broker).create_topic(new).await.unwrap();
     let message = Message {
         payload: "x".into(),
-        partition: Some(narad_core::plugin::PartitionId(0)),
+        partition: Some(narad_core::identity::PartitionId(0)),
         ..Message::default()
     };
     session(&broker).producer("t").unwrap().produce(message).await.unwrap();

@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::{format::Offset, plugin::PartitionId, runtime::Runtime, testkit::SeedGuard};
+use narad_core::{format::Offset, identity::PartitionId, runtime::Runtime, testkit::SeedGuard};
 use narad_server::{
     broker::{Broker, BrokerError, ChildOf, Message, NewTopic, Replayed, default_plugins},
     meta::Topic,

@@ -12,10 +12,11 @@ use std::{
 
 use narad_core::{
     format::CodecNumber,
+    identity::LogIdentity,
     origin,
     plugin::{
-        Codec, FrameContext, LogIdentity, PluginError, Registry, RetentionDecision, RetentionPolicy,
-        RetentionView, WakeNotifier, WakeReason,
+        Codec, FrameContext, PluginError, Registry, RetentionDecision, RetentionPolicy, RetentionView,
+        WakeNotifier, WakeReason,
     },
 };
 use narad_server::{broker::default_plugins, serve::Builder};

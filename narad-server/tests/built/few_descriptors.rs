@@ -16,7 +16,7 @@ use std::{
 
 use narad_core::{
     format::Batch,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
 };

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, sync::Arc};
 
 use narad_core::{
     disk::{Disk, OsDisk},
-    plugin::Incarnation,
+    identity::Incarnation,
 };
 use narad_server::meta::{MetaStore, RedbMetaStore, Topic, TopicName, TopicSettings};
 use serde_json::{Value, json};

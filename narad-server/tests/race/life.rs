@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 use narad_server::{
     broker::{Broker, BrokerError, Message, NewTopic, Session},
     meta::{GivenSettings, UpTo},

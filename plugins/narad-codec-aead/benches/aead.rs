@@ -8,7 +8,8 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use narad_codec_aead::{Aead, Cipher, KeyRing};
 use narad_core::{
     format::{Batch, Offset},
-    plugin::{Codec, FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext},
 };
 
 const KEY: &str = "1:c2l4dGVlbiBieXRlcywgYW5kIHNpeHRlZW4gbW9yZS4=";

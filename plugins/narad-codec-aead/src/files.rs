@@ -10,7 +10,8 @@ use std::sync::{
 
 use narad_core::{
     Error, Result,
-    plugin::{LogIdentity, PluginDir, PluginFiles},
+    identity::LogIdentity,
+    plugin::{PluginDir, PluginFiles},
 };
 
 use crate::{error::AeadError, layout::file_bound_to, safe::Safe};

@@ -1,7 +1,7 @@
 //! The bytes around the encrypted part, and the data that a frame is bound to. No secret is used here. The
 //! documentation of the crate describes the layout.
 
-use narad_core::plugin::{FrameContext, LogIdentity};
+use narad_core::{identity::LogIdentity, plugin::FrameContext};
 
 use crate::{
     cipher::{Cipher, SALT_BYTES, TAG_BYTES},

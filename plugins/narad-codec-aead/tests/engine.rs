@@ -12,8 +12,9 @@ use narad_codec_aead::{Aead, AeadError, Cipher};
 use narad_core::{
     Error,
     format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, Offset, RecordParts},
+    identity::Incarnation,
     log::{Log, LogOptions},
-    plugin::{Codec, FrameContext, Incarnation, Lacking, PluginError},
+    plugin::{Codec, FrameContext, Lacking, PluginError},
     runtime::Runtime,
     store::TopicSpec,
     testkit::{CallKind, Failure, Fault, ManualClock, SimDisk},

@@ -20,10 +20,9 @@ use std::{
 use narad_core::{
     disk::Disk,
     format::{CodecNumber, Offset, Record},
+    identity::LogIdentity,
     origin,
-    plugin::{
-        Codec, FrameContext, LogIdentity, NoConfig, PluginContext, PluginDir, PluginError, Registry, Sample,
-    },
+    plugin::{Codec, FrameContext, NoConfig, PluginContext, PluginDir, PluginError, Registry, Sample},
     testkit::{SimDisk, seed},
 };
 use serde_json::json;

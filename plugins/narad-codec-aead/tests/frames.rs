@@ -9,7 +9,8 @@ use narad_codec_aead::{Aead, AeadError, Cipher};
 use narad_codecs::{None as NoCodec, Zstd};
 use narad_core::{
     format::{CodecNumber, Offset},
-    plugin::{Codec, CodecSet, FrameContext, LogIdentity, PluginError},
+    identity::LogIdentity,
+    plugin::{Codec, CodecSet, FrameContext, PluginError},
 };
 use support::{
     CIPHERS, ONE, OTHER_ONE, RECORDS, Said, TWO, aead, frame, log, orders, place, read, read_at, ring,

@@ -8,7 +8,8 @@ use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
 use narad_codec_aead::{Aead, Cipher};
 use narad_core::{
     format::CodecNumber,
-    plugin::{Codec, Lacking, LogIdentity, PluginContext, Registry, RegistryError},
+    identity::LogIdentity,
+    plugin::{Codec, Lacking, PluginContext, Registry, RegistryError},
 };
 use serde_json::{Value, json};
 use support::{ONE, RECORDS, TWO, aead, frame, orders, place};

@@ -8,7 +8,8 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use narad_codec_lz4::Lz4;
 use narad_core::{
     format::{Batch, Offset},
-    plugin::{Codec, FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext},
 };
 
 fn lines() -> Vec<String> {

@@ -1,7 +1,7 @@
 //! The codec `lz4`, number 2. It stores the records of a frame as one LZ4 block.
 //!
 //! ```
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //!
 //! let mut registry = Registry::new();
 //! narad_codec_lz4::register(&mut registry)?;

@@ -4,7 +4,8 @@
 use narad_codec_lz4::{Lz4, Lz4Error};
 use narad_core::{
     format::Offset,
-    plugin::{Codec, FrameContext, LogIdentity},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext},
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
 

@@ -3,7 +3,8 @@
 
 use narad_core::{
     format::CodecNumber,
-    plugin::{LogIdentity, PluginContext, Registry, RegistryError},
+    identity::LogIdentity,
+    plugin::{PluginContext, Registry, RegistryError},
 };
 use serde_json::json;
 

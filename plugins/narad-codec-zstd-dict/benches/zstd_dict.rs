@@ -7,7 +7,8 @@ use std::{hint::black_box, sync::Arc};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use narad_core::{
     format::{Batch, Offset, Record},
-    plugin::{Codec, FrameContext, LogIdentity, PluginContext, Registry, Sample},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext, PluginContext, Registry, Sample},
     testkit::SimDisk,
 };
 

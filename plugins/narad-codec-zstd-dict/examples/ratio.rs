@@ -10,7 +10,8 @@ use std::{env, error::Error, fs, sync::Arc};
 use narad_core::{
     disk::OsDisk,
     format::{Batch, Offset, Record},
-    plugin::{Codec, FrameContext, LogIdentity, PluginContext, PluginError, Registry, Sample},
+    identity::LogIdentity,
+    plugin::{Codec, FrameContext, PluginContext, PluginError, Registry, Sample},
 };
 
 const SAMPLE: usize = 1000;

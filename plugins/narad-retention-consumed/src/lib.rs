@@ -5,7 +5,7 @@
 //! | `consumed` | the oldest segments, if all consumers have settled their records and all child topics have copied them | `keep`: how long to keep such a segment after its last write, such as `"1h"`. `"0s"` by default |
 //!
 //! ```
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //! use serde_json::json;
 //!
 //! let mut registry = Registry::new();

@@ -9,8 +9,8 @@ use std::{
 
 use narad_core::{
     format::{Batch, Offset},
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Incarnation, PartitionId},
     runtime::Runtime,
     store::{ConsumerPosition, Followed, Followers, Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk, Verbatim},

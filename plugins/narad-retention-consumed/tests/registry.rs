@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::plugin::{LogIdentity, PluginContext, Registry, RegistryError, RetentionPolicy};
+use narad_core::{
+    identity::LogIdentity,
+    plugin::{PluginContext, Registry, RegistryError, RetentionPolicy},
+};
 use serde_json::{Value, json};
 
 fn build(spec: Value) -> Result<Arc<dyn RetentionPolicy>, RegistryError> {

@@ -5,7 +5,7 @@
 //! | `size` | the oldest segments of a partition, while it holds more than its bound | `max`: the bound of each partition; `topic_max`: the bound of the topic, shared equally. Bytes, or a size such as `"10GiB"` |
 //!
 //! ```
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //! use serde_json::json;
 //!
 //! let mut registry = Registry::new();

@@ -3,7 +3,10 @@
 
 use std::{num::NonZeroU64, sync::Arc};
 
-use narad_core::plugin::{LogIdentity, PluginContext, Registry, RegistryError, RetentionPolicy};
+use narad_core::{
+    identity::LogIdentity,
+    plugin::{PluginContext, Registry, RegistryError, RetentionPolicy},
+};
 use narad_retention_size::Size;
 use serde_json::{Value, json};
 

@@ -14,7 +14,7 @@
 //! process, and it asks no policy. After that the system has them, so a crash of the process no longer loses them.
 //!
 //! ```
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //! use serde_json::json;
 //!
 //! let mut registry = Registry::new();

@@ -3,8 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::plugin::{
-    LogIdentity, PluginContext, Registry, RegistryError, SyncDecision, SyncPolicy, Unsynced,
+use narad_core::{
+    identity::LogIdentity,
+    plugin::{PluginContext, Registry, RegistryError, SyncDecision, SyncPolicy, Unsynced},
 };
 use serde_json::{Value, json};
 

@@ -4,7 +4,10 @@
 use std::{hint::black_box, net::TcpListener};
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use narad_core::plugin::{Incarnation, LogIdentity, PartitionId, WakeNotifier, WakeReason};
+use narad_core::{
+    identity::{Incarnation, LogIdentity, PartitionId},
+    plugin::{WakeNotifier, WakeReason},
+};
 use narad_wake_http::{HttpWake, HttpWakeConfig};
 
 fn wake(criterion: &mut Criterion) {

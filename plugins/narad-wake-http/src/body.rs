@@ -1,6 +1,6 @@
 //! The body of a notification.
 
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 use serde::Serialize;
 
 use crate::pending::Pending;
@@ -32,7 +32,7 @@ pub(crate) fn of(from: &str, pending: &Pending) -> serde_json::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::plugin::{Incarnation, LogIdentity};
+    use narad_core::identity::{Incarnation, LogIdentity};
 
     use super::*;
 

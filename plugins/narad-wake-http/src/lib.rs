@@ -5,7 +5,7 @@
 //! | `http` | posts the partitions that may have records to deliver | `url`; `topics`, `linger`, `timeout`, `max_backoff`, `max_pending`, `bearer_token_env` |
 //!
 //! ```
-//! use narad_core::plugin::{LogIdentity, PluginContext, Registry};
+//! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
 //! use serde_json::json;
 //!
 //! let mut registry = Registry::new();

@@ -6,7 +6,10 @@ use std::{
     thread,
 };
 
-use narad_core::plugin::{LogIdentity, WakeNotifier, WakeReason};
+use narad_core::{
+    identity::LogIdentity,
+    plugin::{WakeNotifier, WakeReason},
+};
 
 use crate::{
     config::{HttpWakeConfig, HttpWakeError},

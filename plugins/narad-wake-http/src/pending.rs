@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use narad_core::plugin::{Incarnation, LogIdentity, PartitionId};
+use narad_core::identity::{Incarnation, LogIdentity, PartitionId};
 
 /// Partitions with a notification that was not posted yet.
 #[derive(Debug, Default)]

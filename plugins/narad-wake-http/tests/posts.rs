@@ -6,7 +6,8 @@ mod receiver;
 use std::time::{Duration, Instant};
 
 use narad_core::{
-    plugin::{Incarnation, LogIdentity, PartitionId, WakeNotifier, WakeReason},
+    identity::{Incarnation, LogIdentity, PartitionId},
+    plugin::{WakeNotifier, WakeReason},
     units::duration::WithUnits,
 };
 use narad_wake_http::{HttpWake, HttpWakeConfig};

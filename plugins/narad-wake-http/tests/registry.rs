@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use narad_core::plugin::{LogIdentity, PluginContext, Registry, RegistryError, WakeNotifier};
+use narad_core::{
+    identity::LogIdentity,
+    plugin::{PluginContext, Registry, RegistryError, WakeNotifier},
+};
 use serde_json::{Value, json};
 
 fn build(keys: Value) -> Result<Arc<dyn WakeNotifier>, RegistryError> {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Result,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::Inner,
 };
 

@@ -11,7 +11,7 @@ use crate::{
     Error, Result,
     disk::{Disk, DiskExt, File, FileExt, FileKind},
     format::DetailsRecord,
-    plugin::PartitionId,
+    identity::PartitionId,
     store::{
         Store, TopicSpec,
         files::{kind, open_or_create, sync_dir},

@@ -6,7 +6,7 @@ use super::{ConsumerPosition, Fitted, RecoveredPosition, fit, recover, skip_to, 
 use crate::{
     Result,
     format::Offset,
-    plugin::PartitionId,
+    identity::PartitionId,
     store::{
         Inner, TopicSpec,
         layout::PartitionPaths,

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::{ConsumerDetails, ConsumerPosition, TrackedPosition};
 use crate::{
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::directory::Directory,
 };
 

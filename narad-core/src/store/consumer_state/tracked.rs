@@ -9,7 +9,7 @@ use crate::{
     Error, Result,
     disk::{File, FileExt},
     format::{Offset, encode_consumer_offset},
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::{Inner, directory::Directory, files, layout::PartitionPaths},
 };
 

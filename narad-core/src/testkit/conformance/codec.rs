@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{
     format::{Batch, Offset, Record},
-    plugin::{Codec, FrameContext, Incarnation, Lacking, LogIdentity, PartitionId, Sample},
+    identity::{Incarnation, LogIdentity, PartitionId},
+    plugin::{Codec, FrameContext, Lacking, Sample},
 };
 
 /// The bytes in `out` before a call. A codec must not change them.

@@ -11,10 +11,10 @@ use std::{
 
 use crate::{
     format::{Batch, CodecNumber, records},
+    identity::LogIdentity,
     plugin::{
-        BatchedSync, Codec, FrameContext, Lacking, LogIdentity, PluginError, RetentionDecision,
-        RetentionPolicy, RetentionView, Sample, SilentWake, SyncDecision, SyncPolicy, Unsynced, WakeNotifier,
-        WakeReason,
+        BatchedSync, Codec, FrameContext, Lacking, PluginError, RetentionDecision, RetentionPolicy,
+        RetentionView, Sample, SilentWake, SyncDecision, SyncPolicy, Unsynced, WakeNotifier, WakeReason,
     },
     testkit::conformance,
 };

@@ -7,7 +7,10 @@ use std::{
 };
 
 use super::{PATIENCE, at_once, check, check_name};
-use crate::plugin::{Incarnation, LogIdentity, PartitionId, WakeNotifier, WakeReason};
+use crate::{
+    identity::{Incarnation, LogIdentity, PartitionId},
+    plugin::{WakeNotifier, WakeReason},
+};
 
 const REASONS: [WakeReason; 3] = [WakeReason::Committed, WakeReason::Requested, WakeReason::Closed];
 /// The number of notifications in a row. A notifier that fills a queue blocks long before.

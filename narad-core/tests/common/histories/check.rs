@@ -4,11 +4,12 @@ use std::{collections::BTreeMap, ops::ControlFlow, path::Path, sync::Arc};
 
 use narad_codecs::None as NoCodec;
 use narad_core::{
+    identity::LogIdentity,
     log::{
         Log,
         inspect::{Inspected, Summary, inspect},
     },
-    plugin::{CodecSet, LogIdentity},
+    plugin::CodecSet,
 };
 
 use super::world::World;

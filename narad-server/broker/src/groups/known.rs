@@ -13,7 +13,7 @@ use dashmap::DashMap;
 use narad_core::{
     clock::Clock,
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::{Followed, Followers},
     units::duration::millis,
 };

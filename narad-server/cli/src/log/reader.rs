@@ -11,8 +11,9 @@ use std::{
 use narad_core::{
     disk::{Disk, DiskExt},
     format::CodecNumber,
+    identity::{LogIdentity, PartitionId},
     log::inspect::{Inspected, Summary, inspect},
-    plugin::{CodecSet, LogIdentity, PartitionId, PluginContext, PluginPlace, Registry, Visit},
+    plugin::{CodecSet, PluginContext, PluginPlace, Registry, Visit},
 };
 
 use crate::error::CliError;

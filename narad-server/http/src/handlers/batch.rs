@@ -11,7 +11,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use narad_broker::{MAX_BATCH_MESSAGES, Message, Session, UpTo};
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
     Deserialize, Deserializer, Serialize,

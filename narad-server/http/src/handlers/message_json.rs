@@ -7,7 +7,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use narad_core::{
     format::{Headers, Record},
-    plugin::PartitionId,
+    identity::PartitionId,
 };
 use narad_queue::leases::Receipt;
 use schemars::{JsonSchema, Schema, SchemaGenerator};

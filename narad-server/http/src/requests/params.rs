@@ -9,7 +9,7 @@ use axum::{
     http::request::Parts,
 };
 use narad_core::{
-    plugin::PartitionId,
+    identity::PartitionId,
     units::duration::{self, shown},
 };
 use narad_meta::UpTo;

@@ -142,7 +142,7 @@ async fn a_child_without_a_schema_takes_its_parents() {
     store.create_topic_with_schema(topic("p"), Some(theirs.clone())).await.unwrap();
     let with = async |name: &str, id: u64, schema| {
         let mut topic = topic(name);
-        topic.id = narad_core::plugin::Incarnation::new(id);
+        topic.id = narad_core::identity::Incarnation::new(id);
         store.create_topic_with_schema(topic, schema).await.unwrap()
     };
     let link = || NewLink { delay_ms: 0, ..to("p", 0) };
@@ -154,7 +154,7 @@ async fn a_child_without_a_schema_takes_its_parents() {
         assert_eq!(store.schema(child.id, 1).await.unwrap().as_ref(), Some(expected), "{name}");
     }
     let mut born = topic("born");
-    born.id = narad_core::plugin::Incarnation::new(23);
+    born.id = narad_core::identity::Incarnation::new(23);
     let born = store.create_child(born, None, link()).await.unwrap().child;
     assert_eq!(store.schema(born.id, 1).await.unwrap(), Some(theirs.clone()));
     // The child's copy of the schema survives the parent.

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use narad_core::{disk::OsDisk, plugin::Incarnation};
+use narad_core::{disk::OsDisk, identity::Incarnation};
 use narad_meta::{GivenSettings, MetaError, MetaStore, RedbMetaStore, Topic, TopicName, TopicSettings, UpTo};
 
 use crate::support::kept_for;

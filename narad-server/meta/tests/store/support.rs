@@ -9,7 +9,7 @@ use std::{
 
 use narad_core::{
     disk::Disk,
-    plugin::Incarnation,
+    identity::Incarnation,
     testkit::{CallKind, SimDisk},
 };
 use narad_meta::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_core::{
-    plugin::Incarnation,
+    identity::Incarnation,
     testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };
 use narad_produce_log::{ProduceLogError, Staged};

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use narad_core::plugin::Incarnation;
+use narad_core::identity::Incarnation;
 use parking_lot::Mutex;
 
 /// Whether the fan-out knows all links.

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::{Batch, FanoutCursor, Offset, Record},
+    identity::{Incarnation, PartitionId},
     log::{Log, ReadBatch},
-    plugin::{Incarnation, PartitionId},
     store::TopicSpec,
 };
 use narad_produce_log::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use narad_core::{format::Offset, plugin::PartitionId};
+use narad_core::{format::Offset, identity::PartitionId};
 use parking_lot::Mutex;
 
 /// How far a child has copied one partition, and what happens next.

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::join_all;
 use narad_core::{
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::{Followers, Store},
 };

@@ -7,7 +7,7 @@ use std::{fmt, sync::Weak};
 
 use narad_core::{
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::{Followed, Followers},
 };
 

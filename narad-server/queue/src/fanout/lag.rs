@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use narad_core::{
     format::Offset,
-    plugin::PartitionId,
+    identity::PartitionId,
     store::{PartitionStats, Store, TopicSpec},
 };
 use narad_produce_log::partitions::Lookup;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{format::Offset, plugin::PartitionId};
+use narad_core::{format::Offset, identity::PartitionId};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{RwLockReadGuard, Semaphore};
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use narad_core::{
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::Store,
 };

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use narad_core::plugin::{Incarnation, LogIdentity, PartitionId, WakeNotifier, WakeReason};
+use narad_core::{
+    identity::{Incarnation, LogIdentity, PartitionId},
+    plugin::{WakeNotifier, WakeReason},
+};
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::Notify, time::Instant};
 

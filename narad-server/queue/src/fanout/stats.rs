@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 
 /// The messages that a child has not received yet, including delayed ones that are not due.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 use tokio::time::{Instant, sleep};
 
 use super::{

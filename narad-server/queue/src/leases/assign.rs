@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 
 use super::{
     Receipt,

@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::{Offset, Record},
+    identity::PartitionId,
     log::{Log, ReadBatch},
-    plugin::PartitionId,
 };
 use narad_produce_log::partitions::with_open_log;
 use tokio::time::Instant;

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::{Offset, Record},
-    plugin::PartitionId,
+    identity::PartitionId,
     store::TopicSpec,
 };
 use narad_produce_log::partitions::with_open_log;

@@ -8,7 +8,7 @@ use std::{
 
 use narad_core::{
     Error,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     store::{ConsumerDetails, TopicSpec},
 };
 use parking_lot::Mutex;

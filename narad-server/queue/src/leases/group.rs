@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use narad_core::{
     format::Offset,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
 };
 
 use super::QueueTopic;

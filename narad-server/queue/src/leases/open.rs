@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, format::Offset, log::Log, plugin::PartitionId, store::RecoveredPosition};
+use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, store::RecoveredPosition};
 
 use super::{
     QueueTopic,

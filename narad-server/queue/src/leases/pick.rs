@@ -5,8 +5,8 @@ use std::time::Duration;
 use narad_core::{
     Error,
     format::{Offset, Record},
+    identity::PartitionId,
     log::Log,
-    plugin::PartitionId,
 };
 use narad_produce_log::partitioner;
 

@@ -8,7 +8,8 @@ use std::{
 use narad_core::{
     Error,
     format::Offset,
-    plugin::{Incarnation, PartitionId, WakeNotifier},
+    identity::{Incarnation, PartitionId},
+    plugin::WakeNotifier,
     runtime::Runtime,
     store::{Store, TopicSpec},
 };

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use narad_core::{format::Offset, plugin::PartitionId};
+use narad_core::{format::Offset, identity::PartitionId};
 
 /// Identifies one lease: `partition:offset:nonce`, three decimal numbers.
 ///

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{format::Record, plugin::PartitionId, store::TopicSpec};
+use narad_core::{format::Record, identity::PartitionId, store::TopicSpec};
 
 use super::{Group, Receipt};
 

@@ -8,7 +8,7 @@ use std::{
 
 use narad_core::{
     clock::Clock,
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::Store,
 };

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use narad_core::plugin::{Incarnation, LogIdentity, WakeNotifier, WakeReason};
+use narad_core::{
+    identity::{Incarnation, LogIdentity},
+    plugin::{WakeNotifier, WakeReason},
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{format::Offset, log::Log, plugin::PartitionId, store::Store, units::duration};
+use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store, units::duration};
 use parking_lot::Mutex;
 
 use super::{

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use narad_core::{Error, plugin::PartitionId};
+use narad_core::{Error, identity::PartitionId};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use narad_core::plugin::PartitionId;
+use narad_core::identity::PartitionId;
 use tokio::sync::Notify;
 
 use super::Receipt;

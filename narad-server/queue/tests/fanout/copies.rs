@@ -95,7 +95,7 @@ async fn a_closed_log_is_opened_for_its_backlog_and_for_nothing_else() {
     bed.link(&[link(COPIES, 1, NOW)]).await;
     settle().await;
     let is_open = |partition| {
-        let partition = narad_core::plugin::PartitionId(partition);
+        let partition = narad_core::identity::PartitionId(partition);
         bed.store.stats(&bed.spec(PARENT), partition).unwrap().open
     };
     assert_eq!([0, 1, 2].map(is_open), [false, true, false]);

@@ -207,7 +207,7 @@ async fn a_cursor_is_private_and_goes_with_the_parent() {
     bed.store.delete_topic(PARENT, spec.incarnation).unwrap();
     assert_eq!(bed.cursor(0, CHILD), None);
     let cursor = narad_core::format::FanoutCursor { epoch: 1, next: Offset::from(5) };
-    let partition = narad_core::plugin::PartitionId(0);
+    let partition = narad_core::identity::PartitionId(0);
     let written = bed.store.record_fanout_cursor(&spec, partition, CHILD, cursor);
     assert!(written.is_err(), "nothing is written into a directory that is gone");
     assert!(bed.store.record_fanout_cursor(&spec, partition, "../x", cursor).is_err());

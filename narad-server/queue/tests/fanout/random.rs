@@ -12,7 +12,7 @@ use std::{
 use narad_core::{
     clock::Clock as _,
     format::Batch,
-    plugin::PartitionId,
+    identity::PartitionId,
     store::TopicSpec,
     testkit::{Failure, Fault, ManualClock, SeedGuard, SimDisk, Survival, seed},
 };

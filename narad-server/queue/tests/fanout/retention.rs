@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     format::Offset,
-    plugin::{PartitionId, RetentionDecision, RetentionPolicy, RetentionView},
+    identity::PartitionId,
+    plugin::{RetentionDecision, RetentionPolicy, RetentionView},
     store::{ConsumerPosition, Followed, Followers},
     testkit::seed,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use narad_core::{
     format::{Batch, Headers, RecordParts},
-    plugin::{Incarnation, PartitionId},
+    identity::{Incarnation, PartitionId},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
 };
 use narad_queue::{

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use narad_core::{
     clock::Clock,
     format::{Batch, Headers, RecordParts},
-    plugin::PartitionId,
+    identity::PartitionId,
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SeedGuard, SimDisk, seed},

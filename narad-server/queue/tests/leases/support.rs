@@ -5,8 +5,8 @@ use std::{path::Path, sync::Arc, time::Duration};
 use narad_core::{
     clock::{Clock, SystemClock},
     format::{Batch, Offset},
+    identity::{Incarnation, PartitionId},
     log::Log,
-    plugin::{Incarnation, PartitionId},
     runtime::{Runtime, RuntimeOptions},
     store::{Store, StoreOptions, TopicSpec},
     testkit::SimDisk,

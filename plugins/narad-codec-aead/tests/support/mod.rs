@@ -7,7 +7,8 @@ use narad_codec_aead::{Aead, AeadError, Cipher, KeyRing};
 use narad_codecs::Zstd;
 use narad_core::{
     format::Offset,
-    plugin::{Codec, FrameContext, Incarnation, Lacking, LogIdentity, PartitionId, PluginError},
+    identity::{Incarnation, LogIdentity, PartitionId},
+    plugin::{Codec, FrameContext, Lacking, PluginError},
 };
 
 pub const ONE: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";

@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex};
 use narad_codec_zstd_dict::{ZstdDict, ZstdDictConfig, ZstdDictError};
 use narad_core::{
     format::{Batch, Offset, Record},
+    identity::LogIdentity,
     origin,
-    plugin::{
-        Codec, FrameContext, Lacking, LogIdentity, PluginContext, PluginDir, PluginError, Registry, Sample,
-    },
+    plugin::{Codec, FrameContext, Lacking, PluginContext, PluginDir, PluginError, Registry, Sample},
     testkit::SimDisk,
 };
 
