@@ -58,7 +58,7 @@ metrics! {
     OPEN_LOGS = Gauge "narad_open_partition_logs", "Partitions whose log is open.";
     TOPICS = Gauge "narad_topics_total", "Topics.";
     PARTITIONS = Gauge "narad_partitions_total", "Partitions of all topics.";
-    WAL_FAILED = Gauge "narad_ingress_wal_failed", "1 while nothing can be produced.";
+    PRODUCE_LOG_FAILED = Gauge "narad_ingress_wal_failed", "1 while nothing can be produced.";
     DISPATCH_BACKLOG = Gauge "narad_ingress_dispatch_backlog_records", "Messages acknowledged and not yet in their partitions.";
     REAPER_RESTARTS = Gauge "narad_reaper_restarts", "Threads that looked after logs, hung and were replaced.";
     BOOT_DURATION = Gauge "narad_boot_duration_seconds", "How long the start took until every partition was open; absent until then.";

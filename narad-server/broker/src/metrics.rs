@@ -81,7 +81,7 @@ impl Broker {
         links(&gauges.links, out);
         let none = Labels::none();
         out.add(metric_names::DISPATCH_BACKLOG, &none, gauges.backlog);
-        out.add(metric_names::WAL_FAILED, &none, u64::from(gauges.wal_failed));
+        out.add(metric_names::PRODUCE_LOG_FAILED, &none, u64::from(gauges.produce_log_failed));
         out.add_known(metric_names::DATA_DIR_AVAILABLE, &none, gauges.available_bytes);
         out.add_known(metric_names::BOOT_DURATION, &none, self.0.startup.took());
         if let Some(seen) = self.0.data_dir.look(&self.0.runtime).await {

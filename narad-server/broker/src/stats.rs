@@ -76,7 +76,7 @@ pub struct Gauges {
     /// Messages acknowledged and not yet in their partitions.
     pub backlog: u64,
     /// True while the produce log takes no messages.
-    pub wal_failed: bool,
+    pub produce_log_failed: bool,
     /// The free bytes of the data directory's file system; `None` if it does not answer.
     pub available_bytes: Option<u64>,
     /// The state of every link between topics; empty if the disk does not answer.
@@ -148,7 +148,7 @@ impl Broker {
     pub async fn gauges(&self) -> Gauges {
         Gauges {
             backlog: self.0.produce_logs.backlog(),
-            wal_failed: self.0.produce_logs.failure().is_some(),
+            produce_log_failed: self.0.produce_logs.failure().is_some(),
             available_bytes: self.available_bytes().await,
             links: tokio::time::timeout(PATIENCE, self.0.fanout.stats()).await.unwrap_or_default(),
             store: self.0.store.counts(),

@@ -26,7 +26,7 @@ const MESSAGES: u32 = 18;
 /// How many messages of partition 0 are in small segments.
 const IN_SEGMENTS: u32 = 12;
 const P0: &str = "topics/t/p00000";
-const WAL: &str = "ingress/produce/00000000000000000000.log";
+const PRODUCE_LOG: &str = "ingress/produce/00000000000000000000.log";
 
 type Harm = Box<dyn FnOnce(&Path) + Send>;
 
@@ -220,10 +220,10 @@ fn metadata() -> Vec<Case> {
 fn produce_log() -> Vec<Case> {
     vec![
         case("produce log gone", Cost::Nothing, |dir| fs::remove_dir_all(dir.join("ingress")).unwrap()),
-        case("produce log cut", Cost::Nothing, |dir| truncate(&dir.join(WAL), 100)),
-        case("produce log of zeros", Cost::Nothing, |dir| zero(&dir.join(WAL), 0..usize::MAX)),
+        case("produce log cut", Cost::Nothing, |dir| truncate(&dir.join(PRODUCE_LOG), 100)),
+        case("produce log of zeros", Cost::Nothing, |dir| zero(&dir.join(PRODUCE_LOG), 0..usize::MAX)),
         case("produce log flipped and read again", Cost::Nothing, |dir| {
-            flip(&dir.join(WAL), 40 * 8);
+            flip(&dir.join(PRODUCE_LOG), 40 * 8);
             fs::write(dir.join("ingress/produce/checkpoint"), [0; 8]).unwrap();
         }),
     ]

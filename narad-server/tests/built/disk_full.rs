@@ -15,7 +15,7 @@ use crate::real_broker::{Attached, Broker, Client, Ledger, can_trace};
 
 const PARTITIONS: u32 = 3;
 const HEALING: Duration = Duration::from_secs(15);
-const WAL_FAILED: &str = "narad_ingress_wal_failed";
+const PRODUCE_LOG_FAILED: &str = "narad_ingress_wal_failed";
 const AVAILABLE: &str = "narad_data_dir_available_bytes";
 const REJECTED: &str = "narad_produce_rejections_total{topic=\"full\",reason=\"disk_full\"}";
 const POISONED: &str = "narad_errors_total{component=\"storage\",kind=\"fsync_poisoned\"}";
@@ -104,7 +104,7 @@ async fn healed(client: &Client) {
         assert!(begin.elapsed() < HEALING, "{}", readiness(client).await);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert_eq!(client.metric(WAL_FAILED).await, Some(0));
+    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(0));
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn a_full_disk_refuses_produces_and_heals_without_a_restart() {
     let (client, mut ledger) = (broker.client("full"), Ledger::default());
     produce_all(&client, &mut ledger, 0..20, 202).await;
     client.settled().await;
-    assert_eq!(client.metric(WAL_FAILED).await, Some(0));
+    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(0));
     assert_eq!(client.metric(REJECTED).await, None);
     assert!(client.metric(AVAILABLE).await.unwrap() > 10 << 20);
 
@@ -124,7 +124,7 @@ async fn a_full_disk_refuses_produces_and_heals_without_a_restart() {
     assert_eq!(client.get("/healthz").await.status, 200);
     let ready = readiness(&client).await;
     assert!(ready.contains("degraded") && ready.contains("produce log: "), "{ready}");
-    assert_eq!(client.metric(WAL_FAILED).await, Some(1));
+    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(1));
     assert_eq!(client.metric(REJECTED).await, Some(20), "each refused message is counted");
     assert!(client.metric(AVAILABLE).await.unwrap() < 64 << 10);
     assert_eq!(produced(&client).await, 20, "what was refused is not counted as produced");
@@ -176,8 +176,8 @@ async fn po_03_a_log_poisoned_on_a_full_disk_reopens_itself_and_is_named_until_t
     assert_eq!(client.metric(POISONED).await, None);
 
     let ballast = disk.fill();
-    let wal = disk.data().join("ingress/produce/00000000000000000000.log");
-    let uncuttable = Attached::to(&broker, &["ftruncate:error=EIO"], &[wal]);
+    let produce_log = disk.data().join("ingress/produce/00000000000000000000.log");
+    let uncuttable = Attached::to(&broker, &["ftruncate:error=EIO"], &[produce_log]);
     // A failed write that cannot be truncated poisons the log. This is no longer reported as a full disk.
     for n in 9..15 {
         let answer = client.produce("", &payload(n)).await;
@@ -187,7 +187,7 @@ async fn po_03_a_log_poisoned_on_a_full_disk_reopens_itself_and_is_named_until_t
     uncuttable.has_injected().await;
     let ready = readiness(&client).await;
     assert!(ready.contains("produce log: ") && ready.contains("poisoned"), "{ready}");
-    assert_eq!(client.metric(WAL_FAILED).await, Some(1));
+    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(1));
     assert!(client.metric(POISONED).await.unwrap() >= 1);
     assert_eq!(client.drain().await.len(), 9, "reads go on");
 
@@ -224,7 +224,7 @@ async fn po_03_a_poisoned_partition_is_named_until_it_has_reopened_itself() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(client.metric(POISONED).await.unwrap() >= 1);
-    assert_eq!(client.metric(WAL_FAILED).await, Some(0), "the produce log is well");
+    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(0), "the produce log is well");
     assert_eq!(client.replay(0, 0).await.len(), 1, "reads go on, and show nothing that is not synced");
     drop(failing);
     client.settled().await;

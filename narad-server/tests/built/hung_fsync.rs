@@ -67,8 +67,8 @@ async fn while_the_produce_log_hangs_reads_are_served_and_readiness_names_it() {
         return;
     }
     let (dir, broker, client) = written(true).await;
-    let wal = dir.path().join("ingress/produce/00000000000000000000.log");
-    let attached = Attached::to(&broker, &[DELAY], &[wal]);
+    let produce_log = dir.path().join("ingress/produce/00000000000000000000.log");
+    let attached = Attached::to(&broker, &[DELAY], &[produce_log]);
     let producer = client.clone();
     let produced = tokio::spawn(async move { producer.produce("?partition=0", "slow").await });
     served_until_named(&client, "produce log: a commit has waited").await;

@@ -11,8 +11,8 @@ use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::real_broker::{Attached, Broker, Client, Ledger, can_trace, reason};
 
-const WAL: &str = "ingress/produce/00000000000000000000.log";
-const WAL_HWM: &str = "ingress/produce/hwm";
+const PRODUCE_LOG: &str = "ingress/produce/00000000000000000000.log";
+const PRODUCE_LOG_HWM: &str = "ingress/produce/hwm";
 const CHECKPOINT: &str = "ingress/produce/checkpoint";
 const PARTITION: &str = "topics/t/p00000/00000000000000000000.log";
 const PARTITION_HWM: &str = "topics/t/p00000/hwm";
@@ -72,22 +72,22 @@ const FULL: Produces = Produces::Refused(503);
 /// Out of file descriptors. This recovers.
 const PASSING: Produces = Produces::Refused(503);
 
-const WAL_FAULTS: &[Fault] = &[
-    fault(&["fdatasync:error=EIO"], &[WAL], REFUSED),
-    fault(&["fdatasync:error=EIO:when=1"], &[WAL], REFUSED),
-    fault(&["fdatasync:error=EIO:when=2+3"], &[WAL], Produces::MayBeRefused(500)),
-    fault(&["pwrite64:error=EIO"], &[WAL], REFUSED),
-    fault(&["pwrite64:error=ENOSPC"], &[WAL], FULL),
-    fault(&["pwrite64:error=ENOSPC:when=2+2"], &[WAL], Produces::MayBeRefused(503)),
-    fault(&["pwrite64:retval=0"], &[WAL], REFUSED),
-    fault(&["pread64:error=EIO:when=1"], &[WAL], REFUSED),
-    fault(&["pwrite64:error=ENOSPC", "ftruncate:error=EIO"], &[WAL], REFUSED),
-    fault(&["pread64:error=EIO", "ftruncate:error=EIO"], &[WAL], REFUSED),
-    fault(&["fdatasync:error=EIO", "ftruncate:error=EIO"], &[WAL], REFUSED),
-    fault(&["ftruncate:error=EIO"], &[WAL_HWM], REFUSED),
-    fault(&["fdatasync:error=EIO"], &[WAL_HWM], REFUSED),
-    fault(&["openat:error=EMFILE"], &[WAL_HWM], PASSING),
-    fault(&["openat:error=EIO:when=1"], &[WAL_HWM], REFUSED),
+const PRODUCE_LOG_FAULTS: &[Fault] = &[
+    fault(&["fdatasync:error=EIO"], &[PRODUCE_LOG], REFUSED),
+    fault(&["fdatasync:error=EIO:when=1"], &[PRODUCE_LOG], REFUSED),
+    fault(&["fdatasync:error=EIO:when=2+3"], &[PRODUCE_LOG], Produces::MayBeRefused(500)),
+    fault(&["pwrite64:error=EIO"], &[PRODUCE_LOG], REFUSED),
+    fault(&["pwrite64:error=ENOSPC"], &[PRODUCE_LOG], FULL),
+    fault(&["pwrite64:error=ENOSPC:when=2+2"], &[PRODUCE_LOG], Produces::MayBeRefused(503)),
+    fault(&["pwrite64:retval=0"], &[PRODUCE_LOG], REFUSED),
+    fault(&["pread64:error=EIO:when=1"], &[PRODUCE_LOG], REFUSED),
+    fault(&["pwrite64:error=ENOSPC", "ftruncate:error=EIO"], &[PRODUCE_LOG], REFUSED),
+    fault(&["pread64:error=EIO", "ftruncate:error=EIO"], &[PRODUCE_LOG], REFUSED),
+    fault(&["fdatasync:error=EIO", "ftruncate:error=EIO"], &[PRODUCE_LOG], REFUSED),
+    fault(&["ftruncate:error=EIO"], &[PRODUCE_LOG_HWM], REFUSED),
+    fault(&["fdatasync:error=EIO"], &[PRODUCE_LOG_HWM], REFUSED),
+    fault(&["openat:error=EMFILE"], &[PRODUCE_LOG_HWM], PASSING),
+    fault(&["openat:error=EIO:when=1"], &[PRODUCE_LOG_HWM], REFUSED),
 ];
 
 const OTHER_FAULTS: &[Fault] = &[
@@ -137,7 +137,7 @@ async fn calls_fail_everywhere() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_on_the_produce_log_fail() {
-    run_all(WAL_FAULTS).await;
+    run_all(PRODUCE_LOG_FAULTS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -110,7 +110,7 @@ async fn tries_are_bounded_and_the_line_is_reported() {
 async fn one_bad_line_does_not_keep_the_others_from_going() {
     let stub = Stub::start(|asked| match &asked.body[..] {
         b"bad" => Answer::body(400, r#"{"error":"schema says no"}"#),
-        b"lost" => Answer::body(500, r#"{"error":"the WAL failed"}"#),
+        b"lost" => Answer::body(500, r#"{"error":"the produce log failed"}"#),
         _ => Answer::status(ACCEPTED),
     })
     .await;
@@ -118,7 +118,7 @@ async fn one_bad_line_does_not_keep_the_others_from_going() {
     assert_eq!(ran.status, 1);
     assert!(ran.stderr.contains("lines 2-3: not accepted: schema says no"), "{}", ran.stderr);
     assert!(
-        ran.stderr.contains("line 4: unknown: the WAL failed"),
+        ran.stderr.contains("line 4: unknown: the produce log failed"),
         "a 500 may have been written: {}",
         ran.stderr
     );
@@ -192,7 +192,7 @@ async fn failed_lines_are_kept_and_resent_byte_for_byte() {
     let (failed, again) = (dir.path().join("failed"), dir.path().join("again"));
     let stub = Stub::start(|asked| match &asked.body[..] {
         b"bad\r" | b" b\xFFd" => Answer::body(400, r#"{"error":"schema says no"}"#),
-        b"lost" => Answer::body(500, r#"{"error":"the WAL failed"}"#),
+        b"lost" => Answer::body(500, r#"{"error":"the produce log failed"}"#),
         _ => Answer::status(ACCEPTED),
     })
     .await;

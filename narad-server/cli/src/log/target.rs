@@ -76,9 +76,9 @@ fn log_dirs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Vec<PathBuf>>> {
     }
     let mut logs = Vec::new();
     for name in ["produce", "local"] {
-        let wal = dir.join("ingress").join(name);
-        match disk.list(&wal) {
-            Ok(entries) if is_partition(&entries) => logs.push(wal),
+        let produce_log = dir.join("ingress").join(name);
+        match disk.list(&produce_log) {
+            Ok(entries) if is_partition(&entries) => logs.push(produce_log),
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),

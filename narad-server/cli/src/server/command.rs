@@ -77,7 +77,7 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
         ("not yet dispatched", known(&facts.backlog_records, |number| number.to_string())),
         (
             "produce log",
-            match facts.wal_failed {
+            match facts.produce_log_failed {
                 Some(true) => "FAILED: nothing can be produced",
                 Some(false) => "ok",
                 None => "unknown",

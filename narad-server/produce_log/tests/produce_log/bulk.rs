@@ -7,7 +7,7 @@ use narad_produce_log::{ProduceLog, Staged};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::support::{
-    BOUND, Fake, ID, SEGMENT, message, open, open_with, quick, runtime, spawn, until, wal_writes,
+    BOUND, Fake, ID, SEGMENT, message, open, open_with, produce_log_writes, quick, runtime, spawn, until,
 };
 
 const PARTITIONS: u32 = 3;
@@ -50,7 +50,7 @@ async fn a_large_request_is_durable_and_visible_when_it_is_acknowledged_after_on
         disk.take_calls();
         produce_log.produce(large(0, "r")).await.unwrap();
         assert_eq!(fake.log("orders", ID, 0).high_watermark().get(), (n + 1) * 3, "visible");
-        assert_eq!((wal_writes(&disk), disk.count_on(CallKind::SyncData, "*.log")), (0, 1));
+        assert_eq!((produce_log_writes(&disk), disk.count_on(CallKind::SyncData, "*.log")), (0, 1));
     }
     assert_eq!(produce_log.backlog(), 0);
     let after = disk.fork();
@@ -66,10 +66,10 @@ async fn a_request_for_several_partitions_or_of_few_bytes_goes_through_the_produ
     let mut spread = large(0, "spread");
     spread.push(message(1, "elsewhere"));
     produce_log.produce(spread).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1);
+    assert_eq!(produce_log_writes(&disk), 1);
     until("everything done", || produce_log.backlog() == 0).await;
     produce_log.produce(vec![message(0, "small"), message(0, "as well")]).await.unwrap();
-    assert_eq!(wal_writes(&disk), 2);
+    assert_eq!(produce_log_writes(&disk), 2);
     fake.wait_for("orders", ID, 0, 5).await;
     produce_log.close(BOUND).await;
 }
@@ -82,7 +82,7 @@ async fn it_can_be_turned_off() {
     let (produce_log, fake) = open(&disk, options).await;
     open_partitions(&fake);
     produce_log.produce(large(0, "r")).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1);
+    assert_eq!(produce_log_writes(&disk), 1);
     fake.wait_for("orders", ID, 0, 3).await;
     produce_log.close(BOUND).await;
 }
@@ -97,9 +97,9 @@ async fn nothing_overtakes_what_was_acknowledged_before_it() {
     until("the dispatcher's commit", || gate.arrived() == 1).await;
     disk.take_calls();
     produce_log.produce(large(0, "behind")).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1, "the produce log holds something for the partition");
+    assert_eq!(produce_log_writes(&disk), 1, "the produce log holds something for the partition");
     produce_log.produce(large(1, "beside")).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1, "and nothing for this one");
+    assert_eq!(produce_log_writes(&disk), 1, "and nothing for this one");
     assert_eq!(names(&fake, 1), of("beside"));
     disk.remove_fault(held);
     gate.open();
@@ -128,7 +128,7 @@ async fn nothing_overtakes_what_the_produce_log_held_when_it_was_opened() {
     let produce_log = open_with(&runtime, &fake, quick()).await;
     disk.take_calls();
     produce_log.produce(large(0, "after it")).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1, "the dispatcher has not delivered what is older");
+    assert_eq!(produce_log_writes(&disk), 1, "the dispatcher has not delivered what is older");
     fake.set_panicking(0, false);
     fake.wait_for("orders", ID, 0, 4).await;
     let expected = std::iter::once("before the crash".to_owned()).chain(of("after it"));
@@ -148,10 +148,10 @@ async fn a_partition_that_hangs_holds_up_who_is_under_way_and_nobody_else() {
     until("it is slow", || slow.committing_for().is_some_and(|time| time > Duration::from_millis(100))).await;
     disk.take_calls();
     produce_log.produce(large(0, "behind")).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1, "the produce log takes what comes later");
+    assert_eq!(produce_log_writes(&disk), 1, "the produce log takes what comes later");
     let elsewhere = async {
         // Bulk commits stop at the latest when the running one is known to be slow.
-        while wal_writes(&disk) < 2 {
+        while produce_log_writes(&disk) < 2 {
             produce_log.produce(large(1, "elsewhere")).await.unwrap();
         }
     };
@@ -187,7 +187,7 @@ async fn however_many_partitions_hang_few_requests_are_held_up_and_no_worker_is_
     for n in 0..8 {
         disk.take_calls();
         produce_log.produce(large(8 + n, "works")).await.unwrap();
-        assert_eq!(wal_writes(&disk), 1, "the way is closed");
+        assert_eq!(produce_log_writes(&disk), 1, "the way is closed");
     }
     disk.remove_fault(held);
     gate.open();
@@ -200,7 +200,7 @@ async fn however_many_partitions_hang_few_requests_are_held_up_and_no_worker_is_
         loop {
             disk.take_calls();
             produce_log.produce(large(0, "after")).await.unwrap();
-            if wal_writes(&disk) == 0 {
+            if produce_log_writes(&disk) == 0 {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -217,9 +217,9 @@ async fn more_than_two_megabytes_are_cut_by_the_dispatcher() {
     let (produce_log, fake) = idle(&disk).await;
     let one = || message(0, " ".repeat(1 << 20));
     produce_log.produce(vec![one(), one()]).await.unwrap();
-    assert_eq!(wal_writes(&disk), 0);
+    assert_eq!(produce_log_writes(&disk), 0);
     produce_log.produce(vec![one(), one(), message(0, "x")]).await.unwrap();
-    assert!(wal_writes(&disk) > 0);
+    assert!(produce_log_writes(&disk) > 0);
     fake.wait_for("orders", ID, 0, 5).await;
     produce_log.close(BOUND).await;
 }

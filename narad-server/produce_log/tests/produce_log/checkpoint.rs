@@ -2,7 +2,7 @@
 
 use narad_core::testkit::{Call, CallKind, SimDisk, Survival, seed};
 
-use crate::support::{BOUND, CHECKPOINT, ID, WAL, message, open, quick, texts, until};
+use crate::support::{BOUND, CHECKPOINT, ID, PRODUCE_LOG, message, open, quick, texts, until};
 
 /// Returns a disk on which 10 messages were dispatched and the produce log was closed.
 async fn used() -> SimDisk {
@@ -36,7 +36,7 @@ async fn after_a_close_nothing_is_dispatched_twice_even_if_the_power_goes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_file_is_there_for_good_before_anything_is_accepted() {
     let disk = SimDisk::new(seed());
-    let (_ingress, _fake) = open(&disk, quick()).await;
+    let (_produce_log, _fake) = open(&disk, quick()).await;
     disk.power_loss_keeping(Survival::Nothing);
     assert_eq!(disk.contents(CHECKPOINT).unwrap(), [0; 8]);
 }
@@ -86,7 +86,7 @@ async fn segments_behind_the_checkpoint_are_deleted_and_others_are_not() {
         let paths = disk.paths();
         paths
             .iter()
-            .filter(|path| path.starts_with(WAL) && path.extension().is_some_and(|e| e == "log"))
+            .filter(|path| path.starts_with(PRODUCE_LOG) && path.extension().is_some_and(|e| e == "log"))
             .count()
     };
     let (produce_log, fake) = open(&disk, options.clone()).await;

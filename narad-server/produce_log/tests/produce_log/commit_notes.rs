@@ -8,7 +8,7 @@ use narad_core::{
 };
 use narad_produce_log::ProduceLogOptions;
 
-use crate::support::{BOUND, Fake, ID, SEGMENT, WAL, message, open, quick, spawn, until};
+use crate::support::{BOUND, Fake, ID, PRODUCE_LOG, SEGMENT, message, open, quick, spawn, until};
 
 const PARTITIONS: u32 = 3;
 
@@ -99,7 +99,7 @@ async fn a_place_that_was_noted_before_a_crash_proves_nothing() {
     let gate = Gate::new();
     disk.inject(Fault::hold(CallKind::Write, &gate).named(SEGMENT));
     produce_log.produce(vec![message(0, "not written")]).await.unwrap();
-    let notes = format!("{WAL}/committed-0");
+    let notes = format!("{PRODUCE_LOG}/committed-0");
     until("the note", || disk.contents(&notes).is_some_and(|notes| !notes.is_empty())).await;
     let disk = disk.fork();
     gate.open();
@@ -123,7 +123,7 @@ async fn notes_of_another_run_of_the_machine_do_not_count() {
         options.boot = run.map(Into::into);
         options
     };
-    let notes = || disk.contents(format!("{WAL}/committed-0")).is_some();
+    let notes = || disk.contents(format!("{PRODUCE_LOG}/committed-0")).is_some();
     let mut seen = Vec::new();
     for run in [Some("first"), Some("first"), Some("second"), None, None, Some("second")] {
         let (produce_log, _fake) = open(&disk, of_run(run)).await;

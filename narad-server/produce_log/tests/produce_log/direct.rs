@@ -7,7 +7,7 @@ use narad_produce_log::ProduceLog;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::support::{
-    BOUND, Fake, ID, SEGMENT, message, open, open_with, quick, runtime, spawn, until, wal_writes,
+    BOUND, Fake, ID, SEGMENT, message, open, open_with, produce_log_writes, quick, runtime, spawn, until,
 };
 
 /// Opens an idle produce log with partition 0 open.
@@ -26,7 +26,7 @@ async fn a_lone_message_is_durable_and_visible_when_it_is_acknowledged_after_one
         disk.take_calls();
         produce_log.produce(vec![message(0, n.to_string())]).await.unwrap();
         assert_eq!(fake.log("orders", ID, 0).high_watermark().get(), n + 1, "visible");
-        assert_eq!((wal_writes(&disk), disk.count_on(CallKind::SyncData, "*.log")), (0, 1));
+        assert_eq!((produce_log_writes(&disk), disk.count_on(CallKind::SyncData, "*.log")), (0, 1));
     }
     assert_eq!(produce_log.backlog(), 0);
     let after = disk.fork();
@@ -65,7 +65,7 @@ async fn a_partition_that_hangs_holds_up_no_producer_and_gets_the_message_once()
         let held = disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
         produce_log.produce(vec![message(0, "slow")]).await.unwrap();
         assert_eq!(gate.arrived(), 1, "its commit hangs");
-        assert_eq!(wal_writes(&disk), 1, "the produce log has it");
+        assert_eq!(produce_log_writes(&disk), 1, "the produce log has it");
         produce_log.produce(vec![message(1, "other")]).await.unwrap();
         fake.wait_for("orders", ID, 1, 1).await;
         produce_log.produce(vec![message(0, "behind")]).await.unwrap();
@@ -130,7 +130,7 @@ async fn after_a_partition_was_slow_messages_go_through_the_produce_log_for_a_wh
     until("everything done", || produce_log.backlog() == 0).await;
     disk.take_calls();
     produce_log.produce(vec![message(0, "next")]).await.unwrap();
-    assert_eq!(wal_writes(&disk), 1);
+    assert_eq!(produce_log_writes(&disk), 1);
     fake.wait_for("orders", ID, 0, 2).await;
     produce_log.close(BOUND).await;
 }

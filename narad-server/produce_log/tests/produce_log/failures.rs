@@ -6,10 +6,10 @@ use std::time::Duration;
 use narad_core::testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed};
 use narad_produce_log::ProduceLogError;
 
-use crate::support::{BOUND, ID, WAL, message, open, quick, texts, until};
+use crate::support::{BOUND, ID, PRODUCE_LOG, message, open, quick, texts, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn po_03_a_failed_fsync_refuses_what_is_queued_and_the_wal_heals() {
+async fn po_03_a_failed_fsync_refuses_what_is_queued_and_the_produce_log_heals() {
     let disk = SimDisk::new(seed());
     let (produce_log, fake) = open(&disk, quick()).await;
     produce_log.produce(vec![message(0, "before")]).await.unwrap();
@@ -75,7 +75,7 @@ async fn a_disk_that_hangs_fills_the_queue_and_the_rest_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ingress_opens_on_a_full_disk_and_a_later_checkpoint_is_written() {
+async fn the_produce_log_opens_on_a_full_disk_and_a_later_checkpoint_is_written() {
     let disk = SimDisk::new(seed());
     let (produce_log, _) = open(&disk, quick()).await;
     produce_log.close(BOUND).await;
@@ -86,5 +86,5 @@ async fn the_ingress_opens_on_a_full_disk_and_a_later_checkpoint_is_written() {
     produce_log.produce(vec![message(0, "a")]).await.unwrap();
     fake.wait_for("orders", ID, 0, 1).await;
     produce_log.close(BOUND).await;
-    assert_eq!(disk.contents(format!("{WAL}/checkpoint")).unwrap(), 1u64.to_be_bytes());
+    assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 1u64.to_be_bytes());
 }

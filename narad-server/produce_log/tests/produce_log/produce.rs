@@ -11,7 +11,7 @@ use narad_core::{
 };
 use narad_produce_log::{ProduceLogError, Staged};
 
-use crate::support::{BOUND, ID, WAL, message, open, quick, texts, until};
+use crate::support::{BOUND, ID, PRODUCE_LOG, message, open, quick, texts, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_reaches_its_partition_byte_for_byte() {
@@ -121,7 +121,7 @@ async fn produce_is_not_answered_before_the_fsync_and_those_who_wait_share_the_n
         disk.calls()
             .iter()
             .filter(|call| {
-                call.kind == CallKind::SyncData && call.path.starts_with(WAL) && call.is_on("*.log")
+                call.kind == CallKind::SyncData && call.path.starts_with(PRODUCE_LOG) && call.is_on("*.log")
             })
             .count()
     };
@@ -168,7 +168,7 @@ async fn a_producer_that_goes_away_hurts_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_ingress_has_dispatched_everything_and_takes_nothing() {
+async fn a_closed_produce_log_has_dispatched_everything_and_takes_nothing() {
     let (produce_log, fake) = open(&SimDisk::new(seed()), quick()).await;
     produce_log.produce((0..100).map(|n| message(0, n.to_string())).collect()).await.unwrap();
     produce_log.close(BOUND).await;

@@ -31,7 +31,7 @@ use tokio::{sync::Notify, task::JoinHandle};
 
 /// Longer than anything that a test waits for.
 pub(crate) const BOUND: Duration = Duration::from_secs(30);
-pub(crate) const WAL: &str = "/data/ingress/produce";
+pub(crate) const PRODUCE_LOG: &str = "/data/ingress/produce";
 pub(crate) const CHECKPOINT: &str = "/data/ingress/produce/checkpoint";
 /// Matches the segments of the first partition, but not those of the produce log.
 pub(crate) const SEGMENT: &str = "p00000/*.log";
@@ -243,7 +243,7 @@ pub(crate) async fn open(disk: &SimDisk, options: ProduceLogOptions) -> (Produce
 
 pub(crate) async fn open_with(runtime: &Runtime, fake: &Arc<Fake>, options: ProduceLogOptions) -> ProduceLog {
     let partitions: Arc<dyn Partitions> = Arc::<Fake>::clone(fake);
-    ProduceLog::open(runtime, WAL.into(), partitions, options).await.unwrap()
+    ProduceLog::open(runtime, PRODUCE_LOG.into(), partitions, options).await.unwrap()
 }
 
 pub(crate) fn message(partition: u32, payload: impl Into<String>) -> Staged {
@@ -263,10 +263,11 @@ pub(crate) fn message(partition: u32, payload: impl Into<String>) -> Staged {
 }
 
 /// Counts writes to the produce log's segments.
-pub(crate) fn wal_writes(disk: &SimDisk) -> usize {
-    let is_wal =
-        |call: &Call| call.kind == CallKind::Write && call.path.starts_with(WAL) && call.is_on("*.log");
-    disk.calls().iter().filter(|call| is_wal(call)).count()
+pub(crate) fn produce_log_writes(disk: &SimDisk) -> usize {
+    let is_produce_log = |call: &Call| {
+        call.kind == CallKind::Write && call.path.starts_with(PRODUCE_LOG) && call.is_on("*.log")
+    };
+    disk.calls().iter().filter(|call| is_produce_log(call)).count()
 }
 
 /// Starts a produce call in its own task.

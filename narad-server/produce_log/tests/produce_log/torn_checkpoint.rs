@@ -8,7 +8,7 @@ use narad_core::{
     testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed},
 };
 
-use crate::support::{BOUND, CHECKPOINT, Fake, ID, WAL, message, open_with, quick, runtime, until};
+use crate::support::{BOUND, CHECKPOINT, Fake, ID, PRODUCE_LOG, message, open_with, quick, runtime, until};
 
 const SENT: u64 = 10;
 
@@ -63,8 +63,8 @@ async fn a_checkpoint_outside_the_log_is_clamped_counted_and_skips_no_new_messag
 #[tokio::test(flavor = "multi_thread")]
 async fn a_checkpoint_before_the_logs_start_resumes_at_its_start_and_is_counted() {
     let disk = used().await;
-    let segments: Vec<_> = disk.paths().into_iter().filter(|path| path.starts_with(WAL)).collect();
-    let first = format!("{WAL}/{:020}.log", 0);
+    let segments: Vec<_> = disk.paths().into_iter().filter(|path| path.starts_with(PRODUCE_LOG)).collect();
+    let first = format!("{PRODUCE_LOG}/{:020}.log", 0);
     assert!(
         !segments.iter().any(|path| path == Path::new(&first)),
         "the first segments are gone: {segments:?}"
@@ -132,7 +132,7 @@ async fn a_checkpoint_whose_sync_failed_is_written_again_and_no_segment_goes_bef
         produce_log.produce(vec![message(0, n.to_string())]).await.unwrap();
     }
     until("a failed sync", || disk.fired(failing) > 2).await;
-    let first = format!("{WAL}/{:020}.log", 0);
+    let first = format!("{PRODUCE_LOG}/{:020}.log", 0);
     assert!(disk.contents(&first).is_some(), "a segment went behind a checkpoint that is not durable");
     disk.remove_fault(failing);
     produce_log.close(BOUND).await;
