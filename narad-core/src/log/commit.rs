@@ -187,7 +187,7 @@ impl Inner {
         let codecs = self.codecs();
         let context = self.write_context(&codecs);
         if !drained.batch.is_empty() {
-            self.prepare_segment(writer, drained.base).map_err(Failure::Clean)?;
+            self.ensure_segment(writer, drained.base).map_err(Failure::Clean)?;
             let (base, records) = (drained.base, drained.batch.len() as u64);
             let batch = writer.encode(drained, context).map_err(|(error, _)| Failure::Clean(error))?;
             writer.count_unsynced(records);

@@ -138,7 +138,7 @@ pub fn inspect(
         segments: sealed.len() + usize::from(active.is_some()),
         torn_tail_bytes: active.as_ref().map_or(0, |active| active.torn_bytes()),
         damaged_tail_bytes: active.as_ref().map_or(0, |active| active.damaged_bytes()),
-        prepared_bytes: active.as_ref().map_or(0, |active| active.prepared_bytes()),
+        prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
     };
     let mut inspection = Inspection { context, visit };
     let ends = sealed.iter().skip(1).map(|next| next.base);

@@ -104,7 +104,7 @@ impl ActiveSurvey {
     }
 
     /// Zeros preallocated for future frames.
-    pub(super) fn prepared_bytes(&self) -> u64 {
+    pub(super) fn preallocated_bytes(&self) -> u64 {
         self.bytes_if(Tail::Preallocated)
     }
 

@@ -41,7 +41,7 @@ impl Writer {
 
 impl Inner {
     /// Makes sure that the next frame, which begins at `base`, has a segment to go to.
-    pub(super) fn prepare_segment(&self, writer: &mut Writer, base: Offset) -> Result<()> {
+    pub(super) fn ensure_segment(&self, writer: &mut Writer, base: Offset) -> Result<()> {
         if writer.active.is_some() && !self.wants_roll(writer) {
             return writer.settle_name(&**self.runtime.disk());
         }

@@ -80,8 +80,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Creates the writer of a surveyed log. `prepares` allows it to preallocate zeros in its segments.
-    pub(super) fn new(watermark: WatermarkFile, newest_ms: i64, prepares: bool) -> Self {
+    /// Creates the writer of a surveyed log. `preallocates` allows it to preallocate zeros in its segments.
+    pub(super) fn new(watermark: WatermarkFile, newest_ms: i64, preallocates: bool) -> Self {
         Self {
             active: None,
             end: 0,
@@ -94,7 +94,7 @@ impl Writer {
             unsynced_records: 0,
             unsynced_since: None,
             tail_dirty: false,
-            preallocated: Preallocation::new(prepares, 0),
+            preallocated: Preallocation::new(preallocates, 0),
             newest_ms,
             watermark,
             passed_over: None,

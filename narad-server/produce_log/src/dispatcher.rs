@@ -41,7 +41,7 @@ const READ_BYTES: usize = 1 << 20;
 /// One partition may use only an eighth of the memory limits, so that a slow partition leaves room for others.
 const LANE_SHARE: usize = 8;
 /// If successive reads of the produce log bring this many records, a small batch lingers even while no commit runs.
-const COMPANY: usize = 8;
+const BUSY_RECORDS: usize = 8;
 
 /// The result of one of the dispatcher's jobs.
 enum Done {
@@ -214,7 +214,7 @@ impl Dispatcher {
                 return Plan::Wait(None);
             }
             let at = lane.not_before(
-                self.reads.come_in_numbers(COMPANY, !self.commits.is_empty()),
+                self.reads.come_in_numbers(BUSY_RECORDS, !self.commits.is_empty()),
                 &self.context.options,
                 now,
             );

@@ -212,17 +212,17 @@ impl Lane {
     }
 
     /// Returns until when a lane with a working partition should wait; `None` if it can start. Small batches linger
-    /// while `has_company` is true.
+    /// while `is_busy` is true.
     pub(crate) fn not_before(
         &self,
-        has_company: bool,
+        is_busy: bool,
         options: &ProduceLogOptions,
         now: Instant,
     ) -> Option<Instant> {
         let small = self.offsets.is_empty()
             && self.loaded.len() < options.batch_records
             && self.loaded_cost < options.batch_bytes;
-        let lingers = has_company && small && options.linger > Duration::ZERO;
+        let lingers = is_busy && small && options.linger > Duration::ZERO;
         self.waiting_since.filter(|_| lingers)?.checked_add(options.linger).filter(|&at| at > now)
     }
 
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_batch_lingers_only_in_company() {
+    fn a_small_batch_lingers_only_while_the_dispatcher_is_busy() {
         let (options, now) = (ProduceLogOptions { batch_records: 3, ..Default::default() }, Instant::now());
         let mut lane = Lane::default();
         lane.push(record(0), true, now);

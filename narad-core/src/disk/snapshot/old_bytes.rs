@@ -88,7 +88,7 @@ impl OldBytes {
     }
 
     fn insert(&mut self, start: u64, kept: Kept) {
-        // A log that grows into prepared zeros would otherwise leave an entry for each write.
+        // A log that grows into preallocated zeros would otherwise leave an entry for each write.
         if kept.bytes.is_empty()
             && let Some((_, before)) = self.kept.range_mut(..start).next_back()
             && before.bytes.is_empty()

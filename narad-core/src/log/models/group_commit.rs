@@ -32,7 +32,7 @@ struct Line {
 
 /// The outcome that a caller received.
 #[derive(Debug, PartialEq, Eq)]
-enum Told {
+enum Answer {
     Committed(u64),
     /// The leader panicked. A caller that led itself notices through the panic.
     Panicked,
@@ -43,7 +43,7 @@ impl Line {
         Arc::new(Self { panics_after: Some(AtomicUsize::new(cycles)), ..Self::default() })
     }
 
-    fn commit(self: &Arc<Self>, id: u8) -> Told {
+    fn commit(self: &Arc<Self>, id: u8) -> Answer {
         let (slot, turn) = self.group_commit.enter_blocking(batch(id));
         let outcome = match turn {
             Turn::Done(outcome) => Some(outcome),
@@ -55,15 +55,15 @@ impl Line {
             }))
             .ok(),
         };
-        told(outcome)
+        answer_of(outcome)
     }
 
-    async fn commit_async(self: Arc<Self>, id: u8) -> Told {
+    async fn commit_async(self: Arc<Self>, id: u8) -> Answer {
         let (deliver, outcome) = promise();
         if self.group_commit.enter(batch(id), None, deliver) == Next::Worker {
             self.lead_on_worker();
         }
-        told(outcome.await)
+        answer_of(outcome.await)
     }
 
     fn lead_on_worker(self: &Arc<Self>) {
@@ -109,33 +109,33 @@ fn batch(id: u8) -> Batch {
 }
 
 /// A future gets no outcome when its leader panicked.
-fn told(outcome: Option<Outcome>) -> Told {
+fn answer_of(outcome: Option<Outcome>) -> Answer {
     match outcome {
-        Some(Ok(range)) => Told::Committed(range.start.get()),
-        Some(Err(Error::Internal { .. })) | None => Told::Panicked,
+        Some(Ok(range)) => Answer::Committed(range.start.get()),
+        Some(Err(Error::Internal { .. })) | None => Answer::Panicked,
         Some(Err(error)) => panic!("{error}"),
     }
 }
 
-/// Two threads and two futures commit at once. Returns how many were told of a panic.
+/// Two threads and two futures commit at once. Returns how many got a panic as their answer.
 fn crowd(line: &Arc<Line>) -> usize {
     let threads = [1, 2].map(|id| {
         let line = Arc::clone(line);
         (id, thread::spawn(move || line.commit(id)))
     });
     let futures = [3, 4].map(|id| (id, shuttle::future::spawn(Arc::clone(line).commit_async(id))));
-    let mut answers: Vec<(u8, Told)> = Vec::new();
+    let mut answers: Vec<(u8, Answer)> = Vec::new();
     answers.extend(threads.map(|(id, thread)| (id, thread.join().unwrap())));
     answers.extend(futures.map(|(id, future)| (id, block_on(future).unwrap())));
 
     let committed = line.committed.lock().clone();
     let mut panicked = 0;
-    for (id, told) in answers {
+    for (id, answer) in answers {
         let places: Vec<u64> =
             (0..).zip(&committed).filter(|(_, other)| **other == id).map(|(at, _)| at).collect();
-        match told {
-            Told::Committed(at) => assert_eq!(places, [at], "caller {id} of {committed:?}"),
-            Told::Panicked => {
+        match answer {
+            Answer::Committed(at) => assert_eq!(places, [at], "caller {id} of {committed:?}"),
+            Answer::Panicked => {
                 assert!(places.is_empty(), "caller {id} of {committed:?}");
                 panicked += 1;
             }
@@ -145,7 +145,7 @@ fn crowd(line: &Arc<Line>) -> usize {
 }
 
 #[test]
-fn one_caller_leads_at_a_time_and_each_is_told_once() {
+fn one_caller_leads_at_a_time_and_each_is_answered_once() {
     explore(30_000, || {
         let line = Arc::<Line>::default();
         assert_eq!(crowd(&line), 0);
@@ -160,7 +160,7 @@ fn a_leader_that_panics_leaves_no_caller_waiting_and_gives_the_lead_up() {
             let panicked = crowd(&line);
             assert!(cycles > 0 || panicked > 0, "the first cycle panicked, and it had a member");
             // The planned panic may still be to come: at most one more commit fails before one succeeds.
-            let tries = (0..4).filter(|id| line.commit(10 + id) == Told::Panicked).count();
+            let tries = (0..4).filter(|id| line.commit(10 + id) == Answer::Panicked).count();
             assert!(tries <= 1);
         });
     }

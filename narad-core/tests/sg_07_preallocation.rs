@@ -51,14 +51,14 @@ fn file_len(bench: &Bench) -> usize {
 }
 
 /// Returns a log with preallocated zeros after its frames.
-fn prepared(bench: &Bench) -> Log {
+fn preallocated(bench: &Bench) -> Log {
     let log = bench.open_with(segments_of(SEGMENT));
     commit(&log, 0..10);
-    assert!(file_len(bench) > frames(10), "prepared");
+    assert!(file_len(bench) > frames(10), "preallocated");
     log
 }
 
-fn unprepared() -> LogOptions {
+fn without_preallocation() -> LogOptions {
     let mut options = segments_of(SEGMENT);
     options.prepare_segments = false;
     options
@@ -67,7 +67,7 @@ fn unprepared() -> LogOptions {
 #[test]
 fn sg_07_a_busy_segment_is_longer_than_its_frames_and_they_are_written_over_zeros() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     let len = file_len(&bench);
     assert!(len <= frames(10) + (20 << 10), "a small segment stays small: {len}");
     assert!(bench.segment(0).unwrap()[frames(10)..].iter().all(|&byte| byte == 0));
@@ -93,7 +93,7 @@ fn sg_07_a_segment_with_few_writes_or_large_ones_has_no_zeros() {
 }
 
 #[test]
-fn sg_07_sealed_and_closed_segments_are_byte_for_byte_those_of_a_log_that_does_not_prepare() {
+fn sg_07_sealed_and_closed_segments_are_byte_for_byte_those_of_a_log_that_does_not_preallocate() {
     let files = |options: LogOptions| {
         let bench = Bench::new(1);
         let log = bench.open_with(options);
@@ -108,7 +108,7 @@ fn sg_07_sealed_and_closed_segments_are_byte_for_byte_those_of_a_log_that_does_n
         assert_eq!(before, after[..2]);
         after
     };
-    assert!(files(segments_of(SEGMENT)) == files(unprepared()));
+    assert!(files(segments_of(SEGMENT)) == files(without_preallocation()));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn sg_07_a_power_loss_at_any_commit_leaves_every_acknowledged_record_and_none_ma
 }
 
 /// Reads frame after frame from the start up to the first invalid one, as the format page describes it.
-fn frames_of_an_engine_that_knows_no_preparation(mut bytes: &[u8]) -> u64 {
+fn frames_of_an_engine_that_knows_no_preallocation(mut bytes: &[u8]) -> u64 {
     let mut records = 0;
     while let Some((header, rest)) = bytes.split_first_chunk::<HEADER_LEN>() {
         let Ok(decoded) = FrameHeader::decode(header) else { break };
@@ -157,18 +157,18 @@ fn frames_of_an_engine_that_knows_no_preparation(mut bytes: &[u8]) -> u64 {
 }
 
 #[test]
-fn sg_07_an_engine_that_knows_no_preparation_finds_every_acknowledged_record_after_a_crash() {
+fn sg_07_an_engine_that_knows_no_preallocation_finds_every_acknowledged_record_after_a_crash() {
     for seed in 0..20 {
         let bench = Bench::new(seed);
-        let log = prepared(&bench);
+        let log = preallocated(&bench);
         commit(&log, 10..40);
         let fork = bench.fork();
         fork.disk.power_loss();
         let bytes = fork.segment(0).unwrap();
-        assert!(bytes.len() > frames(40), "seed {seed}: the crash left it prepared");
-        assert_eq!(frames_of_an_engine_that_knows_no_preparation(&bytes), 40, "seed {seed}");
+        assert!(bytes.len() > frames(40), "seed {seed}: the crash left it preallocated");
+        assert_eq!(frames_of_an_engine_that_knows_no_preallocation(&bytes), 40, "seed {seed}");
         // An engine without preallocation opens the files of one with it, and the reverse.
-        let log = fork.open_with(unprepared());
+        let log = fork.open_with(without_preallocation());
         assert_eq!(payloads(&log).len(), 40);
         assert_eq!(file_len(&fork), frames(40), "the zeros are cut");
     }
@@ -178,7 +178,7 @@ fn sg_07_an_engine_that_knows_no_preparation_finds_every_acknowledged_record_aft
 fn sg_07_damage_in_front_of_zeros_costs_the_damaged_frame_alone() {
     for damaged in [0, 3, 8, 9] {
         let bench = Bench::new(1);
-        let log = prepared(&bench);
+        let log = preallocated(&bench);
         commit(&log, 10..11);
         let fork = bench.fork();
         drop(log);
@@ -219,7 +219,7 @@ fn sg_07_a_full_disk_has_no_room_for_zeros_and_all_of_it_for_records() {
 #[test]
 fn sg_07_a_failed_commit_leaves_neither_frames_nor_zeros() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     let fault = bench.disk.inject(Fault::flip_bit(CallKind::Read).named("*.log"));
     log.commit(record("what is read back is not this")).unwrap_err();
     bench.disk.remove_fault(fault);
@@ -231,7 +231,7 @@ fn sg_07_a_failed_commit_leaves_neither_frames_nor_zeros() {
 #[test]
 fn sg_07_zeros_that_cannot_be_cut_hold_up_no_commit_and_hide_no_record() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     bench.fail(CallKind::SetLen, Failure::Io, "*.log");
     log.close().unwrap();
     bench.disk.clear_faults();
@@ -243,7 +243,7 @@ fn sg_07_zeros_that_cannot_be_cut_hold_up_no_commit_and_hide_no_record() {
 #[test]
 fn sg_07_a_segment_is_not_sealed_before_its_zeros_are_cut() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     let mut next = 10;
     while bench.segment(0).unwrap().len() as u64 >= frames(next) as u64 && bench.segments() == [0] {
         // From now on, the cut at the roll fails.
@@ -264,7 +264,7 @@ fn sg_07_a_segment_is_not_sealed_before_its_zeros_are_cut() {
 #[test]
 fn sg_07_an_idle_log_gives_its_space_back_and_goes_on() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     log.append(&record("under way")).unwrap();
     log.release_space();
     assert!(file_len(&bench) > frames(10), "not while something is under way");
@@ -286,7 +286,7 @@ fn sg_07_the_cut_before_the_seal_is_needed_and_so_is_its_sync() {
         let log = bench.open_with(segments_of(32 << 10));
         commit(&log, 0..44);
         assert_eq!(bench.segments(), [0]);
-        assert_eq!(file_len(bench), 32 << 10, "prepared up to the cap");
+        assert_eq!(file_len(bench), 32 << 10, "preallocated up to the cap");
         log
     };
     // The next frame exceeds the segment size.
@@ -323,7 +323,7 @@ impl narad_core::plugin::RetentionPolicy for RollsAlways {
 #[test]
 fn sg_07_an_inspection_tells_zeros_from_a_torn_tail() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     let disk: &dyn Disk = &bench.disk;
     let mut codecs = CodecSet::new();
     codecs.insert(std::sync::Arc::new(narad_codecs::None)).unwrap();
@@ -343,7 +343,7 @@ fn sg_07_an_inspection_tells_zeros_from_a_torn_tail() {
 #[test]
 fn sg_07_an_fsync_that_fails_while_idle_space_is_given_back_costs_no_later_commit() {
     let bench = Bench::new(1);
-    let log = prepared(&bench);
+    let log = preallocated(&bench);
     bench.fail(CallKind::SyncData, Failure::Io, "*.log");
     log.release_space();
     log.release_files();
@@ -367,5 +367,5 @@ fn sg_07_a_log_that_is_idle_between_its_messages_pays_for_no_zeros() {
         }
         [CallKind::Write, CallKind::SyncData, CallKind::SetLen].map(|kind| bench.disk.count_on(kind, "*.log"))
     };
-    assert_eq!(costs(segments_of(SEGMENT)), costs(unprepared()));
+    assert_eq!(costs(segments_of(SEGMENT)), costs(without_preallocation()));
 }
