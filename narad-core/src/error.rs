@@ -77,7 +77,7 @@ pub enum Error {
         offset: Offset,
         /// The codec's name.
         codec: Arc<str>,
-        /// The codec's error: a [`Lacking`](crate::plugin::Lacking).
+        /// The codec's error: a [`MissingResource`](crate::plugin::MissingResource).
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
 

@@ -18,7 +18,7 @@ use narad_core::{
     Error,
     format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES},
     log::LogOptions,
-    plugin::{Codec, FrameContext, Lacking, PluginError},
+    plugin::{Codec, FrameContext, MissingResource, PluginError},
 };
 
 /// How a codec of these tests misbehaves.
@@ -56,7 +56,7 @@ impl Wayward {
             Manner::Longer => out.extend(bytes.iter().chain(&[0])),
             Manner::Nothing => {}
             Manner::Fails => return Err("it would not".into()),
-            Manner::Lacks => return Err(Lacking::new("it has no key 7").into()),
+            Manner::Lacks => return Err(MissingResource::new("it has no key 7").into()),
             Manner::Panics => panic!("a codec of a test"),
         }
         Ok(())

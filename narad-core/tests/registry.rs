@@ -9,8 +9,8 @@ use narad_core::{
     format::CodecNumber,
     identity::LogIdentity,
     plugin::{
-        Codec, FrameContext, Lacking, MAX_NESTING, Origin, PluginContext, PluginError, PluginKind, Registry,
-        RegistryError, RetentionPolicy, SilentWake,
+        Codec, FrameContext, MAX_NESTING, MissingResource, Origin, PluginContext, PluginError, PluginKind,
+        Registry, RegistryError, RetentionPolicy, SilentWake,
     },
 };
 use serde_json::{Value, json};
@@ -200,7 +200,7 @@ fn frames_of_a_codec_that_could_not_be_built_are_not_taken_for_those_of_an_unkno
     for (number, why) in [(number(9000), "missing field `_key`"), (number(9001), "no descriptor")] {
         let codec = readable.get(number).unwrap();
         let error = codec.decode(&frame, b"bytes", &mut Vec::new()).unwrap_err();
-        assert!(error.is::<Lacking>() && error.to_string().contains(why), "{error}");
+        assert!(error.is::<MissingResource>() && error.to_string().contains(why), "{error}");
     }
     assert!(readable.get(CodecNumber::new(9002).unwrap()).is_none());
 }

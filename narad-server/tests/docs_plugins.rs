@@ -13,8 +13,8 @@ use narad_core::{
     log::{Log, LogOptions},
     origin,
     plugin::{
-        Codec, FrameContext, Lacking, Origin, PluginContext, PluginError, Registry, RetentionDecision,
-        RetentionPolicy, RetentionView,
+        Codec, FrameContext, MissingResource, Origin, PluginContext, PluginError, Registry,
+        RetentionDecision, RetentionPolicy, RetentionView,
     },
     runtime::Runtime,
     testkit::{ManualClock, SimDisk, conformance},
@@ -91,7 +91,7 @@ impl Codec for Mine {
             Self::DecodesLess => {}
             Self::DecodesOther => out.resize(out.len() + stored.len(), 0xFF),
             Self::PanicsToDecode => panic!("on purpose"),
-            Self::LacksAKey => return Err(Lacking::new("the frame needs key 2").into()),
+            Self::LacksAKey => return Err(MissingResource::new("the frame needs key 2").into()),
             _ => out.extend_from_slice(stored),
         }
         Ok(())

@@ -261,7 +261,7 @@ impl From<Unreadable> for UnreadableReason {
         match why {
             Unreadable::Corrupt(_) => Self::Corrupt,
             Unreadable::UnknownCodec(number) => Self::UnknownCodec(number),
-            Unreadable::Lacking(..) => Self::Lacking,
+            Unreadable::MissingResource(..) => Self::Lacking,
         }
     }
 }

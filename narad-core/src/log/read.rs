@@ -169,7 +169,9 @@ impl Inner {
             // Retention or a close removed it between the look-up and the read: the missing data is not damage.
             _ if self.is_gone(offset) => Err(self.gone(offset)),
             // The records are intact: a reader that skipped them would miss them for good.
-            Ok(Found::Lost(_, why @ Unreadable::Lacking(..))) => Err(why.error(offset, segment.path())),
+            Ok(Found::Lost(_, why @ Unreadable::MissingResource(..))) => {
+                Err(why.error(offset, segment.path()))
+            }
             Ok(Found::Lost(range, why)) => {
                 let resume = range.end.max(offset.saturating_add(1));
                 Ok(At::Lost(resume, why.error(offset, segment.path())))

@@ -68,8 +68,9 @@ impl<'a> Sample<'a> {
 /// 8. If `encrypts` returns true, `encode` appends nothing in which the records can be read.
 ///
 /// The engine catches panics and treats them as errors. An error in `encode` fails the commit, which leaves nothing
-/// behind. An error in `decode` makes the frame corrupt for this read, unless it is [`Lacking`](super::Lacking). The
-/// engine logs and counts an error in `maintain`, and goes on with the codec as it is.
+/// behind. An error in `decode` makes the frame corrupt for this read, unless it is
+/// [`MissingResource`](super::MissingResource). The engine logs and counts an error in `maintain`, and goes on with the
+/// codec as it is.
 ///
 /// # What `encode` gets
 ///
@@ -136,8 +137,9 @@ pub trait Codec: Debug + Send + Sync + 'static {
     /// Decodes `stored` and appends the records of the frame to `out`, exactly as `encode` got them.
     ///
     /// # Errors
-    /// If the frame cannot be decoded. Readers see its records as corrupt. Return [`Lacking`](super::Lacking) if the
-    /// frame may be sound, but the codec lacks something that it needs, such as a key.
+    /// If the frame cannot be decoded. Readers see its records as corrupt. Return
+    /// [`MissingResource`](super::MissingResource) if the frame may be sound, but the codec lacks something that it
+    /// needs, such as a key.
     fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError>;
 
     /// Decodes like [`decode`](Self::decode), but can return a part of `stored` without copying it. Implement it only

@@ -1,4 +1,4 @@
-//! `Lacking`: the error of a codec that cannot decode a frame yet, because something outside of the frame is missing.
+//! The error of a codec that cannot decode a frame yet, because something outside of the frame is missing.
 
 use std::{error::Error, fmt};
 
@@ -11,26 +11,26 @@ use super::PluginError;
 /// which names the record and the codec, and has this error as its source. Consumers do not skip the record. They get
 /// it once the codec has what it needs.
 ///
-/// Never return `Lacking` for bytes that the codec did not write: consumers would wait for them forever.
+/// Never return `MissingResource` for bytes that the codec did not write: consumers would wait for them forever.
 ///
 /// ```
-/// use narad_core::plugin::{Lacking, PluginError};
+/// use narad_core::plugin::{MissingResource, PluginError};
 ///
 /// fn key_of(number: u32) -> Result<&'static [u8], PluginError> {
 ///     match number {
 ///         1 => Ok(b"sixteen bytes..."),
-///         other => Err(Lacking::new(format!("the frame needs key {other}")).into()),
+///         other => Err(MissingResource::new(format!("the frame needs key {other}")).into()),
 ///     }
 /// }
 ///
 /// let error = key_of(2).unwrap_err();
-/// assert!(error.is::<Lacking>());
+/// assert!(error.is::<MissingResource>());
 /// assert_eq!(error.to_string(), "the frame needs key 2");
 /// ```
 #[derive(Debug)]
-pub struct Lacking(PluginError);
+pub struct MissingResource(PluginError);
 
-impl Lacking {
+impl MissingResource {
     /// Creates the error. `what` says what is missing, by name or number, and what to do about it.
     pub fn new(what: impl Into<PluginError>) -> Self {
         Self(what.into())
@@ -42,13 +42,13 @@ impl Lacking {
     }
 }
 
-impl fmt::Display for Lacking {
+impl fmt::Display for MissingResource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.0, f)
     }
 }
 
-impl Error for Lacking {
+impl Error for MissingResource {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         self.0.source()
     }

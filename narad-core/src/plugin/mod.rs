@@ -27,7 +27,10 @@ pub use context::{MAX_NESTING, PluginContext};
 pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir, PluginFiles, PluginPlace, Visit};
 pub use error::{PluginError, RegistryError};
 pub use kind::{Origin, Plugin, PluginKind};
-pub use missing::Lacking;
+pub use missing::MissingResource;
+// Its former name, so that existing plugins build.
+#[doc(hidden)]
+pub use missing::MissingResource as Lacking;
 pub use pool::Pool;
 #[cfg(feature = "testkit")]
 pub(crate) use registry::is_plugin_name;

@@ -168,8 +168,8 @@ impl Registry {
     /// Builds every codec that needs no configuration, so that a log can read what any of them wrote. Add the codec
     /// that the log writes with by [`CodecSet::insert`]: its own frames are then read with its configuration.
     ///
-    /// A codec that cannot be built stays in the set. For each of its frames it returns [`Lacking`](super::Lacking)
-    /// with the reason.
+    /// A codec that cannot be built stays in the set. For each of its frames it returns
+    /// [`MissingResource`](super::MissingResource) with the reason.
     ///
     /// # Errors
     /// None for codecs that [`codec`](Self::codec) registered.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Codec, FrameContext, Lacking, PluginError, RegistryError};
+use super::{Codec, FrameContext, MissingResource, PluginError, RegistryError};
 use crate::format::CodecNumber;
 
 #[derive(Debug)]
@@ -35,6 +35,6 @@ impl Codec for Unbuilt {
     }
 
     fn decode(&self, _: &FrameContext<'_>, _: &[u8], _: &mut Vec<u8>) -> Result<(), PluginError> {
-        Err(Lacking::new(Arc::clone(&self.reason)).into())
+        Err(MissingResource::new(Arc::clone(&self.reason)).into())
     }
 }

@@ -14,7 +14,7 @@ use crate::{
         read_extended_codec, record_starts,
     },
     identity::LogIdentity,
-    plugin::{Codec, CodecSet, FrameContext, Lacking},
+    plugin::{Codec, CodecSet, FrameContext, MissingResource},
 };
 
 /// Why the records of a frame cannot be read.
@@ -25,7 +25,7 @@ pub(crate) enum Unreadable {
     /// No registered codec has this number.
     UnknownCodec(crate::format::CodecNumber),
     /// The codec with that name lacks something that it needs for this frame.
-    Lacking(Arc<str>, Arc<Lacking>),
+    MissingResource(Arc<str>, Arc<MissingResource>),
 }
 
 impl Unreadable {
@@ -34,7 +34,7 @@ impl Unreadable {
         match self {
             Self::Corrupt(reason) => Error::Corrupt { offset, segment: segment.to_owned(), reason },
             Self::UnknownCodec(number) => Error::UnknownCodec { offset, number },
-            Self::Lacking(codec, what) => Error::Lacking { offset, codec, source: what },
+            Self::MissingResource(codec, what) => Error::Lacking { offset, codec, source: what },
         }
     }
 }
@@ -217,8 +217,8 @@ pub(super) fn undo<'a>(
         }
         Ok(Err(error)) => {
             tracing::warn!(%log, codec = codec.name(), base = %header.base, %error, "a frame could not be decoded");
-            Err(match error.downcast::<Lacking>() {
-                Ok(what) => Unreadable::Lacking(codec.name().into(), Arc::new(*what)),
+            Err(match error.downcast::<MissingResource>() {
+                Ok(what) => Unreadable::MissingResource(codec.name().into(), Arc::new(*what)),
                 Err(_) => Unreadable::Corrupt("the codec could not decode it"),
             })
         }

@@ -60,7 +60,7 @@ impl<'a> TrialDecoder<'a> {
         match with_default(&self.silent, || undo(header, &stored, codecs, log)) {
             Ok((raw, _)) => Some(Some(raw)),
             Err(Unreadable::Corrupt(_)) => Some(None),
-            Err(Unreadable::UnknownCodec(_) | Unreadable::Lacking(..)) => None,
+            Err(Unreadable::UnknownCodec(_) | Unreadable::MissingResource(..)) => None,
         }
     }
 }

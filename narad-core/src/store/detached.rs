@@ -83,7 +83,7 @@ impl TopicSpec {
             Ok(record) => Ok(Record { offset, ..record }),
             Err(Unreadable::Corrupt(reason)) => Err(invalid(reason)),
             Err(Unreadable::UnknownCodec(number)) => Err(Error::UnknownCodec { offset, number }),
-            Err(Unreadable::Lacking(codec, source)) => Err(Error::Lacking { offset, codec, source }),
+            Err(Unreadable::MissingResource(codec, source)) => Err(Error::Lacking { offset, codec, source }),
         }
     }
 

@@ -2,17 +2,17 @@
 
 use narad_core::{
     format::CodecNumber,
-    plugin::{Lacking, PluginError},
+    plugin::{MissingResource, PluginError},
 };
 
 /// Why a frame cannot be encrypted or decrypted.
 ///
-/// If a missing key or codec is the reason, the error comes wrapped in [`Lacking`]. The engine then does not treat
-/// the frame as damaged.
+/// If a missing key or codec is the reason, the error comes wrapped in [`MissingResource`]. The engine then does not
+/// treat the frame as damaged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AeadError {
-    /// The key of the frame is missing. Wrapped in `Lacking`.
+    /// The key of the frame is missing. Wrapped in `MissingResource`.
     #[error("the frame is encrypted with key {id}, which is not there; there are {known:?}")]
     UnknownKey {
         /// The number of the missing key.
@@ -20,19 +20,19 @@ pub enum AeadError {
         /// The numbers of the existing keys.
         known: Vec<u32>,
     },
-    /// The frame was encrypted with another key of the same number. Wrapped in `Lacking`.
+    /// The frame was encrypted with another key of the same number. Wrapped in `MissingResource`.
     #[error("the frame is encrypted with another key {id} than the one that is there")]
     OtherKey {
         /// The number of both.
         id: u32,
     },
-    /// A later version of this codec wrote the frame. Wrapped in `Lacking`.
+    /// A later version of this codec wrote the frame. Wrapped in `MissingResource`.
     #[error("the frame is encrypted with cipher {number}, which this version does not know")]
     UnknownCipher {
         /// The cipher's number.
         number: u8,
     },
-    /// The nested codec of the frame is missing. Wrapped in `Lacking`.
+    /// The nested codec of the frame is missing. Wrapped in `MissingResource`.
     #[error("under its encryption the frame needs codec {number}, which is not there")]
     UnknownNested {
         /// The number of the nested codec.
@@ -66,13 +66,13 @@ pub enum AeadError {
 }
 
 impl AeadError {
-    /// Wraps errors that a key or a codec can cure in `Lacking`.
+    /// Wraps errors that a key or a codec can cure in `MissingResource`.
     pub(crate) fn told(self) -> PluginError {
         match self {
             Self::UnknownKey { .. }
             | Self::OtherKey { .. }
             | Self::UnknownCipher { .. }
-            | Self::UnknownNested { .. } => Lacking::new(self).into(),
+            | Self::UnknownNested { .. } => MissingResource::new(self).into(),
             _ => self.into(),
         }
     }

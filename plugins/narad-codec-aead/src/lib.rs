@@ -23,7 +23,7 @@
 //!   authenticates the log (incarnation and partition, or the name of a log without a topic), the base offset, the
 //!   record count, the uncompressed length and the frame's own prefix.
 //! - A frame whose key is missing or wrong does not count as corrupt. The error is a
-//!   [`Lacking`](narad_core::plugin::Lacking) that names the key, and consumers do not skip the record.
+//!   [`MissingResource`](narad_core::plugin::MissingResource) that names the key, and consumers do not skip the record.
 //! - It also encrypts the files of the nested codec, such as dictionaries, because they are made of records.
 //!
 //! It does not hide headers, offsets, the high watermark or the times of files. It does not notice if an attacker

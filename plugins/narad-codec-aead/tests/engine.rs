@@ -14,7 +14,7 @@ use narad_core::{
     format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, Offset, RecordParts},
     identity::Incarnation,
     log::{Log, LogOptions},
-    plugin::{Codec, FrameContext, Lacking, PluginError},
+    plugin::{Codec, FrameContext, MissingResource, PluginError},
     runtime::Runtime,
     store::TopicSpec,
     testkit::{CallKind, Failure, Fault, ManualClock, SimDisk},
@@ -168,7 +168,7 @@ fn after_a_rotation_old_and_new_frames_are_read_and_a_missing_key_is_named_and_i
         Err(error @ Error::Lacking { .. }) => {
             let Error::Lacking { codec, source, .. } = &error else { unreachable!() };
             assert_eq!(&**codec, "aead");
-            let what = source.downcast_ref::<Lacking>().unwrap().what().downcast_ref().unwrap();
+            let what = source.downcast_ref::<MissingResource>().unwrap().what().downcast_ref().unwrap();
             assert_eq!(AeadError::UnknownKey { id: 1, known: vec![2] }, *what);
             assert!(error.to_string().contains("key 1, which is not there; there are [2]"), "{error}");
             assert!(!error.is_unreadable_record(), "consumers do not skip it");

@@ -28,10 +28,15 @@ fn every_changed_bit_is_found() {
             let said = read(&codec, &changed).expect_err("a changed bit");
             match bit / 8 {
                 0 => {
-                    assert!(matches!(said, Said::Lacking(AeadError::UnknownCipher { .. }) | Said::Corrupt(_)))
+                    assert!(matches!(
+                        said,
+                        Said::MissingResource(AeadError::UnknownCipher { .. }) | Said::Corrupt(_)
+                    ))
                 }
-                1..5 => assert!(matches!(said, Said::Lacking(AeadError::UnknownKey { .. })), "{said:?}"),
-                5..9 => assert_eq!(said, Said::Lacking(AeadError::OtherKey { id: 1 })),
+                1..5 => {
+                    assert!(matches!(said, Said::MissingResource(AeadError::UnknownKey { .. })), "{said:?}")
+                }
+                5..9 => assert_eq!(said, Said::MissingResource(AeadError::OtherKey { id: 1 })),
                 _ => assert_eq!(said, Said::Corrupt(AeadError::Forged { key_id: 1 }), "byte {}", bit / 8),
             }
         }
@@ -96,11 +101,11 @@ fn old_frames_are_read_after_a_rotation_and_new_ones_have_the_new_key() {
     let new = frame(&after);
     assert_eq!(read(&after, &old).unwrap(), RECORDS);
     assert_eq!(read(&after, &new).unwrap(), RECORDS);
-    let missing = Said::Lacking(AeadError::UnknownKey { id: 2, known: vec![1] });
+    let missing = Said::MissingResource(AeadError::UnknownKey { id: 2, known: vec![1] });
     assert_eq!(read(&before, &new).unwrap_err(), missing);
     // Once the old key is removed, the error for its frames names it.
     let later = aead(&[TWO], Cipher::Aes256Gcm);
-    let missing = Said::Lacking(AeadError::UnknownKey { id: 1, known: vec![2] });
+    let missing = Said::MissingResource(AeadError::UnknownKey { id: 1, known: vec![2] });
     assert_eq!(read(&later, &old).unwrap_err(), missing);
     // A new key can be distributed before it is used.
     let prepared =
@@ -112,7 +117,7 @@ fn old_frames_are_read_after_a_rotation_and_new_ones_have_the_new_key() {
 fn another_key_of_the_same_number_is_told_apart_from_damage() {
     let stored = frame(&aead(&[ONE], Cipher::Aes256Gcm));
     let said = read(&aead(&[OTHER_ONE], Cipher::Aes256Gcm), &stored).unwrap_err();
-    assert_eq!(said, Said::Lacking(AeadError::OtherKey { id: 1 }));
+    assert_eq!(said, Said::MissingResource(AeadError::OtherKey { id: 1 }));
 }
 
 #[test]
@@ -120,7 +125,10 @@ fn the_codec_that_stood_underneath_before_is_read_if_it_is_there() {
     let old = frame(&aead(&[ONE], Cipher::Aes256Gcm));
     let now = || Aead::new(ring(&[ONE]), Cipher::Aes256Gcm, Arc::new(NoCodec)).unwrap();
     let zstd = CodecNumber::new(1).unwrap();
-    assert_eq!(read(&now(), &old).unwrap_err(), Said::Lacking(AeadError::UnknownNested { number: zstd }));
+    assert_eq!(
+        read(&now(), &old).unwrap_err(),
+        Said::MissingResource(AeadError::UnknownNested { number: zstd })
+    );
     let mut readable = CodecSet::new();
     readable.insert(Arc::new(Zstd::default())).unwrap();
     let now = now().reading(readable);

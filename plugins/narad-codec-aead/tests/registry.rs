@@ -9,7 +9,7 @@ use narad_codec_aead::{Aead, Cipher};
 use narad_core::{
     format::CodecNumber,
     identity::LogIdentity,
-    plugin::{Codec, Lacking, PluginContext, Registry, RegistryError},
+    plugin::{Codec, MissingResource, PluginContext, Registry, RegistryError},
 };
 use serde_json::{Value, json};
 use support::{ONE, RECORDS, TWO, aead, frame, orders, place};
@@ -51,7 +51,7 @@ fn a_key_file_is_enough_and_frames_over_other_codecs_are_read() {
     let mut stored = Vec::new();
     codec.encode(&here, RECORDS, &mut stored).unwrap();
     assert_eq!(stored[1..5], [0, 0, 0, 2], "the last key is used");
-    assert!(under_two.unwrap().decode(&here, &stored, &mut Vec::new()).unwrap_err().is::<Lacking>());
+    assert!(under_two.unwrap().decode(&here, &stored, &mut Vec::new()).unwrap_err().is::<MissingResource>());
     for other in [over(json!("none")), over(json!({ "name": "zstd", "level": 19 }))] {
         let mut out = Vec::new();
         other.decode(&here, &stored, &mut out).unwrap();
@@ -152,7 +152,10 @@ fn with_keys_in_the_environment_its_name_alone_is_enough_and_its_frames_are_read
         .unwrap()
         .decode(&place(&log, 42, 2, 5), &frame(&aead(&[TWO], Cipher::default())), &mut Vec::new())
         .unwrap_err();
-    assert!(error.is::<Lacking>() && error.to_string().contains("NARAD_AEAD_KEYS: it is not set"), "{error}");
+    assert!(
+        error.is::<MissingResource>() && error.to_string().contains("NARAD_AEAD_KEYS: it is not set"),
+        "{error}"
+    );
 
     let status = Command::new(std::env::current_exe().unwrap())
         .args([

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use narad_core::{
     format::CodecNumber,
-    plugin::{Codec, FrameContext, Lacking, PluginDir, PluginError, Sample},
+    plugin::{Codec, FrameContext, MissingResource, PluginDir, PluginError, Sample},
 };
 
 use crate::{
@@ -112,7 +112,7 @@ impl Codec for ZstdDict {
             0 => None,
             id => Some(self.shelf.decoder(id).map_err(|damaged| {
                 self.missed.store(true, Ordering::Relaxed);
-                PluginError::from(Lacking::new(ZstdDictError::NoDictionary { id, damaged }))
+                PluginError::from(MissingResource::new(ZstdDictError::NoDictionary { id, damaged }))
             })?),
         };
         let start = out.len();

@@ -19,7 +19,7 @@ pub enum ZstdDictError {
         max: i64,
     },
     /// The dictionary of the frame is missing or damaged. Put its file back, and restart the broker or wait for the
-    /// next `maintain`. The error comes wrapped in [`Lacking`](narad_core::plugin::Lacking).
+    /// next `maintain`. The error comes wrapped in [`MissingResource`](narad_core::plugin::MissingResource).
     #[error("the frame needs dictionary {id:08x}, which is {}", if *damaged { "damaged" } else { "not there" })]
     NoDictionary {
         /// The dictionary's number. In hexadecimal, it is the name of the file.

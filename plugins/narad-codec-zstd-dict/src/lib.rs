@@ -37,8 +37,8 @@
 //! directories were copied or restored in part.
 //!
 //! If the dictionary of a frame is missing or damaged, the frame does not count as corrupt. The error is a
-//! [`Lacking`](narad_core::plugin::Lacking) that names the dictionary, and consumers do not skip the record. Include
-//! the `plugins` directory of the topic in backups.
+//! [`MissingResource`](narad_core::plugin::MissingResource) that names the dictionary, and consumers do not skip the
+//! record. Include the `plugins` directory of the topic in backups.
 //!
 //! # Protection against bad frames
 //!

@@ -25,7 +25,7 @@ fn trained() -> ZstdDict {
 
 fn decode(stored: &[u8], stated: u32) -> Result<Vec<u8>, ZstdDictError> {
     decode_with(&plain(), stored, stated as usize).map_err(|said| match said {
-        Said::Corrupt(error) | Said::Lacking(error) => error,
+        Said::Corrupt(error) | Said::MissingResource(error) => error,
     })
 }
 
@@ -98,7 +98,7 @@ fn a_frame_of_another_dictionary_is_named() {
         let said = decode_with(&codec, &wants, 3).unwrap_err();
         assert!(matches!(
             said,
-            Said::Lacking(ZstdDictError::NoDictionary { id: 0x7ABB_CCDD, damaged: false })
+            Said::MissingResource(ZstdDictError::NoDictionary { id: 0x7ABB_CCDD, damaged: false })
         ));
     }
 }

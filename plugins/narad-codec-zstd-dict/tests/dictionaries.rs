@@ -159,7 +159,7 @@ fn a_missing_dictionary_is_named_and_is_no_corruption() {
     let without = codec(&disk);
     assert_eq!(without.dictionary(), None);
     match decode(&without, &stored, record.len()).unwrap_err() {
-        Said::Lacking(error @ ZstdDictError::NoDictionary { damaged: false, .. }) => {
+        Said::MissingResource(error @ ZstdDictError::NoDictionary { damaged: false, .. }) => {
             assert_eq!(error.to_string(), format!("the frame needs dictionary {id:08x}, which is not there"));
         }
         other => panic!("{other:?}"),
@@ -175,7 +175,7 @@ fn a_missing_dictionary_is_named_and_is_no_corruption() {
         assert_eq!(with_damaged.dictionary(), None);
         let said = decode(&with_damaged, &stored, record.len()).unwrap_err();
         assert!(
-            matches!(said, Said::Lacking(ZstdDictError::NoDictionary { id: named, damaged: true }) if named == id)
+            matches!(said, Said::MissingResource(ZstdDictError::NoDictionary { id: named, damaged: true }) if named == id)
         );
         assert_eq!(decode(&with_damaged, &plain, record.len()).unwrap(), record);
     }
@@ -211,7 +211,10 @@ fn another_dictionary_never_passes_for_the_one_that_a_frame_needs() {
     let elsewhere = codec(&other);
     maintain(&elsewhere, &records("order", 3000..4000));
     let said = decode(&elsewhere, &stored, record.len()).unwrap_err();
-    assert!(matches!(said, Said::Lacking(ZstdDictError::NoDictionary { damaged: false, .. })), "{said:?}");
+    assert!(
+        matches!(said, Said::MissingResource(ZstdDictError::NoDictionary { damaged: false, .. })),
+        "{said:?}"
+    );
 }
 
 #[test]

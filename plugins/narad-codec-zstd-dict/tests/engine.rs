@@ -10,7 +10,7 @@ use narad_core::{
     disk::Disk,
     format::{Batch, Offset},
     identity::{Incarnation, LogIdentity, PartitionId},
-    plugin::{Codec, Lacking, PluginContext, Registry},
+    plugin::{Codec, MissingResource, PluginContext, Registry},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk},
@@ -121,7 +121,7 @@ fn a_record_whose_dictionary_is_gone_is_told_apart_from_damage() {
     match log.read(Offset::from(300_u32)) {
         Err(Error::Lacking { source, .. }) => {
             let name = dictionary.file_stem().unwrap().to_str().unwrap();
-            assert!(source.is::<Lacking>() && source.to_string().contains(name), "{source}");
+            assert!(source.is::<MissingResource>() && source.to_string().contains(name), "{source}");
         }
         other => panic!("{other:?}"),
     }

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     format::{Batch, Offset, Record},
     identity::{Incarnation, LogIdentity, PartitionId},
-    plugin::{Codec, FrameContext, Lacking, Sample},
+    plugin::{Codec, FrameContext, MissingResource, Sample},
 };
 
 /// The bytes in `out` before a call. A codec must not change them.
@@ -251,9 +251,9 @@ fn bounded(codec: &dyn Codec, context: &FrameContext<'_>, damage: &Payload, of: 
     let stated = context.uncompressed_len as usize;
     let appended = out.len() - PREFIX.len();
     check("4", decoded.is_err() || appended <= stated, || format!("{} appends {appended}", input()));
-    let lacks = decoded.as_ref().is_err_and(|error| error.is::<Lacking>());
+    let lacks = decoded.as_ref().is_err_and(|error| error.is::<MissingResource>());
     check("2", !(lacks && damage.bytes.is_empty()), || {
-        format!("{} answers `Lacking`: consumers would wait for what cannot be a frame", input())
+        format!("{} answers `MissingResource`: consumers would wait for what cannot be a frame", input())
     });
     let room = (stated + PREFIX.len()).saturating_mul(2) + SLACK;
     check("4", out.capacity() <= room, || format!("{} allocates {}", input(), out.capacity()));

@@ -13,7 +13,7 @@ use crate::{
     format::{Batch, CodecNumber, records},
     identity::LogIdentity,
     plugin::{
-        BatchedSync, Codec, FrameContext, Lacking, PluginError, RetentionDecision, RetentionPolicy,
+        BatchedSync, Codec, FrameContext, MissingResource, PluginError, RetentionDecision, RetentionPolicy,
         RetentionView, Sample, SilentWake, SyncDecision, SyncPolicy, Unsynced, WakeNotifier, WakeReason,
     },
     testkit::conformance,
@@ -111,7 +111,7 @@ impl Codec for Faulty {
         let Some((len, body)) = stored.split_first_chunk::<4>() else {
             assert!(self.0 != Fault::Panics, "too short");
             if self.0 == Fault::LacksWhateverIsWrong {
-                return Err(Lacking::new("who knows what").into());
+                return Err(MissingResource::new("who knows what").into());
             }
             return Err("too short".into());
         };

@@ -8,7 +8,7 @@ use std::sync::{
 use bytes::Bytes;
 use narad_core::{
     format::CodecNumber,
-    plugin::{Codec, FrameContext, Lacking, PluginError},
+    plugin::{Codec, FrameContext, MissingResource, PluginError},
     store::TopicSpec,
     testkit::{SimDisk, seed},
 };
@@ -47,7 +47,7 @@ impl Codec for Masked {
         let (&key, masked) = stored.split_first().ok_or("too short")?;
         if key != self.key {
             self.lacked.fetch_add(1, Ordering::SeqCst);
-            return Err(Lacking::new(format!("key {key} is missing")).into());
+            return Err(MissingResource::new(format!("key {key} is missing")).into());
         }
         out.extend(masked.iter().map(|byte| byte ^ key));
         if out.ends_with(b"damaged") { Err("damaged".into()) } else { Ok(()) }

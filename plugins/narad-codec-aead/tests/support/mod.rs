@@ -8,7 +8,7 @@ use narad_codecs::Zstd;
 use narad_core::{
     format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
-    plugin::{Codec, FrameContext, Lacking, PluginError},
+    plugin::{Codec, FrameContext, MissingResource, PluginError},
 };
 
 pub const ONE: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";
@@ -53,7 +53,7 @@ pub fn read(codec: &Aead, stored: &[u8]) -> Result<Vec<u8>, Said> {
 
 #[derive(Debug, PartialEq)]
 pub enum Said {
-    Lacking(AeadError),
+    MissingResource(AeadError),
     Corrupt(AeadError),
 }
 
@@ -71,8 +71,8 @@ pub fn read_at(codec: &Aead, place: &FrameContext<'_>, stored: &[u8]) -> Result<
 }
 
 pub fn said(error: &PluginError) -> Said {
-    match error.downcast_ref::<Lacking>() {
-        Some(lacking) => Said::Lacking(lacking.what().downcast_ref::<AeadError>().unwrap().clone()),
+    match error.downcast_ref::<MissingResource>() {
+        Some(missing) => Said::MissingResource(missing.what().downcast_ref::<AeadError>().unwrap().clone()),
         None => Said::Corrupt(error.downcast_ref::<AeadError>().unwrap().clone()),
     }
 }

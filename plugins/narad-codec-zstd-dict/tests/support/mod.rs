@@ -8,7 +8,7 @@ use narad_core::{
     format::{Batch, Offset, Record},
     identity::LogIdentity,
     origin,
-    plugin::{Codec, FrameContext, Lacking, PluginContext, PluginDir, PluginError, Registry, Sample},
+    plugin::{Codec, FrameContext, MissingResource, PluginContext, PluginDir, PluginError, Registry, Sample},
     testkit::SimDisk,
 };
 
@@ -78,7 +78,7 @@ pub fn encode(codec: &impl Codec, raw: &[u8]) -> Vec<u8> {
 
 #[derive(Debug)]
 pub enum Said {
-    Lacking(ZstdDictError),
+    MissingResource(ZstdDictError),
     Corrupt(ZstdDictError),
 }
 
@@ -92,10 +92,10 @@ pub fn decode(codec: &impl Codec, stored: &[u8], stated: usize) -> Result<Vec<u8
         Ok(()) => Ok(appended),
         Err(error) => {
             assert!(appended.is_empty(), "an error appends nothing");
-            Err(match error.downcast::<Lacking>() {
-                Ok(lacking) => match lacking.what().downcast_ref() {
+            Err(match error.downcast::<MissingResource>() {
+                Ok(missing) => match missing.what().downcast_ref() {
                     Some(&ZstdDictError::NoDictionary { id, damaged }) => {
-                        Said::Lacking(ZstdDictError::NoDictionary { id, damaged })
+                        Said::MissingResource(ZstdDictError::NoDictionary { id, damaged })
                     }
                     other => panic!("{other:?}"),
                 },
