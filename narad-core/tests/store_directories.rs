@@ -184,7 +184,7 @@ fn what_a_killed_delete_left_is_removed_once_its_name_is_durably_gone() {
 }
 
 #[test]
-fn a_delete_keeps_what_nobody_knows_the_owner_of() {
+fn a_delete_keeps_directories_of_an_unknown_owner() {
     let bench = Bench::new(1);
     bench.disk.plant("/data/topics/orders/p00000/00000000000000000000.log", *b"records");
     bench.disk.plant_other("/data/topics/linked");

@@ -118,7 +118,7 @@ fn a_data_directory_that_cannot_be_named_as_it_is_is_refused() {
 }
 
 #[test]
-fn variables_that_somebody_else_set_are_named_and_change_nothing() {
+fn variables_that_another_program_set_are_named_and_change_nothing() {
     let env = [("NARAD_PORT", "tcp://10.0.0.1:7942"), ("NARAD_ADDR", "http://x:1"), ("PATH", "/bin")];
     let (_, strangers) = with(&Overrides::default(), &env).unwrap();
     assert_eq!(strangers, ["NARAD_PORT"]);

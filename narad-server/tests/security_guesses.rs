@@ -37,7 +37,7 @@ impl Bed {
 }
 
 #[tokio::test]
-async fn a_guess_counts_although_nobody_waits_for_its_answer() {
+async fn a_guess_counts_even_if_the_client_does_not_wait_for_its_answer() {
     let bed = bed().await;
     assert!(bed.knows("right").await.unwrap());
     let before = bed.authenticator.hashes();
@@ -111,7 +111,7 @@ async fn what_is_remembered_ends_with_the_record_it_was_about() {
 }
 
 #[tokio::test]
-async fn without_the_metadata_nobody_is_let_in_and_nobody_is_refused() {
+async fn without_the_metadata_a_user_is_neither_let_in_nor_refused() {
     let bed = bed().await;
     bed.meta.close().await;
     assert!(matches!(bed.knows("right").await, Err(AuthError::Meta(_))));

@@ -88,7 +88,7 @@ impl Output {
 
 /// Resolves when the reader of standard output is gone, for example when `head` has ended. Never resolves if the system
 /// cannot tell. The first poll starts a thread that watches standard output.
-pub(crate) async fn nobody_reads() {
+pub(crate) async fn stdout_closed() {
     let (tell, told) = tokio::sync::oneshot::channel();
     let watch = move || {
         let stdout = io::stdout();

@@ -17,7 +17,7 @@ use narad_core::units::{count::counted, duration};
 use crate::{
     client::{Client, ClientError, Group, Message, Poll, Settle},
     error::{CliError, Outcome},
-    output::{Output, nobody_reads},
+    output::{Output, stdout_closed},
     peek,
     replay::unix_ms,
     retry::Retry,
@@ -96,7 +96,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let mut quiet_since = Instant::now();
     // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
     let mut retry = Retry::BUSY;
-    let (mut interrupted, mut hung_up) = (pin!(interrupted()), pin!(nobody_reads()));
+    let (mut interrupted, mut hung_up) = (pin!(interrupted()), pin!(stdout_closed()));
     while args.max.is_none_or(|max| written < max) {
         let room = args.max.map_or(LARGEST_BATCH, |max| (max - written).min(LARGEST_BATCH));
         let left = args.wait.map(|wait| wait.saturating_sub(quiet_since.elapsed()));

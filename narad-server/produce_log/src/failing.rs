@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_tries_is_forgotten() {
+    fn a_partition_that_is_not_tried_again_is_forgotten() {
         let (options, now, mut failing) = (ProduceLogOptions::default(), Instant::now(), Failing::default());
         failing.failed(&route(0), Error::Closed, &options, now);
         failing.failed(&route(1), Error::Closed, &options, now + FORGET);

@@ -113,7 +113,7 @@ impl Authenticator {
     /// minutes. `Busy`; a failure of the metastore.
     pub async fn verify(&self, name: &str, password: &Secret) -> Result<Option<Arc<User>>, AuthError> {
         let Some(user) = self.find(name).await? else {
-            self.0.hasher.verify_nobody(password.clone()).await?;
+            self.0.hasher.verify_unknown_user(password.clone()).await?;
             return Ok(None);
         };
         let digest = self.digest(name, password);

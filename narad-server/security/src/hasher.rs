@@ -80,7 +80,7 @@ impl Hasher {
     ///
     /// # Errors
     /// `Busy`.
-    pub(crate) async fn verify_nobody(&self, password: Secret) -> Result<(), AuthError> {
+    pub(crate) async fn verify_unknown_user(&self, password: Secret) -> Result<(), AuthError> {
         self.run(move |memory| matches(&password, DECOY, memory)).await.map(drop)
     }
 

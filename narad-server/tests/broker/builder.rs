@@ -121,7 +121,7 @@ async fn a_handler_is_told_who_asks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_asks_there_must_say_who_it_is() {
+async fn added_routes_require_authentication() {
     let narad = Secured(start(secure).await);
     let open = narad.open(Method::GET, "/mine", &Value::Null).await;
     assert!(open.headers.contains_key("www-authenticate"));

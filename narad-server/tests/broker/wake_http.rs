@@ -64,7 +64,7 @@ async fn a_message_is_told_of_and_told_again_when_the_receiver_has_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_says_nothing_holds_nobody_up() {
+async fn a_receiver_that_never_answers_delays_no_request() {
     let receiver = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let narad = start(&receiver).await;
     narad.create("orders").await;

@@ -39,7 +39,7 @@ async fn a_dead_letter_goes_there_and_back() {
         assert!(shown.contains(fact), "{fact} is not in {shown}");
     }
 
-    // Nobody acks it, so its only lease runs out.
+    // No consumer acks it, so its only lease runs out.
     broker.get("/v1/topics/orders/consume?visibility=1s").await.is(200);
     broker.get("/v1/topics/orders-dead/consume?wait=10s&visibility=1s").await.is(200);
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;

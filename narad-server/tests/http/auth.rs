@@ -297,7 +297,7 @@ async fn consumes_in_flight_are_counted_by_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_take_any_user_or_nobody_or_a_listener_of_their_own() {
+async fn metrics_take_any_user_or_no_user_or_a_listener_of_their_own() {
     let narad = Secured::start().await;
     narad.user("ann", PASSWORD, json!([])).await;
     narad.ask("ann", PASSWORD, Method::GET, "/metrics", &Value::Null).await.is(200);

@@ -115,7 +115,7 @@ async fn rights_count_when_the_body_is_there_and_not_when_it_was_announced() {
 
 /// Every request that must get 403 from an ordinary user, or from an admin who is not root.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_gets_more_than_they_were_given() {
+async fn no_user_gets_more_rights_than_were_granted() {
     let narad = Secured::start().await;
     narad.user("plain", PASSWORD, json!([{"action": "produce", "patterns": ["*"]}])).await;
     narad.user("boss", PASSWORD, json!([{"action": "admin"}])).await;

@@ -9,8 +9,8 @@ use crate::{authorities, certificates, private_key};
 /// Whose certificates a client trusts.
 #[derive(Debug, Clone, Copy)]
 pub enum Trust<'a> {
-    /// Nobody's. For connections without TLS.
-    Nobody,
+    /// No authority is trusted. For connections without TLS.
+    NoAuthority,
     /// Those of the system's authorities.
     System,
     /// Those of the authorities in this file.
@@ -23,7 +23,7 @@ pub enum Trust<'a> {
 /// Names the file, and what is wrong with it.
 pub fn client(trust: Trust<'_>, identity: Option<&Path>) -> Result<ClientConfig, String> {
     let roots = match trust {
-        Trust::Nobody => RootCertStore::empty(),
+        Trust::NoAuthority => RootCertStore::empty(),
         Trust::System => {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

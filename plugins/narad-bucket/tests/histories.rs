@@ -157,7 +157,7 @@ async fn history(seed: u64) -> Counts {
 }
 
 #[test]
-fn sh_05_no_acknowledged_entry_is_lost_whoever_owns_the_log() {
+fn sh_05_no_acknowledged_entry_is_lost_when_the_owner_of_the_log_changes() {
     let number = |name: &str| env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let first = number("NARAD_SEED").unwrap_or(1);
     let histories = number("NARAD_CASES").unwrap_or(10_000);

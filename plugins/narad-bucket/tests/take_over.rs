@@ -36,7 +36,7 @@ async fn sh_04_a_busy_owner_cannot_outrun_the_fence_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sh_04_nobody_takes_over_because_the_bucket_takes_no_writes() {
+async fn sh_04_no_process_takes_over_because_the_bucket_takes_no_writes() {
     let bucket = SimBucket::new(1, Faults::default());
     let owner = Arc::new(take_over(&bucket).await);
     let beats = tokio::spawn({

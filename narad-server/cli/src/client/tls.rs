@@ -21,7 +21,7 @@ impl TlsFiles {
     /// Names the file, and what is wrong with it.
     pub(super) fn config(&self, needed: bool) -> Result<ClientConfig, String> {
         let trust = match &self.ca {
-            _ if !needed => Trust::Nobody,
+            _ if !needed => Trust::NoAuthority,
             Some(path) => Trust::File(path),
             None => Trust::System,
         };

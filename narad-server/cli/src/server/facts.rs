@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_tells_is_unknown_and_not_nothing() {
+    fn a_fact_that_is_not_reported_is_unknown_and_not_zero() {
         assert_eq!(sum([Some(2), None, Some(3)].into_iter()), Some(5));
         assert_eq!(sum([None, None].into_iter()), None);
         assert_eq!(sum(std::iter::empty()), Some(0));

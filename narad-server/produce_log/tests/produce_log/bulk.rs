@@ -137,7 +137,7 @@ async fn nothing_overtakes_what_the_produce_log_held_when_it_was_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_hangs_holds_up_who_is_under_way_and_nobody_else() {
+async fn a_partition_that_hangs_delays_only_the_requests_in_flight() {
     let disk = SimDisk::new(seed());
     let (produce_log, fake) = idle(&disk).await;
     let gate = Gate::new();

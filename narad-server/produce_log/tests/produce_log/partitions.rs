@@ -101,7 +101,7 @@ async fn a_full_backlog_holds_producers_back_until_it_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_on_the_way_to_one_partition_costs_nobody_a_message() {
+async fn a_panic_on_the_way_to_one_partition_loses_no_message() {
     let (produce_log, fake) = open(&SimDisk::new(seed()), quick()).await;
     fake.set_panicking(0, true);
     produce_log.produce(vec![message(0, "a"), message(1, "x"), message(0, "b")]).await.unwrap();

@@ -54,7 +54,7 @@ async fn messages_go_to_the_next_partition_that_works_and_come_back_and_pinned_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_goes_elsewhere_before_its_time_or_when_nobody_knows_where() {
+async fn nothing_goes_elsewhere_before_its_time_or_without_a_known_destination() {
     let mut options = quick();
     options.reroute_after = Duration::from_secs(3600);
     let (produce_log, fake) = open(&SimDisk::new(seed()), options).await;
@@ -142,7 +142,7 @@ async fn one_commit_at_a_time_reaches_the_partition_that_stands_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_no_more_is_dropped_by_whoever_stands_in() {
+async fn rerouting_drops_the_messages_of_a_deleted_topic() {
     let (produce_log, fake) = open(&SimDisk::new(seed()), quick()).await;
     fake.set_count(3);
     fake.set_unavailable(0, true);

@@ -65,7 +65,7 @@ async fn messages_that_come_together_are_copied_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_link_touches_nothing_and_wakes_nobody() {
+async fn an_idle_link_touches_nothing_and_wakes_no_task() {
     let (disk, clock) = disk(seed());
     let bed = Bed::open(&disk, &clock);
     bed.produce(0, &["a"]);

@@ -92,7 +92,7 @@ async fn a_position_that_cannot_be_read_is_an_error_and_not_a_fresh_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_partition_that_cannot_be_opened_keeps_nobody_from_the_others() {
+async fn one_partition_that_cannot_be_opened_keeps_no_consumer_from_the_others() {
     let bed = Bed::open(&SimDisk::new(seed()));
     bed.put(0, &["a"]);
     bed.put(1, &["b"]);
@@ -173,7 +173,7 @@ async fn a_recreated_topic_knows_nothing_of_the_leases_before() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_open_hangs_keeps_nobody_from_what_is_open_and_is_served_later() {
+async fn a_partition_whose_open_hangs_keeps_no_consumer_from_what_is_open_and_is_served_later() {
     let bed = Bed::open(&SimDisk::new(seed()));
     assert_eq!(bed.now().await, None, "opens them");
     bed.put(0, &["a"]);

@@ -44,7 +44,7 @@ impl Http {
         }
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
         let trust = match &target.certificate {
-            _ if !target.is_secured() => Trust::Nobody,
+            _ if !target.is_secured() => Trust::NoAuthority,
             Some(file) => Trust::File(Path::new(file)),
             None => Trust::System,
         };

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_offers_never_waits_and_what_does_not_fit_is_counted_and_no_more_is_wanted() {
+    async fn an_offer_never_waits_and_what_does_not_fit_is_counted_and_no_more_is_wanted() {
         let (queue, waiting) = Queue::new("test_overflow");
         let (_end, ending) = watch::channel(false);
         let wanted = Arc::new(Mutex::new(true));

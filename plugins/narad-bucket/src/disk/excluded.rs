@@ -82,7 +82,7 @@ pub(super) fn walk(disk: &dyn Disk, root: &Path, path: &str) -> io::Result<Vec<(
 }
 
 impl Shared {
-    /// Returns a file of that name. In an excluded directory, also one that somebody has put there.
+    /// Returns a file of that name. In an excluded directory, also one that another program has put there.
     pub(super) fn find_or_add(&self, name: &str, path: &Path) -> io::Result<Option<Found>> {
         if let Some(found) = self.find(name) {
             return Ok(Some(found));
