@@ -39,7 +39,7 @@ impl Intact {
     /// higher base is enough.
     fn is_followed_by(&self, next: &Self) -> bool {
         let base = next.header.base;
-        if holds_its_count(&self.header) { base == self.header.end() } else { base > self.header.base }
+        if has_plausible_count(&self.header) { base == self.header.end() } else { base > self.header.base }
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) enum AfterRun {
 }
 
 /// Returns true if a frame with this header can hold the number of records that it states.
-pub(super) fn holds_its_count(header: &FrameHeader) -> bool {
+pub(super) fn has_plausible_count(header: &FrameHeader) -> bool {
     can_encode(u64::from(header.count), u64::from(header.uncompressed_len))
 }
 
@@ -176,7 +176,7 @@ impl<'a> Evidence<'a> {
             // see a count that cannot be true.
             let is_last = index + 1 == self.intact.len();
             let fits = if is_last {
-                fits != Some(false) || !holds_its_count(&frame.header)
+                fits != Some(false) || !has_plausible_count(&frame.header)
             } else {
                 fits.unwrap_or(frame.end() >= self.zeros_from)
             };

@@ -9,7 +9,7 @@
 use super::{
     ascending::{Candidate, best_ascending},
     damaged_header::DamagedHeader,
-    evidence::{AfterRun, Evidence, Intact, holds_its_count},
+    evidence::{AfterRun, Evidence, Intact, has_plausible_count},
     trial::TrialDecoder,
 };
 use crate::format::{FrameHeader, Offset};
@@ -112,7 +112,7 @@ pub(super) fn read<'a>(
     for found in &mut frames {
         let (frame, header) = (found.frame, found.frame.header);
         let continues = (end, due) == (frame.at, header.base);
-        if !holds_its_count(&header)
+        if !has_plausible_count(&header)
             || header.end() > bounds.limit.min(most(&frame))
             || !(continues && found.worth == worth::LED_TO) && is_beyond(&header)
         {

@@ -8,7 +8,7 @@ use std::{io, ops::Range, sync::Arc, vec};
 use super::{
     ReadContext,
     encode::may_hold_frame,
-    evidence::{has_its_records, holds_its_count, without_zeros},
+    evidence::{has_its_records, has_plausible_count, without_zeros},
     reading::{self, Bounds, FileFrame, Reading},
     trial::TrialDecoder,
     window::{WALK_CHUNK, Window},
@@ -145,7 +145,7 @@ impl<'a> Walk<'a> {
         if header.base != self.place.expected
             || header.end() > self.bounds.limit
             || !has_true_length
-            || !holds_its_count(header)
+            || !has_plausible_count(header)
         {
             return Ok(false);
         }

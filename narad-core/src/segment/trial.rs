@@ -8,7 +8,7 @@ use tracing::{
     subscriber::NoSubscriber,
 };
 
-use super::{ReadContext, Unreadable, decoded::undo, evidence::holds_its_count};
+use super::{ReadContext, Unreadable, decoded::undo, evidence::has_plausible_count};
 use crate::format::{FrameHeader, MAX_FRAME_BYTES, record_starts};
 
 /// The fixed part of a file's budget, in bytes.
@@ -46,7 +46,7 @@ impl<'a> TrialDecoder<'a> {
     /// length may be false.
     pub(super) fn is_payload(&self, header: &FrameHeader, stored: &[u8]) -> bool {
         // `undo` refuses an impossible count before it calls the codec.
-        let count = if holds_its_count(header) { header.count } else { 1 };
+        let count = if has_plausible_count(header) { header.count } else { 1 };
         (1..=MAX_FRAME_BYTES as usize).contains(&stored.len())
             && matches!(self.decode(&FrameHeader { count, ..*header }, stored), Some(Some(_)))
     }

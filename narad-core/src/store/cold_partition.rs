@@ -13,11 +13,11 @@ pub(super) struct ColdPartition {
     pub(super) segments: Option<Vec<SegmentInfo>>,
     pub(super) frontier: Frontier,
     /// Set after a visit that panicked, by the runtime's clock.
-    pub(super) left_alone_until: Option<Duration>,
+    pub(super) skip_until: Option<Duration>,
 }
 
 impl ColdPartition {
     pub(super) fn closed(segments: Vec<SegmentInfo>, frontier: Frontier) -> Self {
-        Self { segments: Some(segments), frontier, left_alone_until: None }
+        Self { segments: Some(segments), frontier, skip_until: None }
     }
 }

@@ -82,7 +82,7 @@ fn visit(store: &Inner, topic: &Topic, spec: &TopicSpec, partition: PartitionId,
             tracing::error!(topic = %topic.name(), %partition, "retention of a closed log panicked; leaving it alone for now");
             store.counters.cold_panics.fetch_add(1, Ordering::Relaxed);
             let until = Some(now.saturating_add(LEFT_ALONE));
-            topic.cold.lock().entry(partition).or_default().left_alone_until = until;
+            topic.cold.lock().entry(partition).or_default().skip_until = until;
         }
     }
 }
@@ -95,8 +95,7 @@ fn try_visit(
     now: Duration,
 ) -> Result<()> {
     let known = topic.cold.lock().get(&partition).cloned().unwrap_or_default();
-    if known.left_alone_until.is_some_and(|until| now < until)
-        || topic.find(spec.incarnation, partition).is_some()
+    if known.skip_until.is_some_and(|until| now < until) || topic.find(spec.incarnation, partition).is_some()
     {
         return Ok(());
     }

@@ -44,7 +44,7 @@ pub enum CliError {
 
     /// A file could not be written.
     #[error("cannot write {}: {source}", path.display())]
-    Keep {
+    CannotWrite {
         /// The file.
         path: PathBuf,
         /// The operating system's error.
@@ -83,7 +83,7 @@ pub enum CliError {
 
     /// A directory could not be examined.
     #[error("cannot look into {}: {reason}", dir.display())]
-    CannotLook {
+    CannotInspect {
         /// The directory.
         dir: PathBuf,
         /// The reason.
@@ -95,7 +95,7 @@ impl CliError {
     /// Returns the exit status: 2 for invalid arguments, and for a directory or bucket that could not be examined, otherwise 1.
     pub fn exit_status(&self) -> u8 {
         match self {
-            Self::Usage(_) | Self::Bucket { .. } | Self::CannotLook { .. } => 2,
+            Self::Usage(_) | Self::Bucket { .. } | Self::CannotInspect { .. } => 2,
             _ => 1,
         }
     }

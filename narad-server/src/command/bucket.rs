@@ -60,11 +60,11 @@ pub(super) fn run(command: BucketCommand, out: &mut Output) -> Result<Outcome, C
 }
 
 fn check(url: &str, out: &mut Output) -> Result<Outcome, CliError> {
-    let cannot_look = |reason: String| CliError::Bucket { url: url.to_owned(), reason };
-    let (store, prefix) = narad_bucket::open(url).map_err(|error| cannot_look(error.to_string()))?;
+    let cannot_inspect = |reason: String| CliError::Bucket { url: url.to_owned(), reason };
+    let (store, prefix) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
     match block_on(async { Ok(check_conditions(&*store, &prefix).await) })? {
         Ok(()) => {}
-        Err(Unfit::Unavailable(error)) => return Err(cannot_look(error.to_string())),
+        Err(Unfit::Unavailable(error)) => return Err(cannot_inspect(error.to_string())),
         Err(unfit) => return Err(CliError::Other(unfit.into())),
     }
     if out.is_json() {
@@ -78,8 +78,8 @@ fn check(url: &str, out: &mut Output) -> Result<Outcome, CliError> {
 /// Opens the data directory in a bucket for reading. `url` can also name a part of it. The files appear below the URL,
 /// as if it were a path. Must be called where a tokio runtime lets it block.
 pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
-    let cannot_look = |reason: String| CliError::CannotLook { dir: url.into(), reason };
-    let (store, path) = narad_bucket::open(url).map_err(|error| cannot_look(error.to_string()))?;
+    let cannot_inspect = |reason: String| CliError::CannotInspect { dir: url.into(), reason };
+    let (store, path) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
     let opened = Handle::current().block_on(async {
         let Some(prefix) = BucketSnapshot::find_prefix(&*store, &path).await? else { return Ok(None) };
         let below = path.parts().count() - prefix.parts().count();
@@ -88,8 +88,8 @@ pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
     });
     match opened {
         Ok(Some(disk)) => Ok(Arc::new(disk)),
-        Ok(None) => Err(cannot_look("no broker keeps its data there".to_owned())),
-        Err(error) => Err(cannot_look(error.to_string())),
+        Ok(None) => Err(cannot_inspect("no broker keeps its data there".to_owned())),
+        Err(error) => Err(cannot_inspect(error.to_string())),
     }
 }
 
@@ -103,7 +103,7 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
     copy.bucket.list(&from).map_err(cannot_read(&from))?;
     if topic.is_none() && copy.bucket.metadata(&from.join("meta")).is_err() {
         let reason = "it is only a part of a data directory".to_owned();
-        return Err(CliError::CannotLook { dir: url.into(), reason });
+        return Err(CliError::CannotInspect { dir: url.into(), reason });
     }
     if topic.is_some() {
         OsDisk.create_dir_all_durable(dir).map_err(cannot_write(dir))?;
@@ -125,7 +125,7 @@ fn cannot_read(path: &Path) -> impl Fn(io::Error) -> CliError {
 }
 
 fn cannot_write(path: &Path) -> impl Fn(io::Error) -> CliError {
-    move |source| CliError::Keep { path: path.to_owned(), source }
+    move |source| CliError::CannotWrite { path: path.to_owned(), source }
 }
 
 /// A copy to the local disk.

@@ -13,7 +13,7 @@ pub(super) fn fill_new_directory<T>(
     dir: &Path,
     fill: impl FnOnce() -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let error = |source| CliError::Keep { path: dir.to_owned(), source };
+    let error = |source| CliError::CannotWrite { path: dir.to_owned(), source };
     OsDisk.create_dir_all_durable(dir).map_err(error)?;
     if OsDisk.list(dir).map_err(error)?.iter().any(|entry| entry.name != "lost+found") {
         return Err(error(io::Error::other("it has files; give a new or empty directory")));

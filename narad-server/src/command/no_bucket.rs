@@ -8,5 +8,5 @@ use narad_core::disk::Disk;
 /// Refuses every URL.
 pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
     let reason = "this program was built without the feature `bucket`".to_owned();
-    Err(CliError::CannotLook { dir: url.into(), reason })
+    Err(CliError::CannotInspect { dir: url.into(), reason })
 }

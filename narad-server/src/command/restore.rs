@@ -105,7 +105,7 @@ fn is_in_use(data_dir: &Path) -> bool {
 /// Opens a backup and reads its manifest.
 fn open(from: &str) -> Result<(BackupDir, Manifest), CliError> {
     let backup = if from.contains("://") {
-        backup_folder(from).map_err(|reason| CliError::CannotLook { dir: from.into(), reason })?
+        backup_folder(from).map_err(|reason| CliError::CannotInspect { dir: from.into(), reason })?
     } else {
         BackupDir { disk: Arc::new(OsDisk), dir: from.into(), can_link: false }
     };
@@ -165,7 +165,7 @@ impl OneTopic<'_> {
         let topics = self.data_dir.join("topics");
         if OsDisk.metadata(&topics).is_err() {
             let reason = "it is not the data directory of a broker: it has no folder `topics`".to_owned();
-            return Err(CliError::CannotLook { dir: self.data_dir.to_owned(), reason });
+            return Err(CliError::CannotInspect { dir: self.data_dir.to_owned(), reason });
         }
         let no_name = |_| CliError::Usage(format!("\"{}\" cannot be the name of a topic", self.name));
         TopicName::new(self.name).map_err(no_name)?;
@@ -186,12 +186,12 @@ impl OneTopic<'_> {
         config: Option<PathBuf>,
         builder: Builder,
     ) -> Result<(PathBuf, Restored), CliError> {
-        let keep = |path: &Path| {
+        let cannot_write = |path: &Path| {
             let path = path.to_owned();
-            move |source| CliError::Keep { path, source }
+            move |source| CliError::CannotWrite { path, source }
         };
         if OsDisk.metadata(to).is_ok() {
-            return Err(keep(to)(io::Error::new(io::ErrorKind::AlreadyExists, NAME_TAKEN)));
+            return Err(cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, NAME_TAKEN)));
         }
         let settings = settings(scratch, config, &builder)?;
         let restored = block_in_place(|| {
@@ -217,7 +217,7 @@ impl OneTopic<'_> {
             OsDisk.rename(&found, to)?;
             OsDisk.sync_dir(parent_of(to))
         })
-        .map_err(keep(to))?;
+        .map_err(cannot_write(to))?;
         Ok((to.to_owned(), restored))
     }
 

@@ -33,7 +33,7 @@ pub enum ServeError {
     #[error(transparent)]
     Tls(#[from] narad_http::TlsError),
     /// A front end cannot listen on its address.
-    #[error("{front_end}: {source}{}", way_out(front_end, source))]
+    #[error("{front_end}: {source}{}", hint(front_end, source))]
     Listen {
         /// The name of the front end.
         front_end: String,
@@ -63,7 +63,7 @@ fn why_not_open(error: &BrokerError) -> String {
 }
 
 /// Says what to do if the address of the API is taken.
-fn way_out(front_end: &str, error: &ListenError) -> &'static str {
+fn hint(front_end: &str, error: &ListenError) -> &'static str {
     match error {
         ListenError::Taken { source, .. }
             if front_end == "http" && source.kind() == io::ErrorKind::AddrInUse =>

@@ -241,13 +241,13 @@ impl Client {
             Failure::Invalid(reason) => ClientError::Request(reason),
             Failure::Unreachable(reason) => ClientError::Unreachable { server, reason },
             Failure::Untrusted(reason) => ClientError::Untrusted { server, reason },
-            Failure::Rejected(reason) => ClientError::Rejected { server, reason },
+            Failure::TlsHandshake(reason) => ClientError::TlsHandshake { server, reason },
             Failure::Lost(reason) => ClientError::Lost { server, reason },
         }
     }
 
     pub(super) fn not_understood(&self, request: String, reason: String) -> ClientError {
-        ClientError::Answer { server: self.name(), request, reason }
+        ClientError::InvalidResponse { server: self.name(), request, reason }
     }
 
     /// Returns the server's address.

@@ -39,7 +39,7 @@ pub enum ClientError {
     #[error(
         "{server} refused the TLS connection: {reason}; if it needs a client certificate, give one with --client-cert"
     )]
-    Rejected {
+    TlsHandshake {
         /// The server.
         server: String,
         /// Its alert.
@@ -75,8 +75,8 @@ pub enum ClientError {
         reason: String,
     },
 
-    /// The server refused the request.
-    #[error("{message} ({status}){}", way_out(*status))]
+    /// The server answered the request with an error status.
+    #[error("{message} ({status}){}", hint(*status))]
     Refused {
         /// The status of the answer.
         status: StatusCode,
@@ -88,7 +88,7 @@ pub enum ClientError {
 
     /// The answer does not fit this API.
     #[error("cannot understand the answer of {server} to {request}: {reason}; is it a narad broker?")]
-    Answer {
+    InvalidResponse {
         /// The server.
         server: String,
         /// The method and path.
@@ -98,7 +98,8 @@ pub enum ClientError {
     },
 }
 
-fn way_out(status: StatusCode) -> &'static str {
+/// Returns advice to append to the error message, or an empty string.
+fn hint(status: StatusCode) -> &'static str {
     match status {
         StatusCode::UNAUTHORIZED => {
             "; name a user with --user and give its password in NARAD_PASS, or keep both with `narad ctx add`"
@@ -136,13 +137,13 @@ impl ClientError {
     /// Returns true if the request may have been carried out despite the error.
     pub(crate) fn outcome_is_unknown(&self) -> bool {
         match self {
-            Self::Lost { .. } | Self::Answer { .. } => true,
+            Self::Lost { .. } | Self::InvalidResponse { .. } => true,
             Self::Refused { status, .. } => status.is_server_error() && !self.is_busy(),
             Self::Address { .. }
             | Self::Tls(_)
             | Self::Request(_)
             | Self::Untrusted { .. }
-            | Self::Rejected { .. }
+            | Self::TlsHandshake { .. }
             | Self::TopicName(_)
             | Self::PasswordBytes
             | Self::Unreachable { .. } => false,

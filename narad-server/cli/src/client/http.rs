@@ -48,7 +48,7 @@ pub(super) enum Failure {
     /// The certificate of the server is not trusted.
     Untrusted(String),
     /// The server refuses the TLS connection.
-    Rejected(String),
+    TlsHandshake(String),
     /// The connection ended before the answer.
     Lost(String),
 }
@@ -169,7 +169,7 @@ fn failure(error: &legacy::Error) -> Failure {
     let cause = innermost(error);
     match cause.downcast_ref() {
         Some(rustls::Error::InvalidCertificate(_)) => Failure::Untrusted(cause.to_string()),
-        Some(rustls::Error::AlertReceived(_)) => Failure::Rejected(cause.to_string()),
+        Some(rustls::Error::AlertReceived(_)) => Failure::TlsHandshake(cause.to_string()),
         _ if error.is_connect() => Failure::Unreachable(cause.to_string()),
         _ => Failure::Lost(cause.to_string()),
     }

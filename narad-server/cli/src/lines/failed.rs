@@ -25,7 +25,8 @@ impl FailedFile {
             let path = path.display();
             return Err(CliError::Usage(format!("--failed {path} is what --lines reads; give another file")));
         }
-        let file = File::create(path).map_err(|source| CliError::Keep { path: path.to_owned(), source })?;
+        let file =
+            File::create(path).map_err(|source| CliError::CannotWrite { path: path.to_owned(), source })?;
         Ok(Self(Some((path.to_owned(), file))))
     }
 
@@ -39,7 +40,7 @@ impl FailedFile {
         let Some((path, file)) = &mut self.0 else { return Ok(()) };
         // One write per line, so that a signal in between does not join two lines.
         file.write_all(&[line, b"\n"].concat())
-            .map_err(|source| CliError::Keep { path: path.clone(), source })
+            .map_err(|source| CliError::CannotWrite { path: path.clone(), source })
     }
 }
 

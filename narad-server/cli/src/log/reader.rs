@@ -54,7 +54,7 @@ pub(super) enum WalkError {
 impl WalkError {
     pub(super) fn in_dir(self, dir: &Path) -> CliError {
         match self {
-            Self::Look(error) => CliError::CannotLook { dir: dir.to_owned(), reason: error.to_string() },
+            Self::Look(error) => CliError::CannotInspect { dir: dir.to_owned(), reason: error.to_string() },
             Self::Visit(error) => CliError::Output(error),
         }
     }

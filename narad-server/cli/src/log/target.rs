@@ -23,7 +23,7 @@ pub(super) struct Target {
 
 /// Finds the partitions in `dir`, ordered by topic and number. Includes the produce log of a data directory.
 pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Vec<Target>, CliError> {
-    let cannot = |reason: String| CliError::CannotLook { dir: dir.to_owned(), reason };
+    let cannot = |reason: String| CliError::CannotInspect { dir: dir.to_owned(), reason };
     let logs = log_dirs(disk, dir).map_err(|error| cannot(why(&error)))?.ok_or_else(|| {
         cannot(
             "it is no partition (NNNNNNNNNNNNNNNNNNNN.log), topic (p00000) or data directory (topics)".into(),
@@ -43,7 +43,7 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Vec<Target>, CliError>
 
 /// Returns an error if the directory holds several partitions. A dump would otherwise look empty.
 pub(super) fn require_single(disk: &dyn Disk, dir: &Path) -> Result<(), CliError> {
-    let cannot = |reason: String| CliError::CannotLook { dir: dir.to_owned(), reason };
+    let cannot = |reason: String| CliError::CannotInspect { dir: dir.to_owned(), reason };
     match log_dirs(disk, dir).map_err(|error| cannot(why(&error)))? {
         Some(logs) if logs != [dir] => {
             let one = logs.first().map(|log| format!(", as {}", log.display())).unwrap_or_default();
@@ -208,7 +208,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         make(root.path(), &["notes.txt"]);
         for dir in [root.path().to_owned(), root.path().join("absent"), root.path().join("notes.txt")] {
-            assert!(matches!(find(&OsDisk, &dir), Err(CliError::CannotLook { .. })), "{dir:?}");
+            assert!(matches!(find(&OsDisk, &dir), Err(CliError::CannotInspect { .. })), "{dir:?}");
         }
     }
 }

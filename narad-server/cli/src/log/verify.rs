@@ -143,7 +143,7 @@ pub(super) fn run(args: &VerifyArgs, reader: &Reader<'_>, out: &mut Output) -> R
     out.flush()?;
     let failed = targets.iter().zip(&findings).find_map(|(target, findings)| {
         let reason = findings.error.clone()?;
-        Some(CliError::CannotLook { dir: target.dir.clone(), reason })
+        Some(CliError::CannotInspect { dir: target.dir.clone(), reason })
     });
     match failed {
         Some(error) => Err(error),

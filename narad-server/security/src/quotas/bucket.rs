@@ -31,7 +31,7 @@ impl Bucket {
     }
 
     /// Returns how long it takes until there is one unit; zero if there is one.
-    pub(super) fn wait(&self, now: Duration) -> Duration {
+    pub(super) fn time_until_available(&self, now: Duration) -> Duration {
         let one_at = self.full_at.load(Ordering::Relaxed).saturating_add(self.time_of(1));
         Duration::from_nanos(one_at.saturating_sub(nanos(now).saturating_add(SECOND)))
     }
@@ -69,26 +69,26 @@ mod tests {
     fn a_second_s_worth_passes_at_once_and_then_one_by_one() {
         let bucket = Bucket::new(10).unwrap();
         for _ in 0..10 {
-            assert_eq!(bucket.wait(START), Duration::ZERO);
+            assert_eq!(bucket.time_until_available(START), Duration::ZERO);
             bucket.take(1, START);
         }
-        assert_eq!(bucket.wait(START), ms(100));
-        assert_eq!(bucket.wait(START + ms(60)), ms(40));
-        assert_eq!(bucket.wait(START + ms(100)), Duration::ZERO);
+        assert_eq!(bucket.time_until_available(START), ms(100));
+        assert_eq!(bucket.time_until_available(START + ms(60)), ms(40));
+        assert_eq!(bucket.time_until_available(START + ms(100)), Duration::ZERO);
         bucket.take(1, START + ms(100));
-        assert_eq!(bucket.wait(START + ms(100)), ms(100));
+        assert_eq!(bucket.time_until_available(START + ms(100)), ms(100));
     }
 
     #[test]
     fn a_batch_larger_than_a_burst_passes_and_is_paid_back() {
         let bucket = Bucket::new(10).unwrap();
         bucket.take(9, START);
-        assert_eq!(bucket.wait(START), Duration::ZERO, "one unit is enough for any size");
+        assert_eq!(bucket.time_until_available(START), Duration::ZERO, "one unit is enough for any size");
 
         bucket.take(101, START);
 
-        assert_eq!(bucket.wait(START), Duration::from_millis(10_100));
-        assert_eq!(bucket.wait(START + ms(10_100)), Duration::ZERO);
+        assert_eq!(bucket.time_until_available(START), Duration::from_millis(10_100));
+        assert_eq!(bucket.time_until_available(START + ms(10_100)), Duration::ZERO);
     }
 
     #[test]
@@ -97,7 +97,7 @@ mod tests {
         bucket.take(1, START);
         let later = START + Duration::from_secs(3600);
         bucket.take(1, later);
-        assert_eq!(bucket.wait(later), Duration::from_secs(1));
+        assert_eq!(bucket.time_until_available(later), Duration::from_secs(1));
     }
 
     #[test]
@@ -106,9 +106,9 @@ mod tests {
         let slow = Bucket::new(1).unwrap();
         slow.take(u64::MAX, START);
         slow.take(u64::MAX, START);
-        assert!(slow.wait(START) > Duration::from_secs(500 * 365 * 24 * 3600));
+        assert!(slow.time_until_available(START) > Duration::from_secs(500 * 365 * 24 * 3600));
         let fast = Bucket::new(u64::MAX).unwrap();
         fast.take(1 << 40, START);
-        assert_eq!(fast.wait(START), Duration::ZERO);
+        assert_eq!(fast.time_until_available(START), Duration::ZERO);
     }
 }

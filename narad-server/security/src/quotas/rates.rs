@@ -83,7 +83,7 @@ impl RateLimits {
             [("max_bytes_per_second", &self.bytes), ("max_messages_per_second", &self.messages)]
         {
             let Some(bucket) = bucket else { continue };
-            let wait = bucket.wait(now);
+            let wait = bucket.time_until_available(now);
             if !wait.is_zero() {
                 let (scope, most) = (self.scope.clone(), bucket.per_second());
                 return Err(Exceeded::Rate { scope, limit, most, wait });
