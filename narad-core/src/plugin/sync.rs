@@ -45,7 +45,7 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// Creates a value for a sync of `what` that took `took`.
+    /// Describes a finished sync: the records that it made durable, and its duration.
     pub fn new(what: Unsynced, took: Duration) -> Self {
         Self { what, took }
     }
@@ -99,8 +99,10 @@ pub trait SyncPolicy: Debug + Send + Sync + 'static {
     }
 }
 
-/// Syncs one second after a write, or as soon as 8 MiB are unsynced. A power loss takes at most the appended records
-/// of one second. A crash of the process loses nothing that was written.
+/// Syncs when a time limit or a size limit is reached: by default, one second after a write or at 8 MiB unsynced.
+///
+/// With the defaults, a power failure loses at most the records that were appended in the last second. A crash of the
+/// process loses nothing that was written.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchedSync {
     interval: Duration,

@@ -1,5 +1,6 @@
-//! The thread that calls wake notifiers, so that a slow one cannot delay a commit. Prompt notifiers are called directly
-//! in the announcing thread.
+//! Calls wake notifiers on a separate thread, so that a slow notifier cannot delay a commit.
+//!
+//! A notifier whose `is_prompt` returns true skips this thread. The thread that announces the change calls it directly.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,8 @@
-//! The bytes after a damaged place, and the intact frames in them.
+//! An index of the intact frames that follow a damaged place in a segment file.
+//!
+//! After damage, a scan must find where the next real frame begins. A valid checksum does not prove that, because a
+//! message can contain the bytes of a frame. This module lists all candidates and answers questions about them.
+//! `reading.rs` uses the answers to decide which candidates belong to the log.
 //!
 //! Every query takes time that does not grow with the file, or uses a budget that is proportional to the file's length.
 //! So even a payload made to mislead costs only linear time.
@@ -56,7 +60,7 @@ pub(super) enum AfterRun {
     Other,
 }
 
-/// Returns true if a frame with this header can hold the number of records that it states.
+/// Returns true if the header's record count is possible for its uncompressed length.
 pub(super) fn has_plausible_count(header: &FrameHeader) -> bool {
     can_encode(u64::from(header.count), u64::from(header.uncompressed_len))
 }
@@ -137,7 +141,8 @@ impl<'a> Evidence<'a> {
         (crc == header.crc).then_some(Intact { at, header })
     }
 
-    /// Returns true if the checksum of the damaged frame at `at` is valid: it was computed for a false header.
+    /// Returns true if the damaged frame at `at` matches its checksum. Its header was then already wrong when the
+    /// checksum was computed.
     pub(super) fn has_valid_checksum(&self, at: usize, header: &DamagedHeader) -> bool {
         let end = header.frame_len().map(|len| at + len).filter(|_| header.has_magic());
         end.and_then(|end| self.crc(header.crc_of_fields(), at + HEADER_LEN, end)) == Some(header.crc())
@@ -194,8 +199,9 @@ impl<'a> Evidence<'a> {
             let is_false = match has_records {
                 Some(true) => false,
                 Some(false) => is_contradicted || self.decoded_end(frame.at).is_some(),
-                // It was not decoded, so both signs together must speak against it. For a frame of a newer format, which is
-                // rather a damaged one, the first is enough.
+                // The frame was not decoded. It is false only if a neighbour contradicts it and another frame starts
+                // inside it. A header that claims a newer format is probably damaged, so there the contradiction is
+                // enough.
                 None => is_contradicted && (has_inner || frame.header.is_of_newer_format()),
             };
             if is_false {
@@ -224,8 +230,8 @@ impl<'a> Evidence<'a> {
         is_last || end == self.bytes.len() || self.frame_at(end).is_some()
     }
 
-    /// Returns true if what follows at `end` begins with the offset `next`. At the end of the file, the high
-    /// watermark tells. `None` if nothing does.
+    /// Returns true if the intact frame at position `end` begins with the offset `next`. At the end of the data,
+    /// compares `next` with the high watermark instead. Returns `None` if there is nothing to compare with.
     pub(super) fn is_next(&self, end: usize, next: Option<Offset>) -> Option<bool> {
         match self.frame_at(end) {
             Some(frame) => Some(next == Some(frame.header.base)),

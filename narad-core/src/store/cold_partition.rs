@@ -11,8 +11,9 @@ use crate::plugin::SegmentInfo;
 pub(super) struct ColdPartition {
     /// Its segments, as the log had them when it was closed, or as the files show them.
     pub(super) segments: Option<Vec<SegmentInfo>>,
+    /// How far its consumers have settled the records.
     pub(super) frontier: Frontier,
-    /// Set after a visit that panicked, by the runtime's clock.
+    /// Retention skips the partition until this time on the runtime's clock. Set when a retention pass over it panics.
     pub(super) skip_until: Option<Duration>,
 }
 

@@ -1,14 +1,18 @@
 //! Detached records: stored outside of a topic's partitions, but encoded with the topic's codec.
 //!
+//! The produce log stores the messages of encrypted topics this way, so that they never reach its files as plain text.
+//!
 //! | offset | size | field | |
 //! | --- | --- | --- | --- |
 //! | 0 | 1 | codec | as in the flags of a frame header |
 //! | 1 | 4 | uncompressed length | u32, big-endian |
 //! | 5 | rest | payload | as in a frame |
 //!
-//! This is no frame, because recovery could take a frame inside a message for one of the log. For the codec, the record
-//! belongs to a partition that no topic has. So a detached record cannot be passed off as a frame of a partition, or
-//! the other way round.
+//! A detached record has no frame header on purpose. It is stored inside a frame of another log, and recovery could
+//! mistake an inner frame for a frame of that log.
+//!
+//! The codec sees a partition number that no topic has. So a detached record cannot be passed off as a frame of a
+//! partition, or the other way round.
 
 use bytes::Bytes;
 
@@ -47,7 +51,7 @@ impl TopicSpec {
         Ok(out)
     }
 
-    /// Decodes what [`encode_detached`](Self::encode_detached) returned for this topic, also if the topic has another
+    /// Decodes what [`encode_detached`](Self::encode_detached) returned for this topic, even if the topic has another
     /// codec by now. The record gets this offset.
     ///
     /// # Errors

@@ -41,7 +41,7 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         return Err(DurationError::Malformed);
     }
     match sum(rest) {
-        // Also if its absolute value is too large.
+        // Even if its absolute value is too large.
         Ok(1..) | Err(DurationError::TooLong) if negative => Err(DurationError::Negative),
         sum => sum.map(Duration::from_nanos),
     }

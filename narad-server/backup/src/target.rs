@@ -53,7 +53,7 @@ pub fn is_full_path(dir: &Path) -> bool {
     dir.is_absolute() && !dir.components().any(|part| part == Component::ParentDir)
 }
 
-/// Returns true if `dir` is in the data directory, also if links lead there.
+/// Returns true if `dir` is in the data directory, even if links lead there.
 pub fn is_inside(disk: &dyn Disk, dir: &Path, data_dir: &Path) -> bool {
     // A path that ends in a dot follows links.
     let id = |path: &Path| disk.metadata(&path.join(".")).ok().and_then(|metadata| metadata.id);

@@ -26,7 +26,7 @@ pub const SHORTEST_LEASE: Duration = Duration::from_secs(1);
 /// The longest lease that a consumer can ask for, and the longest time for which it can give a message back.
 pub const LONGEST_LEASE: Duration = Duration::from_secs(12 * 3600);
 
-/// A running consume. Its duration is recorded when it is dropped, also if the client has left.
+/// A running consume. Its duration is recorded when it is dropped, even if the client has left.
 struct Waiting<'a> {
     life: &'a TopicLife,
     clock: &'a dyn Clock,
@@ -46,8 +46,8 @@ impl Broker {
     /// Dropping the future gives all leases back.
     ///
     /// # Errors
-    /// `Invalid` for a partition that the topic does not have; `NoTopic`, also if the topic was deleted during the
-    /// wait; `Unserved`.
+    /// `Invalid` for a partition that the topic does not have; `NoTopic`, including when the topic was deleted during
+    /// the wait; `Unserved`.
     pub(crate) async fn consume(
         &self,
         topic: &str,

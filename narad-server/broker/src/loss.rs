@@ -109,7 +109,7 @@ impl Broker {
         self.change(async move {
             let (store, lost) = (broker.0.store.clone(), Arc::clone(&spec));
             let given_up = blocking(move || store.accept_loss(&lost)).await??;
-            // Also if no files are missing: an earlier try may have failed here.
+            // Even if no files are missing: an earlier try may have failed here.
             broker.0.catalog.meta().remember(vec![learned(&entry, false)]).await?;
             for partition in given_up {
                 broker.0.store.log_async(&spec, partition).await?;

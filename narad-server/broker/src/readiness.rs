@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a commit may wait for the disk before it counts as hanging.
 const DISK_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Whether the broker is ready.
+/// The readiness of the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Readiness {
     /// Partitions are still being opened.

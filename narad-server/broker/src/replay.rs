@@ -76,8 +76,8 @@ impl Broker {
     /// consumes are stopped.
     ///
     /// # Errors
-    /// `Invalid` for a partition that the topic does not have; `NoTopic`, also if the topic was deleted during the
-    /// wait; `Unserved`.
+    /// `Invalid` for a partition that the topic does not have; `NoTopic`, including when the topic was deleted during
+    /// the wait; `Unserved`.
     pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<Run, BrokerError> {
         let entry = self.0.catalog.topic(topic).await?;
         let ReadRun { partition, mut from, max, max_bytes, wait } = request;

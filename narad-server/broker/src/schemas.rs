@@ -31,8 +31,8 @@ impl Broker {
     /// Adds `text` to `change` as a new version of the schema of `topic`, unless it is the same as the current one.
     ///
     /// # Errors
-    /// `Invalid`, also if the schema is not compatible with the current version; `SchemaConflict` if `base` is not the
-    /// current version, or the topic has too many versions.
+    /// `Invalid`, which includes a schema that is not compatible with the current version; `SchemaConflict` if `base`
+    /// is not the current version, or the topic has too many versions.
     pub(super) async fn with_schema(
         &self,
         topic: &Topic,

@@ -169,7 +169,7 @@ impl Session {
     /// Creates a topic that belongs to the caller. It takes messages at once.
     ///
     /// # Errors
-    /// `Forbidden`, also if the caller does not own the parent; `Quota`; `TopicName`, `Invalid`, `TopicExists`,
+    /// `Forbidden`, including when the caller does not own the parent; `Quota`; `TopicName`, `Invalid`, `TopicExists`,
     /// `TopicExistsInOtherCase`; `Storage` if something other than a topic's directory is in its place and cannot be
     /// moved. With a parent also the errors of [`attach`](Self::attach); no topic is created then.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
@@ -191,8 +191,8 @@ impl Session {
     /// settings before this returns.
     ///
     /// # Errors
-    /// `NoTopic`, `Forbidden`; `Invalid`, also if nothing would change or the number of partitions would not grow;
-    /// `SchemaConflict`; `Link` if the retention is too short for a child's delay.
+    /// `NoTopic`, `Forbidden`; `Invalid`, including when nothing would change or the number of partitions would not
+    /// grow; `SchemaConflict`; `Link` if the retention is too short for a child's delay.
     pub async fn update_topic(&self, topic: &Topic, edit: TopicEdit) -> Result<Topic, BrokerError> {
         let topic = topic.clone();
         let change = Change::new("topic.update", &topic.name)

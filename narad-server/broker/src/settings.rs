@@ -55,11 +55,11 @@ pub struct Storage {
     pub cold_retention_walk_ms: u64,
     /// How often consumer positions are synced: 10 to 60000.
     pub consumer_offset_commit_interval_ms: u64,
-    /// Whether the segments of busy partitions and of the produce log are filled with zeros ahead of their messages.
+    /// True if the segments of busy partitions and of the produce log are filled with zeros ahead of their messages.
     /// This makes small commits faster. It takes at most 256 KiB for each, given back when the segment is full, idle or
     /// closed.
     pub prepare_segments: bool,
-    /// Whether some messages are committed to their partition without going through the produce log first. These are
+    /// True if some messages are committed to their partition without going through the produce log first. These are
     /// single messages while the broker has nothing else to do, and requests with 64 KiB to 2 MiB of payload for one
     /// partition. They then take one fsync instead of two until a consumer has them, and each byte is written once.
     pub direct_produce: bool,
@@ -142,7 +142,7 @@ impl TopicDefaults {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Security {
-    /// Whether requests must authenticate. If not, every client that reaches the API may do everything, including
+    /// True if requests must authenticate. If not, every client that reaches the API may do everything, including
     /// changes to users. `--dev` turns it off.
     pub enabled: bool,
     /// A topic that gets a message for each change of topics and users. The log has them anyway.

@@ -206,8 +206,8 @@ impl Broker {
     /// settings before this returns.
     ///
     /// # Errors
-    /// `NoTopic`; `Invalid`, also if nothing would change or the number of partitions would not grow; `SchemaConflict`;
-    /// `Link` if the retention is too short for a child's delay.
+    /// `NoTopic`; `Invalid`, including when nothing would change or the number of partitions would not grow;
+    /// `SchemaConflict`; `Link` if the retention is too short for a child's delay.
     pub(crate) async fn update_topic(
         &self,
         caller: &Caller,

@@ -27,9 +27,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Retry {
     /// Most retries after the first attempt.
     pub(crate) limit: u32,
-    /// Whether to retry if the server cannot be reached. Set this once the server has answered before.
+    /// True to retry if the server cannot be reached. Set this once the server has answered before.
     pub(crate) unreachable: bool,
-    /// Whether to retry if the answer was lost. Set this only for requests that may run twice.
+    /// True to retry if the answer was lost. Set this only for requests that may run twice.
     pub(crate) lost: bool,
     /// How long all attempts and pauses may take together. `None` for no such limit.
     pub(crate) within: Option<Duration>,

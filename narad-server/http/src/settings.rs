@@ -44,9 +44,9 @@ pub struct Http {
     pub max_produce_in_flight_per_identity: u32,
     /// Where `/metrics` is served without a password. If absent, the API's listener serves it.
     pub metrics_addr: Option<Address>,
-    /// Whether `/metrics` needs no password on the API's listener.
+    /// True if `/metrics` needs no password on the API's listener.
     pub metrics_unauthenticated: bool,
-    /// Whether the web console is served at `/console`.
+    /// True if the web console is served at `/console`.
     pub console: bool,
 }
 

@@ -145,7 +145,7 @@ pub(super) fn touch(transaction: &WriteTransaction, used: &[Group]) -> Result<()
     Ok(())
 }
 
-/// Returns false if the group was deleted, also if there is a later one of its name.
+/// Returns false if the group was deleted, even if there is a later one of its name.
 fn is_there(groups: &Table<'_, (&str, &str), &[u8]>, group: &Group) -> Result<bool, Failure> {
     let id = group.topic.to_string();
     let stored = groups.get((id.as_str(), &*group.name))?;

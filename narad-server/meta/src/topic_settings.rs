@@ -131,7 +131,7 @@ pub struct GivenSettings {
     pub max_in_flight_per_partition: Option<Cap>,
     /// 0 means the default.
     pub max_acked_ahead_per_partition: Option<Cap>,
-    /// Whether the bucket keeps the messages. A topic can move there, and not back.
+    /// Where the messages are kept. A topic can move to the bucket, and not back.
     pub durability: Option<Durability>,
     /// The topic that gets messages after `max_deliveries`, and those that consumers reject. An empty name takes it away, and
     /// the limit with it.
@@ -139,7 +139,7 @@ pub struct GivenSettings {
     pub dead_letter: Option<Arc<str>>,
     /// How often a message is delivered to a group before it goes to the dead-letter topic. 0 means no limit.
     pub max_deliveries: Option<UpTo<MAX_DELIVERIES>>,
-    /// Whether a group gets one message of a key at a time, in order.
+    /// True if a group gets one message of a key at a time, in order.
     pub ordered: Option<bool>,
     /// The most bytes that the topic accepts in a second. 0 means no limit.
     pub max_bytes_per_second: Option<Quota>,

@@ -10,9 +10,9 @@ pub struct ProduceLogOptions {
     pub name: &'static str,
     /// The size at which a produce log segment is full, in bytes. Dispatched records are deleted in whole segments.
     pub segment_bytes: u64,
-    /// Whether segments are filled with zeros ahead of the messages; see `LogOptions::prepare_segments`.
+    /// True if segments are filled with zeros ahead of the messages; see `LogOptions::prepare_segments`.
     pub prepare_segments: bool,
-    /// Whether a lone message on an idle broker, and a request with 64 KiB to 2 MiB of payload for one partition, are
+    /// True if a lone message on an idle broker, and a request with 64 KiB to 2 MiB of payload for one partition, are
     /// committed to the partition without the produce log.
     pub direct: bool,
     /// How long a direct commit may take until the produce log takes the message as well.
@@ -20,7 +20,7 @@ pub struct ProduceLogOptions {
     /// How long direct commits of lone messages stop after a partition took longer than that. On a disk whose fsyncs
     /// are all that slow, every message would otherwise wait in vain.
     pub direct_rest: Duration,
-    /// Whether to write down where each message is committed, so that a restart does not dispatch it again. Needs a
+    /// True to write down where each message is committed, so that a restart does not dispatch it again. Needs a
     /// disk that restores all files to one moment, such as one with a replica. Other disks do so only while the machine
     /// runs: set
     /// `boot` for them.

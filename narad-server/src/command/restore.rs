@@ -221,7 +221,8 @@ impl OneTopic<'_> {
         Ok((to.to_owned(), restored))
     }
 
-    /// Returns true for what a topic consists of: its directory, and the messages that were on their way there.
+    /// Returns true if restoring the topic needs `path`. It needs the topic's directory, the metadata, and the produce
+    /// logs, which can hold messages that had not reached a partition yet.
     fn wants(&self, path: &Path) -> bool {
         let topic = Path::new("topics").join(self.topic);
         ["meta", "ingress", "ingress-local"].iter().any(|dir| path.starts_with(dir))

@@ -40,7 +40,7 @@ pub struct Config {
     /// True if `--take-over` was given. Neither a file nor a variable can set this.
     #[serde(skip)]
     pub take_over: bool,
-    /// True if `--standby` was given, as above.
+    /// True if `--standby` was given. Neither a file nor a variable can set this.
     #[serde(skip)]
     pub standby: bool,
     /// `NARAD_ADMIN_PASSWORD`: the password of the first user, which the first start creates. It comes only from the

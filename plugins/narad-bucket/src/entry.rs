@@ -1,12 +1,16 @@
-//! The content of an entry's object: a header of 28 bytes, then the payload. Integers are big-endian.
+//! Encodes and decodes the entries of the shared log. Each entry is one object in the bucket.
+//!
+//! The object has a header of 28 bytes, then the payload. Integers are big-endian.
 //!
 //! | offset | size | field |
 //! | --- | --- | --- |
 //! | 0 | 4 | `NLOG` |
 //! | 4 | 3 | version 1 |
-//! | 7 | 1 | 0: an entry; 1: a mark, which only says what is still needed |
+//! | 7 | 1 | kind: 0 for an entry, 1 for a mark |
 //! | 8 | 16 | session and slot of the first entry that is still needed |
 //! | 24 | 4 | CRC-32C over bytes 0 to 23 and the payload |
+//!
+//! A mark has no payload. It only records the first entry that is still needed, so that older ones can be deleted.
 
 use bytes::{Bytes, BytesMut};
 

@@ -110,8 +110,8 @@ impl<'a> Consumer<'a> {
     /// Dropping the future gives all leases back.
     ///
     /// # Errors
-    /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, also if the topic was
-    /// deleted during the wait; `Unserved`.
+    /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
+    /// the topic was deleted during the wait; `Unserved`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
         let consume = self.session.broker.consume(self.topic, self.group, request);
@@ -143,8 +143,8 @@ impl<'a> Consumer<'a> {
     /// the first one as long as `request` says, and returns none if none came.
     ///
     /// # Errors
-    /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, also if the topic was
-    /// deleted during the wait; `Unserved`.
+    /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
+    /// the topic was deleted during the wait; `Unserved`.
     pub async fn read_run(&self, request: ReadRun) -> Result<Run, BrokerError> {
         self.take_slot()?;
         let read = self.session.broker.read_run(self.topic, request);

@@ -142,7 +142,7 @@ pub(crate) struct Child {
     pub(crate) delay_ms: u64,
     /// The number of messages that the child has not received yet.
     pub(crate) lag_messages: u64,
-    /// Whether that number covers all partitions.
+    /// True if that number covers all partitions.
     pub(crate) lag_complete: bool,
     /// All other fields.
     #[serde(flatten)]
@@ -192,7 +192,7 @@ pub(crate) struct Directory {
     pub(crate) id: Option<String>,
     /// The number of partitions in the directory.
     pub(crate) partitions: u32,
-    /// Whether the server has quarantined it.
+    /// True if the server has quarantined it.
     pub(crate) quarantined: bool,
     /// All other fields.
     #[serde(flatten)]

@@ -10,7 +10,7 @@ use crate::{
     error::CliError,
 };
 
-/// Whether a part of the report is known.
+/// The state of a part of the report: known, or why it is not.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Known {
@@ -36,7 +36,7 @@ pub(super) struct Facts {
     pub(super) topic_bytes: u64,
     /// The number of unacked messages; unknown if no partition reports it.
     pub(super) lag_messages: Option<u64>,
-    /// Whether the following fields are known.
+    /// Says if the following fields are known.
     pub(super) metrics: Known,
     pub(super) available_bytes: Option<u64>,
     pub(super) backlog_records: Option<u64>,

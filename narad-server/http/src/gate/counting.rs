@@ -75,7 +75,7 @@ impl RequestCounts {
     }
 }
 
-/// A request in flight. It ends when this is dropped, also if the client hangs up.
+/// A request in flight. It ends when this is dropped, even if the client hangs up.
 struct InFlight<'a>(&'a AtomicU64);
 
 impl<'a> InFlight<'a> {

@@ -12,7 +12,7 @@ use crate::{
     requests::params::{NamePath, optional_json_body},
 };
 
-/// The most messages of one request.
+/// The maximum number of messages that one request moves.
 const MAX_MOVED: u64 = 1000;
 
 /// Which messages to move where.

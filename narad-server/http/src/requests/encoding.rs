@@ -102,7 +102,7 @@ impl Decoders {
         let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| stopped())?;
         let memory = self.memory.clone();
         let work = move || {
-            // Held until the work is done, also if the client has gone.
+            // Held until the work is done, even if the client has gone.
             let _turn = turn;
             let decoded = encoding.undo(body, limit)?;
             // The memory of a plain body is held already.

@@ -47,7 +47,7 @@ pub(crate) struct Fake {
     lookups: Mutex<HashMap<PartitionId, u64>>,
     looked_up: Notify,
     count: AtomicU32,
-    /// Whether `open_log` returns open logs, which allows direct commits.
+    /// True if `open_log` returns open logs, which allows direct commits.
     at_once: AtomicBool,
     too_large: Mutex<HashSet<u64>>,
     /// The topic that encrypts.

@@ -12,7 +12,7 @@ use std::{
 use narad_core::identity::Incarnation;
 use parking_lot::Mutex;
 
-/// Whether the fan-out knows all links.
+/// Tracks whether the fan-out knows all links.
 #[derive(Debug, Default)]
 pub(super) struct Certainty {
     links_are_known: AtomicBool,

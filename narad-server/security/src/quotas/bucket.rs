@@ -1,8 +1,10 @@
 //! A token bucket: lets a number of units through in a second, with bursts of one second.
 //!
-//! The crate `governor` has the same algorithm (GCRA), but refuses for ever what is larger than a burst, and counts in
-//! 32 bits. Here a request of any size passes as soon as there is one unit, and the bucket then owes the rest. So large
+//! A request of any size passes as soon as one unit is available. The bucket goes into debt for the rest. So large
 //! batches wait no longer than small messages, and the rate holds on average.
+//!
+//! The crate `governor` has the same algorithm (GCRA), but does not fit here. It never admits a request that is larger
+//! than a burst, and it counts in 32 bits.
 
 use std::{
     num::NonZeroU64,
@@ -36,7 +38,7 @@ impl Bucket {
         Duration::from_nanos(one_at.saturating_sub(nanos(now).saturating_add(SECOND)))
     }
 
-    /// Takes `units`, also if the bucket has fewer.
+    /// Takes `units`, even if the bucket has fewer.
     pub(super) fn take(&self, units: u64, now: Duration) {
         let (now, time) = (nanos(now), self.time_of(units));
         let taken = |full_at: u64| Some(full_at.max(now).saturating_add(time));
