@@ -7,7 +7,8 @@
 //! use std::sync::Arc;
 //! use narad_core::{
 //!     disk::OsDisk,
-//!     plugin::{LogIdentity, PluginContext, Registry},
+//!     identity::LogIdentity,
+//!     plugin::{PluginContext, Registry},
 //! };
 //!
 //! let mut registry = Registry::new();
