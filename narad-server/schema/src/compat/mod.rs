@@ -10,6 +10,8 @@ mod combine;
 mod comparison;
 mod object;
 #[cfg(test)]
+mod random_tests;
+#[cfg(test)]
 mod tests;
 mod value;
 
