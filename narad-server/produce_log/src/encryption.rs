@@ -77,7 +77,7 @@ fn decode_all(topic: &Arc<TopicSpec>, records: Vec<Pending>, limit: usize) -> De
                     break;
                 }
                 Err(error) => {
-                    tracing::error!(topic = &*topic.name, wal_offset = %record.offset, %error, "a message cannot be decoded");
+                    tracing::error!(topic = &*topic.name, produce_log_offset = %record.offset, %error, "a message cannot be decoded");
                     decoded.damaged.push(record);
                     continue;
                 }

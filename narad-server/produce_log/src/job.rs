@@ -188,7 +188,7 @@ impl Target<'_> {
             match self.commit_once(std::slice::from_ref(record)).await {
                 End::Failed(error @ Error::RecordTooLarge { .. }) => {
                     tracing::error!(
-                        topic = &*self.route.topic, partition = %self.route.partition, wal_offset = %record.offset, %error,
+                        topic = &*self.route.topic, partition = %self.route.partition, produce_log_offset = %record.offset, %error,
                         "a message is refused by its partition for good and is dropped"
                     );
                 }

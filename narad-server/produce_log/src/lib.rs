@@ -48,7 +48,4 @@ pub use error::ProduceLogError;
 pub use failing::FailingPartition;
 pub use handle::ProduceLog;
 pub use options::ProduceLogOptions;
-// The former name, for programs that use it.
-#[doc(hidden)]
-pub use partitioner as placement;
 pub use staged::Staged;
