@@ -40,8 +40,8 @@ impl Broker {
     /// of the user that have expired are removed.
     ///
     /// # Errors
-    /// `Forbidden` for another user unless `caller` is an admin, and for root unless `caller` is root. For a caller that
-    /// logged in with a token also for its own user and for admins. `Invalid`; `NoUser`; `TooManyTokens`.
+    /// `Forbidden` for another user unless `caller` is an admin, and for root unless `caller` is root. A token cannot
+    /// create tokens for its own user or for admins. `Invalid`; `NoUser`; `TooManyTokens`.
     pub(crate) async fn create_token(
         &self,
         caller: &Caller,

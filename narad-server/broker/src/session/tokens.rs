@@ -11,8 +11,8 @@ impl Session {
     /// of the user that have expired are removed.
     ///
     /// # Errors
-    /// `Forbidden` for another user unless the caller is an admin, and for root unless the caller is root. For a caller
-    /// that logged in with a token also for its own user and for admins. `Invalid`; `NoUser`; `TooManyTokens`.
+    /// `Forbidden` for another user unless the caller is an admin, and for root unless the caller is root. A token
+    /// cannot create tokens for its own user or for admins. `Invalid`; `NoUser`; `TooManyTokens`.
     pub async fn create_token(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
         let user = name.to_owned();
         let change = Change::new("user.create_token", name).with("description", &new.description);
