@@ -72,14 +72,10 @@ pub fn is_inside(disk: &dyn Disk, dir: &Path, data_dir: &Path) -> bool {
     true
 }
 
-/// Returns the target without the user and the password that a URL can have.
+/// Returns the target without the parts of a URL that can be secret: user, password and query.
 pub fn without_password(to: &str) -> Cow<'_, str> {
     let Some((scheme, rest)) = to.split_once("://") else { return to.into() };
-    let authority = rest.split('/').next().unwrap_or_default();
-    match authority.rsplit_once('@') {
-        Some((secret, _)) => {
-            format!("{scheme}://{}", rest.get(secret.len() + 1..).unwrap_or_default()).into()
-        }
-        None => to.into(),
-    }
+    // Secret keys often contain a slash, so the `@` can come after one.
+    let rest = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
+    format!("{scheme}://{}", rest.split_once('?').map_or(rest, |(before, _)| before)).into()
 }

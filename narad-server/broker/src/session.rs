@@ -176,7 +176,8 @@ impl Session {
         let change = Change::new("topic.create", &new.name)
             .with_settings(&new.settings)
             .with("schema", new.schema.is_some().then_some(true))
-            .with("parent", new.parent.as_ref().map(|of| &*of.parent.name));
+            .with("parent", new.parent.as_ref().map(|of| &*of.parent.name))
+            .with("delay_ms", new.parent.as_ref().map(|of| of.delay_ms));
         self.audited(change, |session| async move {
             session.check(Action::Create, &new.name)?;
             if let Some(of) = &new.parent {

@@ -26,7 +26,12 @@ impl Token {
 
     /// Returns the name of the token among those of its user: the first 12 digits of its hash.
     pub fn id(&self) -> &str {
-        self.hash.get(..12).unwrap_or(&self.hash)
+        Self::id_of(&self.hash)
+    }
+
+    /// Returns the id of the token with this hash.
+    pub fn id_of(hash: &str) -> &str {
+        hash.get(..12).unwrap_or(hash)
     }
 
     /// Returns true if the token has expired at `now_ms`.

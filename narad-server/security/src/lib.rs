@@ -20,4 +20,4 @@ pub use caller::Caller;
 pub use grants::{GrantError, check as check_grants};
 pub use hasher::generate_password;
 pub use password_file::PasswordFile;
-pub use token::generate_token;
+pub use token::{generate_token, token_id};

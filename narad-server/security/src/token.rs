@@ -5,6 +5,7 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use narad_core::units::secret::Secret;
+use narad_meta::Token;
 use sha2::{Digest as _, Sha256};
 
 /// What a token begins with, so that people and scanners recognise a leaked one.
@@ -21,6 +22,13 @@ pub fn generate_token(user: &str) -> (Secret, String) {
 pub(crate) fn parse(token: &Secret) -> Option<(&str, String)> {
     let (secret, user) = token.expose_text()?.strip_prefix(PREFIX)?.split_once('.')?;
     Some((user, hash(secret)))
+}
+
+/// Returns the id of a token that a caller names by its id, or by the token itself. The id is no secret.
+pub fn token_id(given: &str) -> String {
+    let Some(token) = given.strip_prefix(PREFIX) else { return given.to_owned() };
+    let secret = token.split_once('.').map_or(token, |(secret, _)| secret);
+    Token::id_of(&hash(secret)).to_owned()
 }
 
 fn hash(secret: &str) -> String {

@@ -148,3 +148,16 @@ async fn bad_requests_for_tokens_are_refused_and_named() {
     }
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_given_instead_of_its_id_is_deleted_and_never_repeated() {
+    let narad = Secured::start().await;
+    let (token, id) = create(&narad, "admin", json!({})).await;
+    let path = format!("/v1/users/admin/tokens/{token}");
+
+    narad.root(Method::DELETE, &path, &Value::Null).await.is(204);
+    let again = narad.root(Method::DELETE, &path, &Value::Null).await;
+
+    assert_eq!(again.error(404), format!("user admin has no token {id}"));
+    narad.stop().await;
+}

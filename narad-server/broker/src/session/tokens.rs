@@ -4,7 +4,10 @@ use narad_core::units::secret::Secret;
 use narad_meta::Token;
 
 use super::Session;
-use crate::{BrokerError, NewToken, security::audit::Change};
+use crate::{
+    BrokerError, NewToken,
+    security::{audit::Change, token_id},
+};
 
 impl Session {
     /// Creates an API token for the user `name`. Returns the token, which cannot be read again, and its record. Tokens
@@ -30,12 +33,12 @@ impl Session {
         self.broker.tokens(&self.caller, name).await
     }
 
-    /// Deletes an API token. Its next request is refused.
+    /// Deletes an API token, given by its id or as it is. Its next request is refused.
     ///
     /// # Errors
     /// As [`tokens`](Self::tokens); `NoToken`.
     pub async fn delete_token(&self, name: &str, id: &str) -> Result<(), BrokerError> {
-        let (user, id) = (name.to_owned(), id.to_owned());
+        let (user, id) = (name.to_owned(), token_id(id));
         self.audited(Change::new("user.delete_token", name).with("id", &id), |session| async move {
             session.broker.delete_token(&session.caller, &user, &id).await
         })
