@@ -54,6 +54,8 @@ pub(crate) struct Inner {
     pub(crate) queues: Arc<Queues>,
     pub(crate) produce_logs: ProduceLogs,
     pub(crate) checkers: Checkers,
+    /// Held while tokens are counted and changed.
+    pub(super) token_changes: tokio::sync::Mutex<()>,
     pub(crate) produces: InFlightLimit,
     pub(crate) consumes: InFlightLimit,
     pub(crate) fanout: Fanout,
@@ -178,6 +180,7 @@ impl Broker {
             queues,
             produce_logs,
             checkers: Checkers::default(),
+            token_changes: tokio::sync::Mutex::default(),
             produces: InFlightLimit::new(settings.max_produces_in_flight),
             consumes: InFlightLimit::new(settings.max_consumes_in_flight),
             defaults: settings.topic,

@@ -35,7 +35,7 @@ impl Broker {
     /// message is settled.
     ///
     /// # Errors
-    /// `NoTopic` for either topic; `Quota` if the topic `to` takes no more. Messages that were moved before an error stay moved.
+    /// `NoTopic` for either topic; `Quota` if the target takes no more. Messages that were moved before an error stay moved.
     pub(crate) async fn redrive(
         &self,
         caller: &Caller,
@@ -52,8 +52,8 @@ impl Broker {
             Some(to) => Some(self.0.catalog.topic(to).await?),
             None => None,
         };
-        // Dead letters that go back were counted when they were produced.
-        let payer = if to.is_some() { payer } else { &Payer::Broker };
+        // Each redrive stores the messages once more. Only an admin may move them back beyond a quota.
+        let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
         let (queue, mut moved) = (entry.queue()?, 0);
         for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
             let mut next = Offset::ZERO;

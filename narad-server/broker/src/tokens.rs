@@ -58,9 +58,6 @@ impl Broker {
             return Err(BrokerError::invalid("expires_in_ms", "a token is valid for at least a second"));
         }
         let now = self.now();
-        if user.tokens.iter().filter(|token| !token.has_expired(now)).count() >= MAX_TOKENS {
-            return Err(BrokerError::TooManyTokens { user: name.to_owned(), count: MAX_TOKENS });
-        }
         let (token, hash) = generate_token(name);
         let mut record = Token::new(hash, new.description, now);
         record.expires_at_ms = new.expires_in.map(|after| now.saturating_add(duration::millis(after)));
@@ -108,11 +105,16 @@ impl Broker {
     async fn change_tokens(&self, user: User, token: TokenChange) -> Result<(), BrokerError> {
         let broker = self.clone();
         self.change(async move {
+            let _alone = broker.0.token_changes.lock().await;
+            let (tokens, now) = (broker.existing(&user.name).await?.tokens, broker.now());
+            let valid = tokens.iter().filter(|token| !token.has_expired(now)).count();
+            if matches!(token, TokenChange::Add(_)) && valid >= MAX_TOKENS {
+                return Err(BrokerError::TooManyTokens { user: user.name.to_string(), count: MAX_TOKENS });
+            }
             // Another user may have the name by now. Its password has another salt.
             let if_password = Some(user.password);
-            let updated_at_ms = broker.now();
             let change =
-                UserChange { token: Some(token), if_password, updated_at_ms, ..UserChange::default() };
+                UserChange { token: Some(token), if_password, updated_at_ms: now, ..UserChange::default() };
             broker.0.catalog.meta().update_user(&user.name, change).await?;
             Ok(())
         })

@@ -261,3 +261,23 @@ async fn a_redrive_to_another_topic_counts_like_a_produce() {
     bed.has("to", 0).await;
     bed.narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_admin_moves_dead_letters_back_to_a_full_topic() {
+    let bed = Bed::new().await;
+    bed.create("ann", json!({"name": "dead", "partitions": 1})).await;
+    bed.create("ann", json!({"name": "full", "max_bytes": 15, "dead_letter": "dead"})).await;
+    bed.batch("ann", "full", 1).await.is(202);
+    let message = bed.ask("ann", Method::GET, "/v1/topics/full/consume?wait=10s", Value::Null).await.json();
+    let handle = message["receipt_handle"].as_str().unwrap();
+    let reject = format!("/v1/topics/full/ack?reject=true&receipt_handle={handle}");
+    bed.ask("ann", Method::POST, &reject, Value::Null).await.is(204);
+    bed.has("dead", 1).await;
+
+    let by_user = bed.ask("ann", Method::POST, "/v1/topics/dead/redrive", json!({})).await;
+    let by_admin = bed.ask("admin", Method::POST, "/v1/topics/dead/redrive", json!({})).await;
+
+    assert!(by_user.error(429).contains("max_bytes"));
+    assert_eq!(by_admin.is(200).json()["moved"], 1);
+    bed.narad.stop().await;
+}

@@ -161,3 +161,15 @@ async fn a_token_given_instead_of_its_id_is_deleted_and_never_repeated() {
     assert_eq!(again.error(404), format!("user admin has no token {id}"));
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_at_the_same_time_get_no_more_than_a_hundred_tokens() {
+    let (narad, body) = (Secured::start().await, json!({}));
+    create(&narad, "admin", json!({})).await;
+
+    let requests = (0..110).map(|_| narad.root(Method::POST, "/v1/users/admin/tokens", &body));
+    let answers = futures_util::future::join_all(requests).await;
+
+    assert_eq!(answers.iter().filter(|answer| answer.status == 201).count(), 99);
+    narad.stop().await;
+}

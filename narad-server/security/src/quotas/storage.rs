@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 /// How long a measured size is used. Until the next measurement, accepted bytes are added to it.
 const MAX_AGE: Duration = Duration::from_secs(1);
 /// The pause after a measurement that the disk did not answer. Producers wait for each measurement.
-const PAUSE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_secs(5);
 
 /// What a topic stores, or all topics of a user.
 #[derive(Debug, Default)]
