@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use narad_core::{
@@ -128,6 +129,8 @@ pub(super) struct TopicLife {
     pub(super) turns: Arc<tokio::sync::RwLock<()>>,
     /// What the topic stores, if there is a limit.
     pub(super) storage: StoredBytes,
+    /// When a limit of stored bytes last refused a produce, by the monotonic clock. `None` once one was accepted.
+    pub(super) full_at: Mutex<Option<Duration>>,
     partitions: Mutex<Vec<Arc<PartitionCounters>>>,
     rejections: Mutex<BTreeMap<&'static str, u64>>,
 }

@@ -10,6 +10,7 @@ const ADVICE = [
   [/^metadata: /, "Topics and users cannot be changed now. Check the disk of the data directory."],
   [/are missing: bring their disk/, "Mount the disk, or move the directory back. The messages are then served again, without a restart."],
   [/is not served/, "Start a broker that has this plugin, or repair the settings of the plugin. Other topics are not affected."],
+  [/has reached max_bytes/, "Raise the limit in the settings of the topic or of its owner, or shorten the retention."],
   [/and not acked/, "Give the topic a dead-letter topic in its settings. The message then moves there, and the others go on."],
   [/^[^ ]+: dead-letter topic /, "Create that topic again, or choose another one in the settings. Until then, dead letters wait in this topic."],
   [/^[^ ]+\/\d+: /, "Repair what the text names. Accepted messages wait, and the broker tries again every second."],

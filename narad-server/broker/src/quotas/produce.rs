@@ -62,9 +62,12 @@ impl Broker {
         let (now, rates) = (clock.monotonic(), || entry.rates.iter().chain(caller));
         rates().try_for_each(|rates| rates.check(now))?;
         for (scope, storage, most) in &storages {
-            let exceeded = |stored| Exceeded::Storage { scope: scope.clone(), most: *most, stored };
-            storage.check(amount.bytes, *most).map_err(exceeded)?;
+            if let Err(stored) = storage.check(amount.bytes, *most) {
+                *entry.life.full_at.lock() = Some(now);
+                return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
+            }
         }
+        *entry.life.full_at.lock() = None;
         rates().for_each(|rates| rates.take(amount, now));
         storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
         Ok(())

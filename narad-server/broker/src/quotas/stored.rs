@@ -9,8 +9,19 @@ use crate::Broker;
 
 /// How long a measurement may take. If the disk hangs, what was known before counts.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a topic counts as full after a refusal. Producers are told to try again after one minute.
+const FULL_FOR: Duration = Duration::from_secs(120);
 
 impl Broker {
+    /// Describes each topic that has lately refused messages because of a limit of stored bytes.
+    pub(crate) fn full_topics(&self) -> impl Iterator<Item = String> {
+        let now = self.0.runtime.clock().monotonic();
+        let mut topics = self.0.catalog.entries();
+        topics.retain(|entry| entry.life.full_at.lock().is_some_and(|at| now.saturating_sub(at) < FULL_FOR));
+        let reason = "refused messages, because the topic or its owner has reached max_bytes";
+        topics.into_iter().map(move |entry| format!("{}: {reason}", entry.topic.name))
+    }
+
     /// Returns how many bytes the topics store; `None` if the disk does not answer. Opens no log.
     pub(super) async fn stored_by(&self, topics: Vec<Arc<TopicSpec>>) -> Option<u64> {
         let store = self.0.store.clone();
