@@ -181,7 +181,7 @@ impl Broker {
                 (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
             }
             let topic = Arc::clone(&entry.topic.name);
-            let lag = lags.get(&*topic).copied().flatten();
+            let lag = lags.get(&*topic).copied();
             (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
         };
         entries.into_iter().map(of).collect()
@@ -189,13 +189,16 @@ impl Broker {
 }
 
 /// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
-fn lags(gauges: &[PartitionGauges]) -> HashMap<&str, Option<u64>> {
-    let mut lags = HashMap::new();
-    for partition in gauges {
-        let sum = lags.entry(&*partition.topic).or_insert(Some(0_u64));
-        *sum = sum.zip(partition.group_lag).map(|(sum, lag)| sum.saturating_add(lag));
-    }
-    lags
+fn lags(gauges: &[PartitionGauges]) -> HashMap<&str, u64> {
+    let topics = gauges.chunk_by(|one, next| one.topic == next.topic).filter_map(|partitions| {
+        let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
+        let sum = partitions.iter().try_fold(0_u64, |sum, partition| {
+            let of_default = if uses_default_group { partition.lag? } else { 0 };
+            Some(sum.saturating_add(partition.group_lag?.max(of_default)))
+        });
+        Some((&*partitions.first()?.topic, sum?))
+    });
+    topics.collect()
 }
 
 #[cfg(test)]

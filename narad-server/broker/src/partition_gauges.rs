@@ -38,9 +38,10 @@ pub(super) struct PartitionGauges {
     pub(super) segments: usize,
     /// Messages that are not acked; `None` when the files do not say where the log ends.
     pub(super) lag: Option<u64>,
-    /// Messages that one of the topic's consumer groups has not settled: from the oldest one to the end. The default
-    /// group counts if it has settled a message, or if there is no other.
+    /// The lag of the slowest named group: 0 without one, `None` if that of one is unknown.
     pub(super) group_lag: Option<u64>,
+    /// True if the default group has settled a message here, or if there is no other group.
+    pub(super) uses_default_group: bool,
     pub(super) oldest_age: Option<Duration>,
     /// Leases and acks; `None` if the partition was not consumed since the start.
     pub(super) queue: Option<QueueStats>,
@@ -162,10 +163,10 @@ impl Look<'_> {
         let head = frontier.map(|frontier| head(frontier, &stats));
         let behind = |head: Offset| Some(stats.high_watermark?.get().saturating_sub(head.get()));
         let lag = head.and_then(behind);
-        let of_default = lag.filter(|_| groups.is_empty() || frontier.flatten().is_some());
-        let of_groups =
-            groups.iter().filter_map(|group| behind(self.head_of(spec, partition, group, &stats)?));
-        let group_lag = of_groups.chain(of_default).max();
+        let uses_default_group = groups.is_empty() || frontier.flatten().is_some();
+        let group_lag = groups.iter().try_fold(0, |slowest, group| {
+            Some(behind(self.head_of(spec, partition, group, &stats)?)?.max(slowest))
+        });
         let oldest_age = match (lag, head) {
             (Some(0), _) => Some(Duration::ZERO),
             (Some(_), Some(head)) => self.age(spec, partition, head, &stats, &mut seen),
@@ -182,6 +183,7 @@ impl Look<'_> {
                 segments,
                 lag,
                 group_lag,
+                uses_default_group,
                 oldest_age,
                 queue,
             }),

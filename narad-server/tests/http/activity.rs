@@ -81,3 +81,20 @@ async fn a_user_sees_only_topics_that_a_grant_matches() {
     assert_eq!(names, ["mine"]);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_ack_makes_the_default_group_count_in_all_partitions() {
+    let narad = Narad::start().await;
+    narad.ready().await;
+    narad.create("t").await;
+    narad.post("/v1/topics/t/produce?partition=1", "first").await.is(202);
+    let first = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
+    let handle = first["receipt_handle"].as_str().unwrap();
+    narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.is(204);
+
+    produce(&narad, "t", 3).await;
+    narad.send(Method::PUT, "/v1/topics/t/groups/new", json!({"start": "latest"}).to_string()).await.is(201);
+
+    assert_eq!(of(&narad, "t").await["lag_messages"], 3);
+    narad.stop().await;
+}
