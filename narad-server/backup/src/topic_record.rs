@@ -26,6 +26,11 @@ pub struct TopicRecord {
     pub record_version: u32,
     /// The current version of its schema.
     pub schema: Option<Arc<str>>,
+    /// The name of its owner.
+    pub owner: Option<Arc<str>>,
+    /// When it was created, in Unix milliseconds.
+    #[serde(default)]
+    pub created_at_ms: i64,
     groups: Vec<GroupRecord>,
 }
 
@@ -54,6 +59,8 @@ impl TopicRecord {
             former_codecs: topic.former_codecs.clone(),
             record_version: topic.record_version,
             schema,
+            owner: topic.owner.clone(),
+            created_at_ms: topic.created_at_ms,
             groups: groups.collect(),
         }
     }

@@ -92,6 +92,13 @@ impl Broker {
                 (topic.former_codecs, topic.record_version) =
                     (record.former_codecs.clone(), record.record_version);
                 schema = record.schema.clone();
+                // A user that is younger than the topic has only the name of its owner.
+                if let Some(owner) = &record.owner
+                    && let Some(user) = catalog.meta().user(owner).await?
+                    && user.created_at_ms <= record.created_at_ms
+                {
+                    topic.owner = Some(Arc::clone(owner));
+                }
             }
             broker.place(&directory.entry, topic.settings.durability).await?;
             let (store, adopted) = (broker.0.store.clone(), directory.clone());

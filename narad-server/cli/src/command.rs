@@ -76,9 +76,10 @@ pub fn adopt(target: &Target, directory: &str, out: &mut Output) -> Result<Outco
     block_on(topic::adopt(directory, &client, out))
 }
 
-/// Returns true if the broker answers that it has a topic with this name.
-pub fn has_topic(target: &Target, name: &str) -> bool {
-    target.client().and_then(|client| block_on(async { Ok(client.topic(name, None).await?) })).is_ok()
+/// Returns the address of the broker that `target` names, if it answers that it has a topic with this name.
+pub fn broker_with_topic(target: &Target, name: &str) -> Option<String> {
+    let client = target.client().ok()?;
+    block_on(async { Ok(client.topic(name, None).await?) }).is_ok().then(|| client.name())
 }
 
 /// Runs a command about a running broker.

@@ -32,7 +32,7 @@ mod token;
 mod topic;
 mod user;
 
-pub use command::{Command, adopt, has_topic, run, run_server};
+pub use command::{Command, adopt, broker_with_topic, run, run_server};
 pub use error::{CliError, Outcome};
 pub use log::OpenBucket;
 pub use output::{Format, Output, complain, human_bytes, program, table};

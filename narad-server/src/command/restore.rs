@@ -29,7 +29,7 @@ use crate::{
     serve::{Builder, backup_folder},
 };
 
-const NAME_TAKEN: &str = "the topic exists; delete it, or restore a copy with --as NEW";
+const NAME_TAKEN: &str = "the topic exists; restore a copy with --as NEW";
 
 /// What to restore, and where to.
 #[derive(Debug, clap::Args)]
@@ -69,23 +69,28 @@ pub(super) fn run(
     };
     let name = new_name.as_ref().unwrap_or(&topic);
     // A topic has no directory before its first message.
-    if is_in_use(&data_dir) && narad_cli::has_topic(target, name) {
-        return Err(CliError::Other(format!("{name}: {NAME_TAKEN}").into()));
+    let other_broker = format!("If another broker uses {}, name it with --server", data_dir.display());
+    if is_in_use(&data_dir)
+        && let Some(broker) = narad_cli::broker_with_topic(target, name)
+    {
+        return Err(CliError::Other(format!("{name} on {broker}: {NAME_TAKEN}. {other_broker}").into()));
     }
     let (path, restored) = block_on(async {
         let one = OneTopic { topic: &topic, name, is_copy: new_name.is_some(), data_dir: &data_dir };
         one.restore(&from, config, builder).await
     })?;
     if out.is_json() {
-        out.object(&json!({ "from": from, "topic": name, "dir": path, "bytes": restored.bytes }))?;
+        out.object(&json!({ "from": from, "topic": name, "dir": path }))?;
     } else {
-        out.line(format!("restored topic {topic} ({}) to {}", human_bytes(restored.bytes), path.display()))?;
+        out.line(format!("restored topic {topic} to {}", path.display()))?;
     }
+    out.flush()?;
+    report_unchecked(restored.unchecked, &data_dir, out);
     if is_in_use(&data_dir) {
         let adopted = narad_cli::adopt(target, name, out);
         if adopted.is_err() {
             out.remark(format!(
-                "its files are in place: `narad topic adopt {name}` lets the broker serve them"
+                "its files are in place: `narad topic adopt {name}` lets the broker serve them. {other_broker}"
             ));
         }
         return adopted;
@@ -136,13 +141,17 @@ fn restore_all(from: &str, data_dir: &Path, out: &mut Output) -> Result<Outcome,
             data_dir.display()
         ))?;
     }
+    report_unchecked(unchecked, data_dir, out);
+    Ok(Outcome::Complete)
+}
+
+fn report_unchecked(unchecked: u64, data_dir: &Path, out: &Output) {
     if unchecked > 0 {
         out.remark(format!(
             "{unchecked} files were links and have no checksum in the backup: `narad log verify {}` checks their messages",
             data_dir.display()
         ));
     }
-    Ok(Outcome::Complete)
 }
 
 /// Restores one topic to the data directory of a broker, which can be running.

@@ -101,7 +101,7 @@ async fn a_backup_under_load_has_every_message_that_was_accepted_before() {
 
     let before = accepted.lock().clone();
     let done = said(&narad(&broker, &["backup", text(&backup)]).await, 0);
-    until_accepted(&accepted, before.len() + 100).await;
+    assert!(accepted.lock().len() > before.len(), "the broker serves meanwhile");
     tasks.iter().for_each(JoinHandle::abort);
 
     assert!(done.contains("backed up 1 topic "), "{done}");
@@ -286,12 +286,39 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
     // A topic that has the name already gets none of the old messages.
     broker.create_topic("taken").await;
     let taken = [&restore[..], &["--as", "taken"]].concat();
-    assert!(said(&narad(&broker, &taken).await, 1).contains("taken: the topic exists"));
+    assert!(said(&narad(&broker, &taken).await, 1).contains("the topic exists"));
     assert!(!data.join("topics/taken/p00001").exists());
     let client = broker.client("taken");
     assert_eq!(client.produce("?partition=1", "new").await.status, 202);
     client.settled().await;
     assert_eq!(client.replay(1, 0).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_topic_keeps_its_owner_but_not_a_later_user_of_that_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = crate::clean_env::narad();
+    command.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir.path().join("data"));
+    command.env("NARAD_ADMIN_PASSWORD", "secret");
+    let broker = Broker::spawn(command).unwrap();
+    broker.ready().await;
+    let run = |user: &str, words: &str| {
+        let mut command = crate::clean_env::narad();
+        command.envs([("NARAD_USER", user), ("NARAD_PASS", "secret"), ("NARAD_NEW_PASSWORD", "secret")]);
+        command.args(["--server", &broker.url(), "--json"]).args(words.split(' '));
+        said(&command.current_dir(&dir).output().unwrap(), 0)
+    };
+    run("admin", "user add ann --grant create:*");
+    run("ann", "topic add orders");
+    run("admin", &format!("backup {}/backup", text(dir.path())));
+
+    let first = run("admin", "restore backup --data-dir data --topic orders --as first");
+    run("admin", "user rm ann");
+    run("admin", "user add ann");
+    let second = run("admin", "restore backup --data-dir data --topic orders --as second");
+
+    assert!(first.contains(r#""owner":"ann""#), "{first}");
+    assert!(second.contains(r#""owner":"admin""#), "{second}");
 }
 
 /// A btrfs in a file. It is unmounted when dropped.

@@ -42,7 +42,7 @@ pub async fn separate_topic(
         meta.close().await;
         record?
     };
-    // Nothing outside may hear of old messages.
+    // Send no notifications for restored messages.
     settings.storage.wake = Value::from("silent");
     settings.audit_topic = None;
     let broker = Broker::open(runtime, registry, settings).await?;

@@ -251,7 +251,7 @@ impl Client {
     }
 
     /// Returns the server's address.
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.server.as_str().trim_end_matches('/').to_owned()
     }
 }
