@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -77,7 +78,10 @@ impl Retry {
             return None;
         }
         let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
-        Some(error.retry_after().unwrap_or(backoff)).filter(|pause| *pause <= LONGEST_RETRY_AFTER)
+        // A quota has room again after any pause, so the user's `--wait` decides.
+        let is_worth_it = self.within.is_some() && error.status() == Some(StatusCode::TOO_MANY_REQUESTS);
+        Some(error.retry_after().unwrap_or(backoff))
+            .filter(|pause| is_worth_it || *pause <= LONGEST_RETRY_AFTER)
     }
 }
 
@@ -94,8 +98,6 @@ fn report(error: &ClientError) {
 
 #[cfg(test)]
 mod tests {
-    use hyper::StatusCode;
-
     use super::*;
 
     fn refusal(status: StatusCode, retry_after: Option<u64>) -> ClientError {
@@ -146,6 +148,9 @@ mod tests {
         assert_eq!(pause(Some(2), 0), Duration::from_secs(2));
         let unserved = refusal(StatusCode::SERVICE_UNAVAILABLE, Some(60));
         assert!(Retry::BUSY.pause(&unserved, 0).is_none(), "waiting does not help");
+        let patient = Retry { within: Some(Duration::from_secs(120)), ..Retry::BUSY };
+        assert!(patient.pause(&unserved, 0).is_none());
+        assert!(patient.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, Some(60)), 0).is_some());
         assert_eq!(pause(None, 1), 2 * FIRST_PAUSE);
         assert_eq!(pause(None, 31), LONGEST_BACKOFF);
     }

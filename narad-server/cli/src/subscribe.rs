@@ -29,6 +29,8 @@ use crate::{
 const LONGEST_POLL: Duration = Duration::from_secs(10);
 /// How long to pause after a poll that came back empty too early, for example while the broker shuts down.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long an ack is tried even with a shorter `--wait`. Without it, the messages would come again.
+const TIME_TO_ACK: Duration = Duration::from_secs(10);
 /// Most messages in one consume call or batch ack.
 const LARGEST_BATCH: u64 = 100;
 const NO_CONTENT: u16 = 204;
@@ -91,7 +93,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     }
     let client = &client.within(args.wait);
     let group = Group { name: args.group, start: args.start };
-    create(client, &args.topic, &group, out).await;
+    create(client, &args.topic, &group, out).await?;
     let (mut written, mut receipts_gone) = (0, 0);
     let mut quiet_since = Instant::now();
     // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
@@ -131,7 +133,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         }
         written += batch.len() as u64;
         if !args.no_ack {
-            receipts_gone += ack(client, (&args.topic, &group), &batch, out).await?;
+            receipts_gone += ack(client, (&args.topic, &group), &batch, args.wait, out).await?;
         }
         quiet_since = Instant::now();
     }
@@ -150,8 +152,8 @@ fn start(text: &str) -> Result<String, String> {
 }
 
 /// Creates the group, and says where it begins if the user did not.
-async fn create(client: &Client, topic: &str, group: &Group, out: &Output) {
-    let Some(name) = &group.name else { return };
+async fn create(client: &Client, topic: &str, group: &Group, out: &Output) -> Result<(), ClientError> {
+    let Some(name) = &group.name else { return Ok(()) };
     match client.create_group(topic, name, group.start.as_deref()).await {
         Ok(true) if group.start.is_none() => out.remark(format_args!(
             "group {name} is new and begins with the next message; --start earliest begins with the oldest"
@@ -159,9 +161,11 @@ async fn create(client: &Client, topic: &str, group: &Group, out: &Output) {
         Err(ClientError::Refused { status: StatusCode::CONFLICT, .. }) if group.start.is_some() => {
             out.remark(format_args!("group {name} has begun elsewhere, so --start changes nothing"));
         }
-        // If this failed, the first consume says why.
+        Err(error) if error.is_lost() => return Err(error),
+        // After another failure, the first consume says why.
         _ => {}
     }
+    Ok(())
 }
 
 /// Returns the next messages and the number of retries, or `None` when interrupted. If the request is dropped, the
@@ -189,10 +193,11 @@ async fn ack(
     client: &Client,
     (topic, group): (&str, &Group),
     batch: &[Message],
+    wait: Option<Duration>,
     out: &Output,
 ) -> Result<u64, ClientError> {
     let receipts = receipts(batch);
-    let retry = Retry { within: Some(client.timeout), ..Retry::RESTART };
+    let retry = Retry { within: wait.map(|wait| wait.max(TIME_TO_ACK)), ..Retry::RESTART };
     let (results, _) = retry.run(|| client.settle(topic, group, Settle::Ack, &receipts)).await;
     let mut gone = 0;
     for (message, settled) in batch.iter().zip(results?) {

@@ -31,15 +31,16 @@ async fn a_topic_that_is_not_served_is_asked_once() {
 async fn wait_bounds_the_time_for_a_broker_that_hangs() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
+    let lines = "a line\n".repeat(20);
 
-    let both = futures_util::future::join(
+    let all = futures_util::future::join_all([
         narad(&address, &["pub", "t", "hello", "--wait", "1s"], b""),
+        narad(&address, &["pub", "t", "--lines", "-", "--in-flight", "1", "--wait", "1s"], lines.as_bytes()),
         narad(&address, &["sub", "t", "--wait", "1s"], b""),
-    );
-    // Without `--wait`, they give up after 30 seconds.
-    let (published, subscribed) = tokio::time::timeout(Duration::from_secs(29), both).await.unwrap();
+    ]);
 
-    for ran in [published, subscribed] {
+    // Without `--wait`, they give up after 30 seconds.
+    for ran in tokio::time::timeout(Duration::from_secs(29), all).await.unwrap() {
         assert!(ran.status == 1 && ran.stderr.contains("no answer"), "{}", ran.stderr);
     }
 }

@@ -63,6 +63,11 @@ impl Client {
         Self { timeout, ..self.clone() }
     }
 
+    /// Returns how long to wait for the answer to a request that the broker may hold for `wait`.
+    pub(super) fn poll_timeout(&self, wait: Duration) -> Duration {
+        self.timeout.max(wait.saturating_add(SHORTEST_TIMEOUT))
+    }
+
     /// Creates a topic with the fields of `topic`.
     pub(crate) async fn create_topic(&self, topic: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::POST, &["topics"])?.json(topic);

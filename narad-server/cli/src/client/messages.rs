@@ -141,7 +141,7 @@ impl Client {
             .query(&[("max", poll.max)])
             .query(&group.to_consume())
             .query(&present(("partition", poll.partition)))
-            .timeout(poll.wait.saturating_add(self.timeout));
+            .timeout(self.poll_timeout(poll.wait));
         let response = self.send(request).await?;
         if response.status == StatusCode::NO_CONTENT {
             return Ok(Vec::new());

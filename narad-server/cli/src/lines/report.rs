@@ -155,7 +155,7 @@ impl Tally {
                 Stop::Interrupted => "interrupted".to_owned(),
                 Stop::Unreadable(error) | Stop::NotKept(error) => error.to_string(),
                 Stop::Hopeless => "every further line would be refused too".to_owned(),
-                Stop::NothingAccepted => "the broker accepts nothing any more".to_owned(),
+                Stop::NothingAccepted => "no line is accepted any more".to_owned(),
             };
             let mut advice = format!(
                 "stopped: {why}; nothing from line {line} on was sent, and line {first} is the first that was not \

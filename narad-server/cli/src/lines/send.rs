@@ -44,6 +44,8 @@ struct Sent {
     repeated: u32,
     /// The number of lines accepted before its first attempt.
     accepted_before: u64,
+    /// True if the broker did not answer in time.
+    timed_out: bool,
     result: Result<(), ClientError>,
 }
 
@@ -125,8 +127,10 @@ async fn send(
     retry: Retry,
     accepted_before: u64,
 ) -> Sent {
+    let begun = Instant::now();
     let (result, repeated) = retry.run(|| client.produce(target, payload.clone())).await;
-    Sent { number, payload, repeated, accepted_before, result }
+    let timed_out = result.as_ref().is_err_and(ClientError::is_lost) && begun.elapsed() >= client.timeout;
+    Sent { number, payload, repeated, accepted_before, timed_out, result }
 }
 
 fn settle(sent: Sent, progress: &Progress, tally: &mut Tally, failed: &mut FailedFile) {
@@ -136,7 +140,8 @@ fn settle(sent: Sent, progress: &Progress, tally: &mut Tally, failed: &mut Faile
         Err(error) => {
             if concerns_every_line(&error) {
                 tally.stop(Stop::Hopeless);
-            } else if (error.is_busy() || error.is_unreachable()) && tally.accepted() == sent.accepted_before
+            } else if (error.is_busy() || error.is_unreachable() || sent.timed_out)
+                && tally.accepted() == sent.accepted_before
             {
                 tally.stop(Stop::NothingAccepted);
             }
