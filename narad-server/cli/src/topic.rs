@@ -306,8 +306,9 @@ fn show(topic: &Topic, done: &str, out: &mut Output) -> Result<(), CliError> {
     }
     let durability =
         told(topic, "durability").map_or_else(String::new, |durability| format!(", durability {durability}"));
+    let limits = quotas::text(&topic.rest).map_or_else(String::new, |limits| format!(", limits: {limits}"));
     Ok(out.line(format_args!(
-        "{done} {}: {} partitions, retention {}, visibility timeout {}{durability}",
+        "{done} {}: {} partitions, retention {}, visibility timeout {}{durability}{limits}",
         topic.name,
         topic.partitions,
         retention_of(topic),

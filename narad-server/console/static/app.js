@@ -38,7 +38,7 @@ async function open(moves) {
   page.leave?.()
   page = {}
   for (const item of document.querySelectorAll("header nav a")) {
-    const isCurrent = item.hash === "#/users" ? address.startsWith("users") : !address.startsWith("users")
+    const isCurrent = item.hash === "#/users" ? address.startsWith("users") : !/^(users|health)/.test(address)
     item.setAttribute("aria-current", isCurrent ? "page" : "false")
   }
   out.hidden = !isSignedIn()

@@ -14,7 +14,7 @@ function item(message) {
   const text = textOf(message)
   const details = h("details", { class: "message" }, h("summary", {},
     h("time", {}, time(message.timestamp * 1000)),
-    h("span", { class: "place", title: "partition / offset" }, `${message.partition} / ${message.offset}`),
+    h("span", { class: "place" }, `partition ${message.partition}, offset ${message.offset}`),
     h("span", { class: "key" }, keyOf(message)),
     h("span", { class: "preview" }, message.payload_type === "null" ? "no payload" : text.slice(0, 300))))
   // Most messages are never opened, so the rest is built when this one is.
@@ -68,7 +68,7 @@ export function messagesPage(name) {
       if (error.name !== "AbortError") return (status.textContent = error.message)
     }
     const found = counted(list.children.length, "message")
-    status.textContent = looked === 0 ? "There are no messages." : wanted ? `${found} of the ${count(looked)} looked at` : found
+    status.textContent = looked === 0 ? "There are no messages." : wanted ? `${found} of the ${count(looked)} looked at` : `${found} shown`
     stop.hidden = true
     more.hidden = isEnd || signal.aborted
   }

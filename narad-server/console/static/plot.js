@@ -1,6 +1,5 @@
-// Draws the last hour as a small plot.
+// Draws the last hour as a small plot. If the broker has run for less, that time fills the plot.
 
-const HOUR = 3600_000
 const SVG = "http://www.w3.org/2000/svg"
 const [WIDTH, HEIGHT] = [120, 32]
 
@@ -19,8 +18,9 @@ export function plot(kind) {
   const draw = (points) => {
     if (points.length === 0) return
     const now = points.at(-1)[0]
+    if (span(points) === 0) points = [[now - 1, points[0][1]], ...points]
     const most = highest(points)
-    const x = (time) => (WIDTH * (1 - (now - time) / HOUR)).toFixed(1)
+    const x = (time) => (WIDTH * (1 - (now - time) / span(points))).toFixed(1)
     const y = (value) => (HEIGHT - 1.5 - (HEIGHT - 4) * (most > 0 ? value / most : 0)).toFixed(1)
     picture.classList.toggle("still", most === 0)
     const path = points.map(([time, value]) => `${x(time)} ${y(value)}`).join("L")
@@ -29,5 +29,8 @@ export function plot(kind) {
   }
   return { picture, draw }
 }
+
+/** Returns the milliseconds from the first point to the last. */
+export const span = (points) => (points.length > 0 ? points.at(-1)[0] - points[0][0] : 0)
 
 export const highest = (points) => points.reduce((most, [, value]) => Math.max(most, value), 0)

@@ -63,6 +63,7 @@ function facts(topic) {
     topic.dead_letter && ["Dead letters go to", other(topic.dead_letter)],
     topic.parent && ["Copies messages of", other(topic.parent)],
     topic.schema_version > 0 && ["Schema", `version ${topic.schema_version}`],
+    topic.max_bytes && ["Stores at most", bytes(topic.max_bytes)],
     topic.owner && ["Owner", topic.owner],
   ]
   return h("dl", { class: "facts" }, facts.filter(Boolean).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))))
@@ -71,12 +72,13 @@ function facts(topic) {
 export function topicPage(name) {
   const hour = charts((kind) => ({ now: topics.get(name)?.[kind], history: topics.get(name)?.history[kind] ?? [] }))
   const [about, who] = [h("div"), h("div")]
+  const showGroups = async () => fill(who, await readGroups(name, showGroups))
   const update = async () => {
     const [topic] = await Promise.all([get(["v1", "topics", name]), refresh()])
     hour.update()
     fill(about, facts(topic), partitions(topic), topic.children && (await children(name)))
-    // A button that has the focus must not be replaced.
-    if (!who.matches(":focus-within")) fill(who, await readGroups(name, update))
+    // A button that has the focus, or gets it back from a dialog, must not be replaced.
+    if (!who.matches(":focus-within") && !document.querySelector("dialog")) await showGroups()
   }
   return { title: name, view: h("div", {}, tabs(name, ""), hour.view, about, who), update }
 }

@@ -3,7 +3,7 @@
 import { refresh, topics, total } from "./activity.js"
 import { h, fill, select, setText } from "./dom.js"
 import { compact, counted, rate } from "./format.js"
-import { highest, plot } from "./plot.js"
+import { highest, plot, span } from "./plot.js"
 
 const KINDS = [["produced", "Produced", rate], ["consumed", "Consumed", rate], ["lag", "Lag", compact]]
 const ORDERS = [["name", "name"], ["lag", "lag"], ["produced", "produced"], ["consumed", "consumed"]]
@@ -15,7 +15,9 @@ export function charts(of) {
     const update = () => {
       const { now: value, history } = of(kind)
       setText(now, value === undefined ? "?" : format(value))
-      setText(most, `at most ${format(highest(history))} in the last hour`)
+      const seconds = Math.round(span(history) / 1000)
+      const last = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
+      setText(most, seconds > 0 ? `peak ${format(highest(history))} in the last ${last}` : "no history yet")
       draw(history)
     }
     return { tile: h("figure", {}, h("figcaption", {}, h("span", {}, name), now, most), picture), update }

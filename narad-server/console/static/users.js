@@ -15,7 +15,7 @@ export function grantFields(grants = []) {
   return h("fieldset", {}, h("legend", {}, "Grants"),
     h("p", { class: "muted" }, "Names of topics with commas between them. A name can end in *, such as eu-*."),
     ACTIONS.map(([action, label]) => field(label, h("input", { name: action, autocomplete: "off", value: patterns(action) }))),
-    field("Admin", admin, "Can do everything. Only root can grant this."))
+    field("Admin", admin, "Can do everything. Only the user admin can grant this."))
 }
 
 /** Returns the grants that the fields describe. */

@@ -102,7 +102,8 @@ pub enum ClientError {
 fn hint(status: StatusCode) -> &'static str {
     match status {
         StatusCode::UNAUTHORIZED => {
-            "; name a user with --user and give its password in NARAD_PASS, or keep both with `narad ctx add`"
+            "; name a user with --user and give its password in NARAD_PASS, or keep both with `narad ctx add`; \
+             a token goes into NARAD_TOKEN"
         }
         _ => "",
     }
