@@ -63,7 +63,7 @@ impl Contexts {
         if mode & 0o077 != 0 {
             return Err(refuse("others may read it, and it holds passwords: chmod 600 it".to_owned()));
         }
-        let text = io::read_to_string(file).map_err(|error| refuse(error.to_string()))?;
+        let text = io::read_to_string(file).map(Zeroizing::new).map_err(|error| refuse(error.to_string()))?;
         serde_json::from_str(&text).map_err(|error| {
             // serde's message would quote the input, which may be a password.
             refuse(format!("line {}, column {} is not understood", error.line(), error.column()))
@@ -76,7 +76,7 @@ impl Contexts {
             let reason = "there is no HOME and no XDG_CONFIG_HOME to keep it in".to_owned();
             return Err(CliError::Contexts { path: PathBuf::from("contexts.json"), reason });
         };
-        let text = serde_json::to_string_pretty(self).map_err(io::Error::from);
+        let text = serde_json::to_string_pretty(self).map(Zeroizing::new).map_err(io::Error::from);
         let saved = text.and_then(|text| replace(&path, text.as_bytes()));
         saved.map_err(|error| CliError::Contexts { path, reason: error.to_string() })
     }
