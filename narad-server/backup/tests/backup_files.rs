@@ -152,7 +152,7 @@ fn a_backup_on_the_disk_of_the_broker_leaves_room() {
 
     let full = source.back_up(&target, (1 << 20) - 9000).unwrap_err();
 
-    assert!(full.to_string().contains("is for the broker"), "{full}");
+    assert!(full.to_string().contains("space for the broker"), "{full}");
     assert!(disk.used_bytes() < 16_000);
 }
 

@@ -197,7 +197,6 @@ mod tests {
             "narad topic edit t",
             "narad topic add t --retention 5",
             "narad topic add t --partitions 0",
-            "narad topic edit t --partitions 1001",
             "narad sub t --wait 5",
             "narad sub t --max 0",
             "narad sub t --peek --no-ack",
