@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use narad_cli::{EVERYWHERE, Target};
 
-use super::{bucket, completions, config, man, plugin, restore};
+#[cfg(feature = "bucket")]
+use super::bucket;
+use super::{completions, config, man, plugin, restore};
 use crate::config::Overrides;
 
 /// The command line's arguments.
