@@ -32,8 +32,8 @@ struct Flow {
 }
 
 impl Flow {
-    fn count(&self, bytes: u64) {
-        self.messages.fetch_add(1, Ordering::Relaxed);
+    fn count(&self, messages: u64, bytes: u64) {
+        self.messages.fetch_add(messages, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -43,14 +43,14 @@ impl Flow {
 }
 
 impl PartitionCounters {
-    /// Counts a message with a payload of `bytes` that was acknowledged to its producer.
-    pub(super) fn produced(&self, bytes: u64) {
-        self.produced.count(bytes);
+    /// Counts messages that were acknowledged to their producer, and the bytes of their payloads.
+    pub(super) fn produced(&self, messages: u64, bytes: u64) {
+        self.produced.count(messages, bytes);
     }
 
     /// Counts a message with a payload of `bytes` that was given to a consumer.
     pub(super) fn consumed(&self, bytes: u64) {
-        self.consumed.count(bytes);
+        self.consumed.count(1, bytes);
     }
 
     /// Returns messages and bytes, first those produced, then those consumed; `None` if there were none.

@@ -164,9 +164,9 @@ impl Broker {
             self.settled().await?;
         }
         taken?;
-        for (partition, bytes) in sizes {
-            if let Some(counters) = entry.counters(partition) {
-                counters.produced(bytes);
+        for run in sizes.chunk_by(|(one, _), (next, _)| one == next) {
+            if let Some(counters) = run.first().and_then(|(partition, _)| entry.counters(*partition)) {
+                counters.produced(run.len() as u64, run.iter().map(|(_, bytes)| bytes).sum());
             }
         }
         Ok(())
@@ -216,15 +216,16 @@ fn turn(entry: &TopicEntry) -> LazyCell<PartitionId, impl FnOnce() -> PartitionI
 /// together and in order, and if the whole batch goes to one partition, it is one commit.
 fn stage_all(
     entry: &TopicEntry,
-    messages: impl Iterator<Item = Message>,
+    messages: impl ExactSizeIterator<Item = Message>,
     clock: &dyn Clock,
 ) -> Result<Vec<Staged>, BrokerError> {
     let turn = turn(entry);
-    let staged = messages.enumerate().map(|(index, message)| {
-        stage(entry, message, &turn, clock)
-            .map_err(|source| BrokerError::Message { index, source: Box::new(source) })
-    });
-    staged.collect()
+    let mut staged = Vec::with_capacity(messages.len());
+    for (index, message) in messages.enumerate() {
+        let refused = |source| BrokerError::Message { index, source: Box::new(source) };
+        staged.push(stage(entry, message, &turn, clock).map_err(refused)?);
+    }
+    Ok(staged)
 }
 
 /// Gives a message its partition: `turn` if it has neither key nor partition.
@@ -264,6 +265,7 @@ fn stage(
 
 impl TopicEntry {
     /// Prepares a message for a partition of this topic. On an ordered topic, it goes to no other partition.
+    #[inline]
     pub(crate) fn staged(
         &self,
         partition: PartitionId,

@@ -150,17 +150,19 @@ async fn prepare<B>(
     access: Access,
     path: Option<&str>,
     peer: Peer,
-    request: Request<B>,
+    mut request: Request<B>,
 ) -> Result<Admitted, Response>
 where
     B: hyper::body::Body<Data = Bytes> + Unpin,
 {
     head::check(app, &request).map_err(ApiError::into_response)?;
-    let (request, caller) = admit::check(app, access, path, request).await?;
+    let caller = admit::check(app, access, path, &mut request).await?;
     let session = app.broker().session(caller).at(peer.0);
-    let collected = body::collect(app, path, &session, request).await;
-    let (parts, body, held) = collected.map_err(ApiError::into_response)?;
-    let session = if body.is_empty() { session } else { admit::renew(app, session).await? };
+    let collected = body::collect(app, path, &session, &mut request).await;
+    let (parts, _) = request.into_parts();
+    let (body, held) = collected.map_err(ApiError::into_response)?;
+    let may_have_changed = access == Access::Users && !body.is_empty();
+    let session = if may_have_changed { admit::renew(app, session).await? } else { session };
     let query = Query::parse(parts.uri.query().unwrap_or_default());
     query::check(path, &parts.method, &query).map_err(ApiError::into_response)?;
     Ok(Admitted { parts, query, session, body, held })

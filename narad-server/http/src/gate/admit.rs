@@ -43,35 +43,39 @@ enum Credentials {
     Token(Secret),
 }
 
-/// Returns the request with its caller, or the answer that refuses it.
+/// Returns the caller of the request, or the answer that refuses it.
 pub(crate) async fn check<B: Body<Data = Bytes> + Unpin>(
     app: &App,
     access: Access,
     route: Option<&str>,
-    request: Request<B>,
-) -> Result<(Request<B>, Caller), Response> {
-    // The request is not held across the await, because threads cannot share its body.
-    let shown = guard::check(&request, route, access == Access::Loopback)
+    request: &mut Request<B>,
+) -> Result<Caller, Response> {
+    let shown = guard::check(request, route, access == Access::Loopback)
         .and_then(|()| shown(app, access, route, request.headers()));
-    let challenge = match shown {
-        Ok(Some(Credentials::Token(_))) => TOKEN_CHALLENGE,
-        _ if request.headers().contains_key(CONSOLE) => SILENT_CHALLENGE,
-        _ => CHALLENGE,
-    };
+    let has_token = matches!(shown, Ok(Some(Credentials::Token(_))));
     let caller = match shown {
         Ok(shown) => caller(app, shown).await,
         Err(error) => Err(error),
     };
-    match caller {
-        Ok(caller) => Ok((request, caller)),
-        Err(error) => {
-            let challenges = error.status == StatusCode::UNAUTHORIZED;
-            let mut response = body::refuse(app, request, error).await.into_response();
-            if challenges {
-                response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
-            }
-            Err(response)
-        }
+    let error = match caller {
+        Ok(caller) => return Ok(caller),
+        Err(error) => error,
+    };
+    let challenges = error.status == StatusCode::UNAUTHORIZED;
+    let mut response = body::refuse(app, request, error).await.into_response();
+    if challenges {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge(has_token, request.headers()));
+    }
+    Err(response)
+}
+
+fn challenge(has_token: bool, headers: &HeaderMap) -> HeaderValue {
+    if has_token {
+        TOKEN_CHALLENGE
+    } else if headers.contains_key(CONSOLE) {
+        SILENT_CHALLENGE
+    } else {
+        CHALLENGE
     }
 }
 

@@ -3,7 +3,7 @@
 //! If a body is refused, the rest is read and thrown away, up to a bound. Otherwise the client, which is still
 //! sending, would get a reset instead of the answer.
 
-use axum::http::{Request, StatusCode, header, request::Parts};
+use axum::http::{Request, StatusCode, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body;
@@ -18,6 +18,8 @@ const MIB: usize = 1 << 20;
 pub(crate) const MAX_BATCH_BYTES: usize = 16 * MIB;
 /// How many bytes beyond the limit are read and thrown away.
 const DRAIN: usize = 32 * MIB;
+/// The factor by which the buffer of a large body grows.
+const GROWTH: usize = 8;
 
 /// Returns the largest body that the route takes, in bytes.
 fn limit(route: Option<&str>) -> usize {
@@ -30,44 +32,43 @@ fn limit(route: Option<&str>) -> usize {
     }
 }
 
-/// Returns the head of the request and the bytes of its body, with the memory that it holds. Keep that until the
-/// request is answered.
+/// Returns the bytes of the body, with the memory that it holds. Keep that until the request is answered.
 pub(crate) async fn collect<B: Body<Data = Bytes> + Unpin>(
     app: &App,
     route: Option<&str>,
     session: &Session,
-    request: Request<B>,
-) -> Result<(Parts, Bytes, Held), ApiError> {
+    request: &mut Request<B>,
+) -> Result<(Bytes, Held), ApiError> {
     let limit = limit(route);
-    let (parts, body) = request.into_parts();
-    let announced = parts
-        .headers
+    let announced = request
+        .headers()
         .get(header::CONTENT_LENGTH)
         .and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-    let asks_first = parts.headers.contains_key(header::EXPECT);
-    if asks_first && announced.is_some_and(|length| length > limit) {
+    if announced.is_some_and(|length| length > limit) && request.headers().contains_key(header::EXPECT) {
         // The client waits for permission to send the body. It gets the error instead, and there is nothing to throw
         // away.
         return Err(too_large(limit));
     }
-    let reading = read(body, limit, announced.unwrap_or(0), &app.0.body_memory, session);
+    if request.body().is_end_stream() {
+        return Ok((Bytes::new(), Held::default()));
+    }
+    let reading = read(request.body_mut(), limit, announced.unwrap_or(0), &app.0.body_memory, session);
     let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time").closing();
-    let (body, held) = tokio::time::timeout(app.0.settings.read_timeout.0, reading).await.map_err(late)??;
-    Ok((parts, body, held))
+    tokio::time::timeout(app.0.settings.read_timeout.0, reading).await.map_err(late)?
 }
 
 /// Returns `error` for a request whose body was not read. First reads the body and throws it away, within a bound and
 /// the time limit for bodies. Otherwise the client, which is still sending, could not read the answer.
 pub(crate) async fn refuse<B: Body<Data = Bytes> + Unpin>(
     app: &App,
-    request: Request<B>,
+    request: &mut Request<B>,
     error: ApiError,
 ) -> ApiError {
     if request.headers().contains_key(header::EXPECT) {
         // The client waits for permission to send the body, and gets the error instead.
         return error.closing();
     }
-    let mut body = request.into_body();
+    let body = request.body_mut();
     let draining = async {
         let mut seen = 0usize;
         while let Some(frame) = body.frame().await {
@@ -92,7 +93,7 @@ async fn read(
     memory: &BodyMemory,
     session: &Session,
 ) -> Result<(Bytes, Held), ApiError> {
-    let (mut kept, mut held) = (BytesMut::with_capacity(announced.min(limit).min(FREE)), Held::default());
+    let (mut kept, mut held) = (BytesMut::new(), Held::default());
     let (mut seen, mut refusal) = (0usize, None);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| ApiError::bad_request("the body ended early").closing())?;
@@ -114,10 +115,9 @@ async fn read(
             (kept, held, refusal) = (BytesMut::new(), Held::default(), Some(error));
             continue;
         }
-        if kept.capacity() - kept.len() < data.len() {
-            // What was only announced takes no memory, and a large body is not copied often.
-            let rest = announced.min(limit).saturating_sub(kept.len());
-            kept.reserve(rest.min(3 * kept.len()).max(data.len()));
+        if kept.capacity() < seen {
+            // Without an announced size, `reserve` doubles the buffer.
+            kept.reserve(capacity(seen, announced.min(limit)) - kept.len());
         }
         kept.extend_from_slice(&data);
     }
@@ -127,6 +127,39 @@ async fn read(
     }
 }
 
+/// Returns the size of the buffer for a body of which `seen` bytes have arrived.
+///
+/// A client cannot take memory by only announcing a large body: the buffer grows with what arrives, and its spare pages
+/// stay untouched. The steps are counted down from the announced size, so the last one copies only a small part.
+fn capacity(seen: usize, announced: usize) -> usize {
+    let mut size = if seen <= FREE { announced.min(FREE) } else { announced };
+    while size > FREE.max(seen * GROWTH) {
+        size = size.div_ceil(GROWTH);
+    }
+    size.max(seen)
+}
+
 fn too_large(limit: usize) -> ApiError {
     ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {limit} bytes")).closing()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_grows_with_what_arrives_and_copies_little() {
+        for announced in [1, FREE, FREE + 1, 300_000, 1_200_000, MAX_BATCH_BYTES] {
+            let (mut size, mut copied) = (0, 0);
+            while size < announced {
+                let seen = size + 1;
+                copied += size;
+                size = capacity(seen, announced);
+                let most = if seen <= FREE { FREE } else { seen * GROWTH };
+                assert!((seen..=most).contains(&size), "{size} for {seen} of {announced}");
+            }
+            assert_eq!(size, announced);
+            assert!(copied <= FREE + announced / 6, "{copied} of {announced}");
+        }
+    }
 }

@@ -69,6 +69,7 @@ pub(crate) struct Accepted {
     accepted: usize,
 }
 
+// Rare fields are in boxes, because each message of a batch is moved several times.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct MessageBody<'a> {
@@ -77,12 +78,12 @@ struct MessageBody<'a> {
     #[schemars(with = "serde_json::Value", required)]
     payload: &'a RawValue,
     #[schemars(extend("enum" = ["base64", "", null]))]
-    payload_encoding: Option<String>,
+    payload_encoding: Option<Box<str>>,
     key: Option<String>,
     #[schemars(extend("enum" = ["base64", "", null]))]
-    key_encoding: Option<String>,
+    key_encoding: Option<Box<str>>,
     partition: Option<Ordinal>,
-    headers: Option<JsonHeaders>,
+    headers: Option<Box<JsonHeaders>>,
     /// Consumers get the message after this time.
     deliver_after_ms: Option<Millis>,
     /// Consumers get the message at this time, in Unix milliseconds. Not with `deliver_after_ms`.
@@ -125,9 +126,12 @@ fn read(body: &Bytes) -> Option<Vec<Message>> {
     if !is_object(body) {
         return None;
     }
-    let BatchBody { messages } = serde_json::from_slice(body).ok()?;
-    let mut messages: Vec<Message> =
-        messages.into_iter().map(|message| message_of(body, message).ok()).collect::<Option<_>>()?;
+    // One check of the whole text is faster than one for each payload.
+    let batch: BatchBody<'_> = serde_json::from_str(str::from_utf8(body).ok()?).ok()?;
+    let mut messages = Vec::with_capacity(batch.messages.len());
+    for message in batch.messages {
+        messages.push(message_of(body, message).ok()?);
+    }
     // A view keeps the whole body in memory. If the payloads are only a small part of it, copies take less.
     let kept: usize = messages.iter().map(|message| message.payload.len()).sum();
     if kept < body.len() / 2 {
@@ -174,7 +178,7 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
         Bytes::from(key)
     };
     let partition = body.partition.map(|partition| PartitionId(partition.into()));
-    let headers = body.headers.map(JsonHeaders::read).transpose()?.unwrap_or_default();
+    let headers = body.headers.map(|headers| headers.read()).transpose()?.unwrap_or_default();
     let after = body.deliver_after_ms.map(|ms| Duration::from_millis(ms.into()));
     let at = body.deliver_at_ms.and_then(|ms| i64::try_from(u64::from(ms)).ok());
     let deliver = deliver(after, at).ok_or("deliver_at_ms: not together with deliver_after_ms")?;
