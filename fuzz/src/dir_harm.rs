@@ -1,4 +1,4 @@
-//! Damage to a directory: to its files, their names, and the small state files.
+//! Fuzz mutations that damage a partition directory: its files, their names, and the small state files.
 
 use bolero::TypeGenerator;
 use narad_core::format::{AheadRecord, Offset};

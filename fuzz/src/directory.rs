@@ -44,7 +44,7 @@ impl Directory {
         }
     }
 
-    /// Returns true if a segment is named for the largest offset, the only name that cannot be opened.
+    /// Returns true if a segment has the largest offset as its name. Only this name makes an open fail.
     pub fn has_segment_at_the_end_of_offsets(&self) -> bool {
         self.segments().any(|(base, _)| base == i64::MAX as u64)
     }

@@ -1,5 +1,5 @@
-//! Damage to a file. Random bytes alone never get past a CRC. So most kinds of damage know the frame format, and some
-//! make the CRC valid again.
+//! Fuzz mutations that damage a file. Random bytes alone never get past a CRC. So most kinds of damage know the frame
+//! format, and some make the CRC valid again.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use crate::{
     slow::{Candidate, chain},
 };
 
-/// A place in a file. All numbers wrap around at the number of existing places.
+/// A position in a file. Each index wraps around, so every value is valid.
 #[derive(Debug, Clone, TypeGenerator)]
 pub enum Place {
     /// Any byte.

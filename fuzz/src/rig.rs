@@ -1,4 +1,4 @@
-//! A directory on a simulated disk. Opens and reads are measured.
+//! Fuzz harness: opens a log on a simulated disk and limits its disk calls and memory.
 
 use std::{ops::Range, path::Path, sync::Arc};
 
@@ -24,7 +24,7 @@ pub struct Rig {
     pub watch: Watch,
 }
 
-/// The limits of an open's cost.
+/// The resource limits for opening a log.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
     /// Calls to the disk.
@@ -35,7 +35,8 @@ pub struct Cost {
 
 impl Cost {
     /// Returns the limits for a directory of `bytes` bytes whose largest frame claims `largest_claim` uncompressed
-    /// bytes. A damaged segment may be read again, a quarter of a megabyte at a time.
+    /// bytes. A damaged segment may be read repeatedly, in chunks of 256 KiB. The limit allows 64 calls for each full
+    /// 64 KiB (`bytes >> 16`), which is 256 calls per chunk.
     pub fn for_files(entries: usize, bytes: u64, largest_claim: u64) -> Self {
         Self {
             calls: 100 + 4 * entries as u64 + 64 * (bytes >> 16),

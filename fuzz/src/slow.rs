@@ -1,5 +1,6 @@
-//! A scanner that shares no code with the engine's. It looks for a frame at every byte, and tells which records a
-//! directory can hold and which an open must find. It is slow, and short enough to check by reading.
+//! A reference scanner for the fuzz targets, independent of the engine's scanner. It looks for a frame at every byte,
+//! and tells which records a directory can hold and which an open must find. It is slow, and short enough to check by
+//! reading.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -87,7 +88,7 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Scans every segment in use. Segments that are too short for a frame are not, except for the last.
+    /// Scans all segments. Those too short for a frame are skipped, except the last.
     pub fn of(directory: &Directory) -> Self {
         let files: Vec<_> = directory.segments().collect();
         let last = files.len().saturating_sub(1);
@@ -174,7 +175,7 @@ impl Segment {
     }
 
     /// Returns the records of the frames at the start of the file that follow each other without a gap in bytes or
-    /// offsets. Stops at a frame if the next frame contradicts it, or a frame that overlaps its end.
+    /// offsets. Stops at a frame that is contradicted by the next frame, or by one that overlaps its end.
     fn in_front_of_damage(&self, limit: u64) -> Records {
         let (mut pos, mut expected, mut found) = (0, self.base, Records::new());
         let at = |pos: usize| self.frames.iter().find(|(frame, _)| frame.at.start == pos);

@@ -1,5 +1,5 @@
-//! The codecs with which the targets open logs. They check their arguments: the engine must refuse a length above the
-//! format's limit before it calls a codec.
+//! Codec wrappers for the fuzz targets that check their arguments: the engine must refuse a length above the format's
+//! limit before it calls a codec.
 
 use std::sync::{Arc, Mutex};
 

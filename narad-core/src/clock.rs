@@ -1,5 +1,5 @@
-//! The interface to time. Nothing else in the engine reads a clock, so retention, timers and commit times are tested
-//! without sleeping.
+//! The `Clock` trait, through which the engine reads the time. Nothing else in the engine reads a clock, so retention,
+//! timers and commit times are tested without sleeping.
 
 use std::{fmt::Debug, time::Duration};
 

@@ -15,7 +15,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A file operation failed. Retry, and look at the source. If the error stays, the disk is broken.
+    /// A file operation failed. Retry, and look at the source. If the error persists, the disk is broken.
     #[error("{op} {}: {source}", path.display())]
     Io {
         /// The name of the system call: `open`, `read`, `write`, `fsync`, ...
@@ -56,7 +56,7 @@ pub enum Error {
         offset: Offset,
         /// The segment file that holds the damage.
         segment: PathBuf,
-        /// What is wrong with them.
+        /// What is wrong with the bytes.
         reason: &'static str,
     },
 
@@ -69,8 +69,8 @@ pub enum Error {
         number: CodecNumber,
     },
 
-    /// The frame is intact, but its codec lacks something to decode it, such as a key or a dictionary. The source says
-    /// what. Provide it and open the log again; nothing is lost.
+    /// The frame is intact, but its codec lacks a resource needed to decode it, such as a key or a dictionary. The
+    /// source error names it. Provide it and open the log again; nothing is lost.
     #[error("record {offset} cannot be decoded yet, {codec}: {source}")]
     Lacking {
         /// The requested record.
@@ -108,7 +108,7 @@ pub enum Error {
         limit: u64,
     },
 
-    /// Too much appended data waits to be written. Commit, or wait and retry.
+    /// Too much appended data is waiting to be written. Commit, or wait and retry.
     #[error("{bytes} bytes of appended records already wait for the disk; the bound is {limit}")]
     BufferFull {
         /// The number of waiting bytes.

@@ -59,7 +59,7 @@ impl FromStr for Incarnation {
 
 /// The identity of a log: a topic's partition in one incarnation, or a name given at open.
 ///
-/// A codec that authenticates where a frame belongs binds to this. It is cheap to clone.
+/// An authenticating codec uses it to bind a frame to its log. It is cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct LogIdentity {

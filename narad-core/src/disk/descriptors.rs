@@ -1,5 +1,5 @@
-//! A file system wrapper for processes with few file descriptors. If an open fails for lack of one, it asks the holders
-//! of unneeded ones to close them, and retries once.
+//! A `Disk` wrapper that handles running out of file descriptors. If an open fails for that reason, it asks the
+//! registered holders to close the descriptors they do not need, and retries once.
 
 use std::{
     io,
@@ -10,7 +10,7 @@ use std::{
 use super::{DirEntry, Disk, File, Metadata, OpenMode, Replica};
 use crate::{error::is_out_of_descriptors, sync::RwLock};
 
-/// Holds file descriptors that it can close for a while.
+/// A component that can temporarily close its file descriptors on request.
 pub(crate) trait DescriptorHolder: std::fmt::Debug + Send + Sync {
     /// Closes descriptors that are not needed now. Called by a thread that opens a file. Must not wait for a
     /// lock that such a thread can hold. Returns true if a descriptor may be free now.

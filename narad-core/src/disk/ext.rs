@@ -54,7 +54,7 @@ pub fn named(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Helpers over whole files and directory chains, for files small enough to be read at once.
+/// Helpers that read small files whole and create nested directories.
 pub trait DiskExt: Disk {
     /// Reads a regular file, up to `limit` bytes.
     fn read_small(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
@@ -81,7 +81,7 @@ pub trait DiskExt: Disk {
         }
         if let Some(existing) = level.filter(|_| !missing.is_empty()) {
             match self.sync_dir(parent_of(existing)) {
-                // This process can read every directory that it creates, so this level existed before.
+                // This process can read every directory that it creates, so an unreadable one existed before.
                 Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Err(error),
                 _ => {}
             }

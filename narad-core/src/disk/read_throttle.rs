@@ -1,5 +1,5 @@
-//! Makes long reads give way to commits. Without this, a recovery that reads a cold file at full speed delays every
-//! concurrent fsync by milliseconds, behind the system's read-ahead.
+//! Throttles long reads while commits are running. Without this, a recovery that reads a cold file at full speed delays
+//! every concurrent fsync by milliseconds, behind the system's read-ahead.
 //!
 //! While there are no commits, a long read runs at full speed. Uses no clock. A wait here is bounded, and correctness
 //! never depends on it.
@@ -162,7 +162,7 @@ impl File for ThrottledFile {
 mod tests {
     use super::*;
 
-    /// Records the lengths of its reads and the advice it got.
+    /// A test file that records the length of each read and the advice it receives.
     #[derive(Debug, Default)]
     struct Noting {
         reads: Mutex<Vec<usize>>,

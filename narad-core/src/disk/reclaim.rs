@@ -1,8 +1,9 @@
 //! Frees the space of unlinked files in small steps. If a file system frees much space at once, every concurrent fsync
 //! waits for it.
 //!
-//! Works only on unlinked files. If a power loss can bring the name back, the caller makes the unlink durable first. So no
-//! recovery or other engine sees a partly freed file. If something fails here, the space is freed when the file is closed.
+//! Works only on unlinked files. If a power loss can bring the name back, the caller makes the unlink durable first. So
+//! no recovery or other engine sees a partly freed file. If something fails here, the space is freed when the file is
+//! closed.
 
 use std::{collections::VecDeque, io, path::Path, sync::Arc, time::Duration};
 
@@ -19,7 +20,7 @@ const STEP_DURING_COMMITS: u64 = 1 << 20;
 const STEP_WHEN_IDLE: u64 = 4 << 20;
 /// Pause after a step during commits, in which the commits have the disk to themselves.
 const PAUSE: Duration = Duration::from_millis(1);
-/// Files that can wait, at most: each holds a descriptor.
+/// The maximum number of queued files. Each holds a descriptor.
 const MAX_WAITING: usize = 1024;
 
 /// Frees the space of unlinked files, one after another.
@@ -45,7 +46,7 @@ struct State {
 }
 
 /// A file that is about to be unlinked. It is kept open so that the unlink does not free its space at once; dropping
-/// this does.
+/// this value frees it.
 #[derive(Debug)]
 pub(crate) struct Doomed(Option<Box<dyn File>>);
 
@@ -71,8 +72,8 @@ impl Reclaimer {
     }
 
     /// Frees the space of an unlinked file. If the name could come back after a power loss and look like a valid file,
-    /// the caller must make the unlink durable first. With a thread, this normally returns at once. If too many files wait,
-    /// it closes this one, which frees all its space in one step.
+    /// the caller must make the unlink durable first. With a thread, this normally returns at once. If too many files
+    /// wait, it closes this one, which frees all its space in one step.
     pub(crate) fn reclaim(&self, doomed: Doomed) {
         let Some(file) = doomed.0 else { return };
         if !self.threaded {
@@ -151,7 +152,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Waits a little. Returns true to go on.
+    /// Pauses briefly. Returns true if the work should continue.
     fn pause(&self) -> bool {
         let mut state = self.state.lock();
         if !state.ended {
@@ -167,7 +168,7 @@ mod tests {
 
     use super::*;
 
-    /// A file without a name that records the lengths it is set to.
+    /// An unlinked test file that records each length it is set to.
     #[derive(Debug)]
     struct Nameless {
         lens: Mutex<Vec<u64>>,

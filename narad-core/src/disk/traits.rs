@@ -40,13 +40,12 @@ pub struct DirEntry {
     pub kind: FileKind,
 }
 
-/// Tells the files of a disk apart. A file keeps its id when it is renamed. Another file can get the id of one that is
-/// gone.
+/// Identifies a file on a disk. A file keeps its id when it is renamed. The id of a deleted file can be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FileId {
     /// The file system.
     pub device: u64,
-    /// The file on it.
+    /// The file's number within that file system.
     pub number: u64,
 }
 
@@ -55,7 +54,7 @@ pub struct FileId {
 pub struct Metadata {
     /// Its kind; symbolic links are not followed.
     pub kind: FileKind,
-    /// Bytes.
+    /// The length in bytes.
     pub len: u64,
     /// The last write, in Unix milliseconds.
     pub modified_ms: i64,
@@ -72,7 +71,7 @@ pub struct Metadata {
 /// 3. Every error is passed on as the operating system returned it. A full disk is `StorageFull` or `QuotaExceeded`.
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Opens a regular file. For any other kind of entry, a symbolic link included, it fails at once: an open never
-    /// waits and never leads elsewhere.
+    /// blocks on such an entry and never follows a link.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>>;
 
     /// Creates one directory. Fails with `AlreadyExists` when the name is taken.
@@ -87,7 +86,7 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Renames an entry, and replaces a file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Gives a regular file a second name, as a hard link. A disk need not be able to do this.
+    /// Creates a hard link to a regular file. Support for this is optional.
     ///
     /// # Errors
     /// `Unsupported`, and `CrossesDevices` if `to` is on another file system.
@@ -128,7 +127,7 @@ pub trait Replica: Debug + Send + Sync {
     /// Waits until the replica has everything that was done before this call.
     fn settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
 
-    /// Returns how long the replica has not answered; zero if it does.
+    /// Returns how long the replica has been unresponsive, or zero if it is responding.
     fn away_for(&self) -> Duration;
 
     /// Keeps a directory out of the replica: what is in it stays on this disk. The directory need not exist yet. It can
@@ -138,11 +137,11 @@ pub trait Replica: Debug + Send + Sync {
     /// `AlreadyExists` if the replica has the directory.
     fn exclude(&self, dir: &Path) -> io::Result<()>;
 
-    /// Copies a directory to the replica, if it is not there yet, and from now on every change of it. Its files can be
-    /// in use meanwhile. Returns when the replica has all of it, however long that takes.
+    /// Starts replicating a directory: copies it if the replica does not have it yet, then replicates every change. Its
+    /// files can be in use meanwhile. Returns once the replica has all of it; there is no timeout.
     ///
     /// # Errors
-    /// The directory cannot be read, or the replica takes nothing more from this process.
+    /// The directory cannot be read, or the replica accepts no more data from this process.
     fn include(&self, dir: PathBuf) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
 }
 
@@ -170,7 +169,7 @@ pub trait File: Debug + Send + Sync {
     /// Sets the length. Bytes beyond it are removed, and new bytes read as zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Announces the access pattern from now on. It changes no result, and a disk may ignore it.
+    /// Hints at the access pattern of future reads. The hint affects no result, and a disk may ignore it.
     fn advise(&self, access: Access) {
         _ = access;
     }
@@ -183,7 +182,7 @@ pub trait File: Debug + Send + Sync {
         Ok(None)
     }
 
-    /// Returns true if the file has no name any more, so that nothing done to it is visible after a crash. A disk that
+    /// Returns true if the file has been unlinked, so that nothing done to it is visible after a crash. A disk that
     /// cannot tell returns false.
     fn is_unlinked(&self) -> io::Result<bool> {
         Ok(false)

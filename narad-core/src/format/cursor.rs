@@ -8,7 +8,7 @@ use super::Offset;
 /// the file in place replaces the old cursor completely or not at all.
 pub const FANOUT_CURSOR_LEN: usize = 64;
 
-/// The position of a child in a partition of its parent.
+/// A child topic's read position in one partition of its parent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FanoutCursor {
     /// The attachment that the cursor belongs to. It is not valid for any other one.
@@ -37,7 +37,7 @@ pub fn encode_fanout_cursor(cursor: FanoutCursor) -> [u8; FANOUT_CURSOR_LEN] {
     bytes
 }
 
-/// Decodes the file. Returns `None` for anything but one cursor.
+/// Decodes the file. Returns `None` unless it holds exactly one cursor.
 pub fn decode_fanout_cursor(bytes: &[u8]) -> Option<FanoutCursor> {
     let stored: Stored = serde_json::from_slice(bytes).ok()?;
     let digits = stored.epoch.len() == 16 && stored.epoch.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -1,6 +1,7 @@
-//! The files `consumer.details-0` and `consumer.details-1`: delivery counts, delivery times, key order and dead letters.
+//! The files `consumer.details-0` and `consumer.details-1`: delivery counts, delivery times, key order and dead
+//! letters.
 //!
-//! The content belongs to the program that records it. The format only proves that it is whole.
+//! The content is opaque to the engine. The format only verifies its integrity.
 
 use super::crc::{crc32c, crc32c_append};
 
@@ -11,7 +12,7 @@ const HEADER_LEN: usize = 28;
 /// The content of one of the two files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DetailsRecord {
-    /// Of two valid files, the one with the higher sequence counts.
+    /// The sequence number. If both files are valid, the higher one wins.
     pub sequence: u64,
     /// The details, as they were given.
     pub content: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The headers of a record: names with values, in the form that they have inside the record.
+//! Record headers: name-value pairs, kept in their on-disk encoding.
 //!
 //! The bytes are the number of headers, then for each the length of its name, the name, the length of its value plus
 //! one (0 for a null value), and the value. Numbers are unsigned LEB128.
@@ -86,7 +86,7 @@ impl Headers {
         HeadersRef(self.0.as_ref().map_or(&[], |encoded| encoded))
     }
 
-    /// Returns a copy in memory of its own. Use it to keep headers without the frame that they were read with.
+    /// Returns a deep copy. Use it to keep headers without keeping their frame's buffer alive.
     #[must_use]
     pub fn copied(&self) -> Self {
         Self(self.0.as_ref().map(|encoded| Box::new(Bytes::copy_from_slice(encoded))))

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Headers, HeadersRef};
 
-/// The values of one name. A value alone stands for itself.
+/// The values of one name. A single value is written without an array.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Values<'a> {

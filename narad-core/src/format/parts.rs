@@ -1,4 +1,4 @@
-//! All parts of a record that a producer decides, and version 3 of the record envelope, which can hold each of them.
+//! The record fields that a producer sets, and version 3 of the record envelope, which can store all of them.
 //!
 //! Version 2 holds a key and a payload. Most records have nothing else, and are written as version 2.
 
@@ -21,7 +21,7 @@ pub struct RecordParts<'a> {
     pub key: Option<&'a [u8]>,
     /// The message itself. `None` is null, which is not the same as empty.
     pub payload: Option<&'a [u8]>,
-    /// When the producer created the message, in Unix milliseconds, if it said so.
+    /// When the producer created the message, in Unix milliseconds, if the producer set it.
     pub created_at_ms: Option<i64>,
     /// The headers.
     pub headers: HeadersRef<'a>,
@@ -39,12 +39,12 @@ impl<'a> RecordParts<'a> {
         len(self.key) + len(self.payload) + self.headers.as_bytes().len()
     }
 
-    /// Returns true if the record needs version 3, which programs from before headers cannot read.
+    /// Returns true if the record needs version 3, which versions without header support cannot read.
     pub fn is_full(&self) -> bool {
         self.plain().is_none()
     }
 
-    /// Returns the key and the payload if version 2 can hold everything that is there.
+    /// Returns the key and the payload if the record fits in version 2.
     pub(super) fn plain(&self) -> Option<(&'a [u8], &'a [u8])> {
         let is_plain = self.created_at_ms.is_none() && self.headers.is_empty();
         self.key.zip(self.payload).filter(|_| is_plain)

@@ -50,7 +50,7 @@ fn frontier_from_i64(value: i64) -> Option<Option<Offset>> {
 /// The content of one slot of `consumer.ahead`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AheadRecord {
-    /// Of two valid slots, the one with the higher sequence is used.
+    /// The sequence number. If both slots are valid, the higher one wins.
     pub sequence: u64,
     /// Everything at and below this is settled; `None` if nothing is.
     pub frontier: Option<Offset>,

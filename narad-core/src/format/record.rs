@@ -29,7 +29,7 @@ pub struct Record {
     pub payload: Bytes,
     /// The headers. [`is_empty`](Headers::is_empty) says if there are none.
     pub headers: Headers,
-    /// When the producer created the message, in Unix milliseconds, if it said so.
+    /// When the producer created the message, in Unix milliseconds, if the producer set it.
     pub created_at_ms: Option<i64>,
     /// True if the key is null. `key` is empty then.
     pub null_key: bool,
@@ -59,7 +59,7 @@ pub enum RecordError {
     /// Bytes follow although the payload is null.
     #[error("a null payload with bytes")]
     Payload,
-    /// The record has flags that this version does not know. If the checksum of its frame holds, a newer version wrote
+    /// The record has flags that this version does not know. If its frame's checksum is valid, a newer version wrote
     /// it.
     #[error("record of a newer format, with the flags {0:#04x}")]
     Newer(u8),
@@ -85,7 +85,7 @@ impl Record {
         }
     }
 
-    /// Returns everything that the record's producer decided, for [`Batch::push_parts`].
+    /// Returns the fields that the producer set, for [`Batch::push_parts`].
     pub fn parts(&self) -> RecordParts<'_> {
         RecordParts {
             key: (!self.null_key).then_some(&*self.key),
@@ -151,7 +151,7 @@ impl Batch {
 
     /// Creates an empty batch with room for `records` records, whose keys and payloads have `bytes` in total.
     pub fn with_room(records: usize, bytes: usize) -> Self {
-        /// The most bytes that a record needs in addition to its key and payload.
+        /// The maximum overhead of a record beyond its key and payload, in bytes.
         const ENVELOPE: usize = LEN_PREFIX + 1 + MAX_VARINT_LEN + TIME_LEN;
         Self::with_capacity(bytes.saturating_add(records.saturating_mul(ENVELOPE)))
     }

@@ -18,7 +18,7 @@ pub struct RecordRef<'a> {
     pub payload: &'a [u8],
     /// The headers.
     pub headers: HeadersRef<'a>,
-    /// When the producer created the message, in Unix milliseconds, if it said so.
+    /// When the producer created the message, in Unix milliseconds, if the producer set it.
     pub created_at_ms: Option<i64>,
     /// True if the key is null. `key` is empty then.
     pub null_key: bool,
@@ -49,7 +49,7 @@ impl<'a> RecordRef<'a> {
         })
     }
 
-    /// Returns everything that the record's producer decided, for [`Batch::push_parts`](super::Batch::push_parts).
+    /// Returns the fields that the producer set, for [`Batch::push_parts`](super::Batch::push_parts).
     pub fn parts(&self) -> RecordParts<'a> {
         RecordParts {
             key: (!self.null_key).then_some(self.key),

@@ -1,4 +1,4 @@
-//! The active segment as its writer holds it. Its file descriptor is closed while the log is idle.
+//! The writer's state for the active segment. Its file descriptor is closed while the log is idle.
 //!
 //! The descriptor is closed only when everything written through it has been synced. The system reports a failed
 //! write-back once, to the descriptors that were open when it failed. With unsynced bytes in the page cache, an fsync
@@ -27,13 +27,13 @@ pub(super) struct Active {
     pub(super) last_write_ms: i64,
     /// True if `first_write_ms` is the file's modification time, because the first record has not been read yet.
     pub(super) first_write_is_mtime: bool,
-    /// True if the file's name is known to be durable. It is not for a recovered segment without a frame: its creator
-    /// may have died right after creating it.
+    /// True if the file's name is known to be durable. False for a recovered segment without a frame: its creator may
+    /// have died right after creating it.
     pub(super) name_is_durable: bool,
 }
 
 impl Active {
-    /// A segment that was just created, its name durable.
+    /// Creates the state of a new segment whose name is already durable.
     pub(super) fn created(segment: Arc<Segment>, path: PathBuf, file: Arc<dyn File>) -> Self {
         Self {
             segment,
@@ -59,7 +59,7 @@ impl Active {
         Ok(self.file.insert(file))
     }
 
-    /// Returns the file if it is open. If it is not, nothing in it is unsynced.
+    /// Returns the file if it is open. A closed file has no unsynced data.
     pub(super) fn file_if_open(&self) -> Option<&Arc<dyn File>> {
         self.file.as_ref()
     }
@@ -71,8 +71,8 @@ impl Active {
         }
     }
 
-    /// Opens the file by its path. A missing file is not created, and a file of another length is not written to:
-    /// frames at the position that the log knows would leave a gap, or overwrite the data of another writer.
+    /// Reopens the file by its path. Fails if the file is missing or its length has changed: writing at the remembered
+    /// position would then leave a gap, or overwrite another writer's data.
     fn open_again(&self, disk: &dyn Disk) -> Result<Arc<dyn File>> {
         let unusable = |reason| Error::Unusable { path: self.path.clone(), reason };
         let file: Arc<dyn File> = match disk.open(&self.path, OpenMode::ReadWrite) {

@@ -1,4 +1,4 @@
-//! Appended records in memory. They are not durable yet.
+//! The in-memory buffer for appended records that are not durable yet.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -8,11 +8,11 @@ use crate::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// A drain runs at this many bytes.
+/// The buffer is drained once it holds this many bytes.
 pub(super) const DRAIN_BYTES: usize = 1 << 20;
-/// A drain runs at this many records.
+/// The buffer is drained once it holds this many records.
 pub(super) const DRAIN_RECORDS: usize = 1000;
-/// A drain runs this long after an append into the empty buffer.
+/// The buffer is drained this long after the first append into it.
 pub(super) const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 /// Appends are refused while this many bytes wait for the disk.
 const LIMIT_BYTES: u64 = 64 << 20;
@@ -27,12 +27,12 @@ pub(super) struct Buffer {
     since: Option<Duration>,
     /// Bytes that were drained from the buffer and not yet written.
     pub(super) waiting_bytes: u64,
-    /// The fate of the records that are appended now.
+    /// Shared with current appends, so that they can detect that a failed commit dropped them.
     fate: Fate,
 }
 
-/// Tells whether records appended between two failed commits were dropped by the later one. Offsets alone cannot tell,
-/// because the offsets of dropped records are assigned again.
+/// Lets an append find out if the next failed commit dropped its records. All appends between two failed commits share
+/// one. Offsets alone are not enough, because the offsets of dropped records are reused.
 #[derive(Debug, Clone)]
 pub(super) struct Fate(Arc<AtomicU64>);
 
@@ -55,7 +55,7 @@ impl Fate {
 /// Says if the log accepts records.
 #[derive(Debug)]
 pub(super) enum Gate {
-    /// It accepts them.
+    /// The log accepts records.
     Open,
     /// An fsync failed; the log accepts none until it is reopened.
     Poisoned(Error),
@@ -105,7 +105,7 @@ impl Buffer {
         self.fate.clone()
     }
 
-    /// When its oldest append was made.
+    /// Returns the time of the oldest buffered append.
     pub(super) fn since(&self) -> Option<Duration> {
         self.since
     }

@@ -1,6 +1,6 @@
 //! Finds the first record that was committed at or after a given time, by binary search.
 //!
-//! The first search compares segments by the commit time of their first record. The second one looks into one segment.
+//! The first search compares segments by the commit time of their first record. The second searches within one segment.
 
 use std::{future::Future, ops::Range, sync::Arc};
 
@@ -11,11 +11,11 @@ use crate::{
     segment::{READ_CHUNK, ReadWindow, Segment},
 };
 
-/// Where the records of a log begin that were committed at or after some time.
+/// The result of a search by commit time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OffsetAt {
-    /// The first of these records, or the high watermark if there is none.
+    /// The offset of the first record committed at or after that time, or the high watermark if there is none.
     pub offset: Offset,
     /// The commit time of that record in Unix milliseconds. `None` if there is none.
     pub committed_at_ms: Option<i64>,
@@ -133,8 +133,8 @@ impl Inner {
         Ok(found)
     }
 
-    /// Returns the readable records of the frame that contains `from`, as far as they are in `range`. If it has none,
-    /// returns those of the next frame that has some.
+    /// Returns the readable records of the frame that contains `from`, limited to `range`. If it has none, returns
+    /// those of the next frame that has some.
     fn next_records(
         &self,
         mut from: Offset,

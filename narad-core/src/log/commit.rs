@@ -1,5 +1,5 @@
-//! The durable commit: drain, release `hwm` (once), write, one fsync, read back, advance the watermark. A failed commit leaves
-//! nothing behind.
+//! The durable commit: drain, release `hwm` (once), write, one fsync, read back, advance the watermark. A failed commit
+//! leaves nothing behind.
 
 use std::{
     ops::Range,
@@ -193,8 +193,8 @@ impl Inner {
             writer.count_unsynced(records);
             self.cache_written(base, batch);
         }
-        // Release the watermark before the write. After a crash between the two, a stale watermark would hide the new records
-        // until the next commit exposed them.
+        // Release the watermark before the write. After a crash between the two, a stale watermark would hide the new
+        // records until the next commit exposed them.
         writer.watermark.release(context.disk).map_err(Failure::Clean)?;
         self.write(writer, context)?;
         self.sync(writer).map_err(Failure::Poison)?;

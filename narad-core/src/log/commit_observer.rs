@@ -1,4 +1,4 @@
-//! Tells the sender of a batch its offsets before the log writes it.
+//! Reports a batch's offsets to the caller before the log writes the batch.
 
 use std::{fmt::Debug, ops::Range, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! Writes and syncs appended records by timer, bounded and with retries. No commit covers these records yet.
+//! Background flush: a timer writes and syncs appended records that are not committed yet. The work is bounded and is
+//! retried on failure.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

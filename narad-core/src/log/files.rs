@@ -1,4 +1,4 @@
-//! The names of a partition's own files.
+//! The names of the files in a partition's directory.
 
 use std::{
     ffi::OsStr,

@@ -18,7 +18,7 @@ use crate::{
 /// The outcome of a committed batch.
 pub(super) type Outcome = Result<Range<Offset>>;
 
-/// The queue of batches, and the state of the lead.
+/// The queue of waiting batches, and the leader state.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     queue: Mutex<Queue>,
@@ -30,14 +30,14 @@ struct Queue {
     lead: Lead,
 }
 
-/// Who leads the next cycle.
+/// The leader state for the next cycle.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Lead {
     /// No leader is needed: the queue is empty.
     #[default]
     Free,
-    /// A worker was asked to lead and has not begun. A thread that arrives meanwhile leads instead, because it may
-    /// occupy the very worker that was asked.
+    /// A worker was asked to lead but has not started. A thread that arrives meanwhile leads instead, because it may be
+    /// running on the worker that was asked.
     Asked,
     /// A thread or a worker leads.
     Taken,
@@ -82,7 +82,7 @@ impl Drop for BlockedCaller {
     }
 }
 
-/// Where a blocked caller waits: for its outcome, or to be asked to lead.
+/// The slot on which a blocked caller waits for its outcome, or for a request to lead.
 #[derive(Debug, Default)]
 pub(super) struct CallerSlot {
     call: Mutex<Option<Call>>,
@@ -95,7 +95,7 @@ enum Call {
     Done(Outcome),
 }
 
-/// A blocked caller's lead of one cycle. Dropping it gives up the lead, even in a panic.
+/// A guard that a blocked caller holds while it leads one cycle. Dropping it gives up the lead, even in a panic.
 pub(super) struct Leading<'a, F: FnMut()> {
     pub(super) group_commit: &'a GroupCommit,
     /// Makes a worker lead.
@@ -110,7 +110,7 @@ impl<F: FnMut()> Drop for Leading<'_, F> {
     }
 }
 
-/// Who leads the next cycle.
+/// The result of handing over the lead.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// No further leader is needed: the queue is empty, or a blocked caller was asked.
@@ -193,7 +193,7 @@ impl GroupCommit {
         }
     }
 
-    /// Queues a future's batch. Returns whether a worker must lead.
+    /// Queues a future's batch. Returns true if a worker must lead.
     pub(super) fn enter(
         &self,
         batch: Batch,

@@ -4,17 +4,17 @@
 
 use std::time::Duration;
 
-/// Members that the last cycle must have had for the leader to wait for others.
+/// The leader waits for more callers only if the last cycle had at least this many members.
 const ENOUGH: usize = 4;
-/// How often a leader yields per cycle, at most.
+/// The maximum number of yields per cycle.
 const STEPS: u32 = 100;
-/// If one yield takes longer than this, the processors are busy with work that brings no commits. The scheduler decides
-/// how long a yield takes.
+/// If one yield takes longer than this, the CPUs are busy with unrelated work. The scheduler decides how long a yield
+/// takes.
 const TOO_LONG: Duration = Duration::from_micros(500);
-/// Cycles without a yield after one that took too long.
+/// How many cycles run without yielding after a yield took too long.
 const REST: u32 = 64;
 
-/// What the leader remembers of earlier cycles.
+/// The group-commit delay's state from earlier cycles.
 #[derive(Debug, Default)]
 pub(super) struct GroupDelay {
     /// Members of the last cycle.

@@ -56,7 +56,7 @@ pub(super) struct Inner {
     pub(super) codecs: RwLock<Arc<Codecs>>,
     pub(super) metrics: Arc<LogMetrics>,
     pub(super) cache_id: CacheId,
-    /// The group under which the pool limits how many workers this log can take.
+    /// The pool group that limits how many workers this log can use.
     pub(super) group: Arc<str>,
     /// The offset of the next record at open.
     pub(super) start: Offset,
@@ -71,7 +71,7 @@ pub(super) struct Inner {
     pub(super) partitions: AtomicU32,
     pub(super) announced: Event,
     pub(super) is_silent: bool,
-    /// True if a record was read since frames last entered the cache as they were written.
+    /// True if a record was read since newly written frames were last cached.
     pub(super) read_since_write: AtomicBool,
     /// The pending timer call, if there is one.
     pub(super) armed: Mutex<Option<TimerEntry>>,
@@ -82,7 +82,7 @@ pub(super) struct Inner {
     pub(super) unlink_again: Mutex<Vec<PathBuf>>,
     /// Held while segments are unlinked by path. Once the log is closed, those paths may belong to another log.
     pub(super) unlinking: Mutex<()>,
-    /// True if the directory holds copies of tails that an open cut off.
+    /// True if the directory holds copies of tails that recovery cut off.
     pub(super) has_copies: AtomicBool,
 }
 
@@ -95,8 +95,8 @@ impl Log {
     /// overwrite each other. A [`Store`](crate::store::Store) takes a lock to prevent this.
     ///
     /// # Errors
-    /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment named for the
-    /// largest offset, `InvalidArgument` when two codecs have the same number.
+    /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
+    /// the largest offset, `InvalidArgument` when two codecs have the same number.
     pub fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Self> {
         Inner::open(runtime, dir, options).map(Self)
     }
@@ -116,7 +116,7 @@ impl Log {
     /// call it.
     ///
     /// # Errors
-    /// `RecordTooLarge`, `BufferFull` while the disk has not taken earlier appends, `Closed`, `Poisoned`.
+    /// `RecordTooLarge`, `BufferFull` while too many earlier appends wait for the disk, `Closed`, `Poisoned`.
     pub fn append(&self, batch: &Batch) -> Result<Appended> {
         self.0.append(batch)
     }
@@ -127,7 +127,7 @@ impl Log {
     ///
     /// # Errors
     /// After `DiskFull`, `Io`, `Plugin` (the codec) or `RecordTooLarge`, nothing of the batch is left, and the next
-    /// append gets its offset: committing the batch again stores it once. After `Poisoned`, the log takes no records
+    /// append gets its offset: committing the batch again stores it once. After `Poisoned`, the log accepts no records
     /// until it is reopened, and the failed batch may then come back as a duplicate.
     pub fn commit(&self, batch: Batch) -> Result<Range<Offset>> {
         self.0.commit(batch)
@@ -229,18 +229,19 @@ impl Log {
         self.0.stats()
     }
 
-    /// Returns a wait for the next announcement. Subscribe before the last look for data, so that none is missed.
+    /// Subscribes to the next notification that records may be deliverable. Subscribe before the last check for data,
+    /// so that no notification is missed.
     pub fn subscribe(&self) -> Subscription {
         Subscription(self.0.announced.listen())
     }
 
-    /// Announces that records may be deliverable again, to subscribers and to the notifier.
+    /// Notifies the subscribers and the wake notifier that records may be deliverable again.
     pub fn wake(&self) {
         self.0.announce(WakeReason::Requested);
     }
 
-    /// Deletes whole segments that the retention policy has expired, oldest first. `frontier` is the offset below which
-    /// every consumer has settled everything, for policies that need it.
+    /// Deletes whole segments that the retention policy has expired, oldest first. `frontier` is the offset at and
+    /// below which every consumer has settled everything, for policies that need it.
     ///
     /// # Errors
     /// Fails when an idle active segment cannot be sealed. A failed unlink is not an error: it is counted and retried.
@@ -259,7 +260,7 @@ impl Log {
         self.0.partitions.store(partitions, Ordering::Relaxed);
     }
 
-    /// Scans a poisoned log again, durably cuts everything above its watermark, and lets it take records again. Does
+    /// Scans a poisoned log again, durably cuts everything above its watermark, and makes it writable again. Does
     /// nothing to a log that is not poisoned.
     ///
     /// # Errors
@@ -268,7 +269,7 @@ impl Log {
         self.0.reopen()
     }
 
-    /// Returns true if an fsync failed. The log then takes no records until it is reopened.
+    /// Returns true if an fsync failed. The log then accepts no records until it is reopened.
     pub fn is_poisoned(&self) -> bool {
         matches!(self.0.buffer.lock().gate(), Gate::Poisoned(_))
     }
@@ -284,9 +285,9 @@ impl Log {
         self.0.view.read().closed
     }
 
-    /// Durably frees the space (at most 256 KiB) that was preallocated behind the frames of a busy log, unless the log
-    /// is in use. The store calls it for idle logs. Costs an fsync if there is such space. No crash can lose a record
-    /// by it.
+    /// Durably frees the space (at most 256 KiB) that was preallocated after the frames of a busy log, unless the log
+    /// is in use. The store calls it for idle logs. Costs an fsync if there is such space. A crash during this call
+    /// loses no record.
     pub fn release_space(&self) {
         self.0.release_space();
     }

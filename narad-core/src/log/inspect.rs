@@ -1,4 +1,4 @@
-//! Reads a partition's files without changing a byte, for `narad log dump` and `narad log verify`.
+//! Read-only inspection of a partition's files, for `narad log dump` and `narad log verify`.
 //!
 //! Uses the same survey and walk as an open, so it reports what an open would recover. Safe on a directory in use; a
 //! write in progress shows as a torn tail.
@@ -54,7 +54,7 @@ pub enum Inspected<'a> {
         /// The offsets.
         offsets: Range<Offset>,
     },
-    /// Bytes that are not a frame, where frames were. A `Gap` follows for the offsets that they cost, if any.
+    /// Damaged bytes in place of frames. If offsets were lost with them, a `Gap` follows.
     Damaged {
         /// The segment file.
         segment: &'a Path,

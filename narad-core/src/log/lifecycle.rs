@@ -64,7 +64,7 @@ impl Inner {
         let needs_sync = survey.stated.is_none();
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
         let mut writer = Writer::new(WatermarkFile::new(disk, dir), floor, options.prepare_segments);
-        // Without a stated watermark, the boundary comes from frames that a dead process may never have synced. Sync
+        // Without a watermark in `hwm`, the boundary comes from frames that a dead process may never have synced. Sync
         // them, so that a power loss cannot take back what is visible now.
         if needs_sync
             && survey.active.is_none()
@@ -113,8 +113,8 @@ impl Inner {
         Ok(log)
     }
 
-    /// Finds the age of a recovered active segment, for a policy that rolls by age: it is the age of its first record.
-    /// Reads a frame the first time.
+    /// Sets the age of a recovered active segment from its first record, for policies that roll by age. The first call
+    /// reads a frame.
     pub(super) fn learn_first_write(&self, writer: &mut Writer) {
         let Some(active) = writer.active.as_mut().filter(|active| active.first_write_is_mtime) else {
             return;
@@ -137,8 +137,8 @@ impl Inner {
         let boundary = self.high_watermark();
         let mut found = self.survey()?;
         if found.active.is_none() && found.next > boundary {
-            // An empty file left by a failed roll makes the segment that was written to look sealed. The old writer
-            // knows that segment and cuts it.
+            // An empty file left by a failed roll makes the last written segment look sealed. The old writer still has
+            // that segment, so it does the cut.
             writer.cut_tail(&**self.runtime.disk(), boundary)?;
             found = self.survey()?;
         }

@@ -1,4 +1,4 @@
-//! A partition: open and recover, append, commit, read, watermark, retain, notify, close.
+//! The log of one partition: recovery, appends, commits, reads, retention and notifications.
 //!
 //! Knows nothing of topics, incarnations or consumers.
 //!

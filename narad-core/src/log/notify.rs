@@ -1,4 +1,4 @@
-//! Waiting for an announcement without missing one.
+//! Notifies waiting readers that a log may have records to deliver, without lost wake-ups.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use event_listener::{Event, EventListener, Listener};
 use super::Inner;
 use crate::plugin::{SilentWake, WakeNotifier, WakeReason};
 
-/// A wait for the next announcement. Create it before the last look for data, so that nothing in between is missed.
+/// A subscription to a log's next notification. Create it before the last check for data, so that none is missed.
 #[derive(Debug)]
 pub struct Subscription(pub(super) EventListener);
 
 impl Subscription {
-    /// Blocks this thread for at most `timeout`. Returns true if there was an announcement.
+    /// Blocks this thread for at most `timeout`. Returns true if a notification arrived.
     pub fn wait(self, timeout: Duration) -> bool {
         self.0.wait_timeout(timeout).is_some()
     }
@@ -34,7 +34,7 @@ impl Inner {
     }
 }
 
-/// Creates the event that subscribers wait for. Allocates its memory now; otherwise the first announcement would do it,
+/// Creates the event that subscribers wait for. Allocates its memory now; otherwise the first notification would do it,
 /// even without subscribers.
 pub(super) fn announcements() -> Event {
     let event = Event::new();

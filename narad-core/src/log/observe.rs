@@ -1,4 +1,4 @@
-//! The metrics and tracing spans of a log. Decides nothing.
+//! The metrics and tracing spans of a log. Nothing here affects behaviour.
 //!
 //! Spans have level DEBUG and their events TRACE. While they are disabled, each costs one read of a static.
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{error::Result, identity::LogIdentity, metrics::LogMetrics};
 
-/// How many callers a group commit links to, at most.
+/// The maximum number of caller spans that a group commit's span links to.
 const LINKS: usize = 64;
 
 /// The span of an open.
@@ -33,7 +33,7 @@ pub(super) fn tell_records(records: usize) {
     Span::current().record("records", records);
 }
 
-/// What an open found, reported once it has succeeded.
+/// The findings of recovery, reported once the open has succeeded.
 pub(super) struct Recovering {
     scanned: u64,
     cut: u64,

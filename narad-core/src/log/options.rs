@@ -30,14 +30,14 @@ pub struct LogOptions {
     pub retention: Arc<dyn RetentionPolicy>,
     /// How many partitions the topic has, for `retention`. 1 for a log without a topic.
     pub partitions: u32,
-    /// Called for every announcement.
+    /// Called when the log may have records to deliver: after a commit, a call to `wake`, or a close.
     pub wake: Arc<dyn WakeNotifier>,
     /// The size at which a segment is full, in bytes. The frame that exceeds it is still written.
     pub segment_bytes: u64,
     /// True to preallocate: a busy segment is filled with zeros ahead of its frames, so that a small commit does not
     /// extend the file each time. On most file systems such a commit then takes two thirds of the time. Uses at most
-    /// 256 KiB a log. The zeros are cut when the segment is sealed, and when the log is idle or closed. After a crash,
-    /// any engine of this format can open the file.
+    /// 256 KiB per log. The zeros are cut when the segment is sealed, and when the log is idle or closed. After a
+    /// crash, any engine of this format can open the file.
     pub prepare_segments: bool,
 }
 

@@ -21,7 +21,7 @@ pub struct ClosedStats {
     pub segments: usize,
     /// The oldest offset kept.
     pub oldest: Offset,
-    /// The high watermark if the files state it. `None` for a log that is open or was not closed.
+    /// The high watermark if the files record it. `None` for a log that is open or was not closed.
     pub high_watermark: Option<Offset>,
     /// Bytes of all segment files.
     pub bytes: u64,

@@ -2,9 +2,9 @@
 //!
 //! A write that extends a file also writes metadata, through the file system's journal if it has one, in addition to
 //! the flush that makes it durable. A write into existing blocks costs only the flush. So from time to time a commit
-//! that extends the file also writes zeros behind its frames, under the same fsync, and later commits overwrite them.
+//! that extends the file also writes zeros after its frames, under the same fsync, and later commits overwrite them.
 //!
-//! The zeros carry no data: no frame begins with a zero, so an open takes them for a torn tail and cuts them. They are
+//! The zeros carry no data: no frame begins with a zero, so an open treats them as a torn tail and cuts them. They are
 //! also cut before the segment is sealed, before the log is closed and when it is idle.
 
 use std::ops::Range;
@@ -13,10 +13,10 @@ use crate::disk::{File, FileExt};
 
 /// For writes larger than this, preallocation costs more than it saves, because the zeros are written too.
 const SMALL_WRITE: u64 = 32 << 10;
-/// Writes that must have extended a segment before the first preallocation. A partition with one message a day gets
+/// Preallocation starts after this many writes have extended a segment. So a partition with one message a day gets
 /// none.
 const BUSY_AFTER: u32 = 4;
-/// The least number of zeros written at a time, in bytes. Above this, never more than the segment already holds.
+/// The minimum size of a preallocation, in bytes. A larger one never exceeds what the segment already holds.
 const LEAST: u64 = 16 << 10;
 const MOST: u64 = 256 << 10;
 /// How many small writes one preallocation should serve.
@@ -26,7 +26,7 @@ const BLOCK: u64 = 4096;
 
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// The zeros behind the frames of one segment.
+/// Tracks the preallocated zeros after the frames of one segment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Preallocation {
     /// False turns preallocation off.
@@ -56,7 +56,7 @@ impl Preallocation {
         Self::new(self.wanted, 0)
     }
 
-    /// Called after frames of `bytes` were written to `file` up to `end`. Writes zeros behind them if they extended the
+    /// Called after frames of `bytes` were written to `file` up to `end`. Writes zeros after them if they extended the
     /// file and preallocation pays off, within a segment of `cap` bytes. A failure here does not fail the commit,
     /// because the frames are written. If the disk is full, it is not tried again in this segment.
     pub(super) fn follow(&mut self, file: &dyn File, bytes: u64, end: u64, cap: u64) {
@@ -99,7 +99,7 @@ impl Preallocation {
         self.len <= end && !self.owes_sync
     }
 
-    /// Notes that the zeros behind `end` were cut. The segment must show again that it is busy.
+    /// Notes that the zeros after `end` were cut. Preallocation resumes only once the segment is busy again.
     pub(super) fn trimmed(&mut self, end: u64, durable: bool) {
         (self.len, self.growths, self.owes_sync) = (end, 0, !durable);
     }

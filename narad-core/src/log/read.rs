@@ -13,10 +13,10 @@ use crate::{
 /// A batch of at most this many records can be answered from memory in the caller's thread.
 const MAX_INLINE: u64 = 512;
 
-/// Capacity reserved for an answer, in records, at most. Its final size is not known in advance.
+/// The maximum capacity reserved for a result, in records. Its final size is not known in advance.
 const MOST_RESERVED: usize = 1024;
 
-/// The most unreadable ranges in one batch. It bounds the time of a read of damaged files.
+/// The maximum number of unreadable ranges in one batch. It limits how long a read of damaged files takes.
 const MOST_UNREADABLE: usize = 1000;
 
 /// The state of an offset below the high watermark.
@@ -36,7 +36,7 @@ impl Inner {
         }
     }
 
-    /// Returns the record if no file must be touched for it.
+    /// Returns the record if it can be served without file I/O.
     pub(super) fn read_cached(&self, offset: Offset) -> Option<Result<Record>> {
         if let Err(error) = self.check_visible(offset) {
             return Some(Err(error));
@@ -52,7 +52,7 @@ impl Inner {
         self.gather(from, max_records, max_bytes, |offset| self.frame_at(offset, &mut window).map(Some))
     }
 
-    /// Like `read_cached`, for a short batch: returns it if no file must be touched for any record.
+    /// Like `read_cached`, for a short batch. Returns it only if every record can be served without file I/O.
     pub(super) fn read_batch_cached(
         &self,
         from: Offset,

@@ -57,7 +57,7 @@ pub(super) struct ActiveSurvey {
     tail: Tail,
 }
 
-/// A damaged place in a segment.
+/// A damaged region of a segment.
 #[derive(Debug)]
 struct Damage {
     pos: u64,
@@ -70,7 +70,7 @@ struct Damage {
 enum Tail {
     /// Nothing, or preallocated zeros.
     Preallocated,
-    /// The rest of a write that a crash interrupted. It was never acknowledged.
+    /// The remains of a write that a crash interrupted. It was never acknowledged.
     Torn,
     /// Bytes that could be messages.
     Damaged,
@@ -123,8 +123,8 @@ pub(super) struct Survey {
     pub(super) active: Option<ActiveSurvey>,
     /// The oldest offset kept.
     pub(super) oldest: Offset,
-    /// A newest file that holds no record of its own. It is not served. It must be renamed before a newer segment
-    /// follows it.
+    /// The newest segment file, if it holds no record of its own. It is not served, and must be renamed before a newer
+    /// segment is created.
     pub(super) passed_over: Option<PathBuf>,
     /// The offset of the next record.
     pub(super) next: Offset,
@@ -138,7 +138,7 @@ pub(super) struct Survey {
     pub(super) invalid_state_files: u64,
     /// Ranges of offsets lost to damage in the segments read; each was logged.
     pub(super) damages: u64,
-    /// True if earlier opens left copies of what they cut off.
+    /// True if earlier opens left copies of the tails they cut off.
     pub(super) has_copies: bool,
     /// Empty files with a segment's name between two segments. They must be removed: once retention has deleted the
     /// segments before them, the oldest would look like a segment that was cut short.
@@ -172,7 +172,7 @@ pub(super) fn list_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentFi
 struct Listed {
     /// Oldest first.
     segments: Vec<SegmentFile>,
-    /// True if there are copies of what earlier opens cut off.
+    /// True if there are copies of tails that earlier opens cut off.
     has_copies: bool,
     /// The highest first offset of the segments that were set aside. All offsets before it were in use once.
     set_aside_base: Offset,
@@ -214,8 +214,8 @@ pub(super) fn survey(
 ) -> Result<Survey> {
     let Listed { mut segments, has_copies, set_aside_base } = list(context.disk, dir)?;
     let last = segments.pop();
-    // A file too short for a frame between two others comes from an interrupted roll and holds nothing. If it is the
-    // oldest, it was cut short: its records are lost, and retention did not delete them.
+    // A file too short for a frame is left over from an interrupted roll if it lies between two others. If it is the
+    // oldest file, it was truncated: its records are lost, and retention did not delete them.
     let oldest = segments.first().map(|segment| segment.base);
     let overtaken =
         segments.extract_if(.., |segment| segment.len < HEADER_LEN as u64 && Some(segment.base) != oldest);
@@ -238,7 +238,8 @@ pub(super) fn survey(
         let (before, last_frame) = walk(context, before.clone(), OpenMode::Read, read_throttle, bounds)?;
         before.log_damages();
         damages += before.damages.len() as u64;
-        // An open after damage chose the name of the newest file. Only an intact segment proves that name wrong.
+        // The newest file may have been named by an open that found damage. So its base offset is overruled only if the
+        // previous segment is intact.
         keep_active = before.is_damaged || before.place.expected <= next;
         next = if keep_active { next } else { before.place.expected };
         newest_ms = last_frame.map(|newest| last_commit_ms(context, &newest)).transpose()?;
@@ -344,8 +345,8 @@ fn walk(
         is_damaged = true;
     }
     if !can_reuse_offsets {
-        // Everything up to the watermark existed once, so its offsets are not assigned again. If the segment is too short
-        // for so many records, the watermark itself is damaged.
+        // Everything up to the watermark once existed, so those offsets are not reused. If the segment is too short for
+        // so many records, the watermark itself is damaged.
         let most = segment.len.saturating_mul(MAX_RECORDS_PER_BYTE);
         if bounds.committed.since(place.expected) <= most {
             place.expected = place.expected.max(bounds.committed);
@@ -356,7 +357,8 @@ fn walk(
     Ok((ActiveSurvey { segment, file, index, place, bounds, damages, is_damaged, tail }, last))
 }
 
-/// Returns true if the bytes from `place` on look like the result of a crash: the file ends within a frame, or in zeros.
+/// Returns true if the bytes from `place` on look like the result of a crash: the file ends within a frame, or in
+/// zeros.
 fn is_cut_short(file: &dyn File, place: Place, len: u64, committed: Offset) -> io::Result<bool> {
     let Place { pos, expected } = place;
     let (mut header, mut end) = ([0; HEADER_LEN], [0; HEADER_LEN]);
@@ -369,7 +371,7 @@ fn is_cut_short(file: &dyn File, place: Place, len: u64, committed: Offset) -> i
     if pos + header.frame_len() <= len {
         return Ok(end == [0; HEADER_LEN]);
     }
-    // If another field of the header is false, its length may be too.
+    // If another field of the header is wrong, its length may be too.
     let is_sound = header.base == expected && is_plausible(&header) && header.end() <= committed;
     if !is_sound {
         return Ok(false);
@@ -381,8 +383,8 @@ fn is_cut_short(file: &dyn File, place: Place, len: u64, committed: Offset) -> i
     Ok(complete.crc_with(&stored) != header.crc)
 }
 
-/// Surveys a directory without a segment: its offsets continue from its state files, and from the name of a segment that
-/// was set aside. There is no other source, so an unreadable state file fails the open. If offsets started over,
+/// Surveys a directory without a segment: its offsets continue from its state files, and from the name of a segment
+/// that was set aside. There is no other source, so an unreadable state file fails the open. If offsets started over,
 /// consumers would treat new records as settled.
 fn empty(disk: &dyn Disk, dir: &Path, set_aside_base: Offset) -> Result<Survey> {
     let mut invalid_state_files = 0;

@@ -11,7 +11,7 @@ use crate::{
 /// Records that were appended and not yet committed.
 #[derive(Debug, Clone)]
 pub struct Appended {
-    /// Their offsets. They hold unless a failed commit drops the records.
+    /// Their offsets. They stay valid unless a failed commit drops the records.
     pub offsets: Range<Offset>,
     pub(super) fate: Fate,
 }

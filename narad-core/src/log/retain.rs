@@ -22,11 +22,11 @@ use crate::{
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Swept {
-    /// Segments.
+    /// The number of segments.
     pub segments: usize,
-    /// Bytes.
+    /// The number of bytes.
     pub bytes: u64,
-    /// Offsets.
+    /// The number of offsets.
     pub records: u64,
 }
 
@@ -196,9 +196,9 @@ impl Inner {
     }
 
     /// Unlinks detached segments, oldest first, each one durably before the next, so that no failure or crash leaves a
-    /// hole in the directory. A failed unlink is counted and retried by the next sweep. A close ends it, because
-    /// another log may then use the directory, with segments of the same names. The next open finds the segments that
-    /// are left.
+    /// hole in the directory. A failed unlink is counted and retried by the next sweep. Stops when the log is closed,
+    /// because another log may then use the directory, with segments of the same names. The next open finds the
+    /// segments that are left.
     fn unlink_detached(&self) {
         let _unlinking = self.unlinking.lock();
         let mut paths = std::mem::take(&mut *self.unlink_again.lock()).into_iter();

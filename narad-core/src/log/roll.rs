@@ -87,7 +87,7 @@ impl Inner {
     fn settle_dir_name(&self) -> Result<()> {
         let parent = parent_of(&self.dir);
         match self.runtime.disk().sync_dir(parent) {
-            // This process can read every directory that it creates, so this one existed before.
+            // This process can read every directory that it creates, so an unreadable one existed before.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
             synced => synced.map_err(|error| Error::io("fsync", parent, error)),
         }
@@ -110,8 +110,8 @@ pub(super) fn create_segment(path: &Path, disk: &dyn Disk) -> Result<Arc<dyn Fil
     Ok(file.into())
 }
 
-/// Durably renames a passed-over file to a name that is not a segment's. If a newer segment followed it, it would seem
-/// to end the segment before it. Its content is kept.
+/// Durably renames a skipped segment file so that it no longer counts as a segment. Otherwise, once a newer segment
+/// exists, its name would be read as the end of the previous segment. Its content is kept.
 pub(super) fn set_aside(path: &Path, disk: &dyn Disk) -> Result<()> {
     let aside = passed_over_name(disk, path);
     match disk.rename(path, &aside) {

@@ -15,7 +15,7 @@ use crate::{
     error::{Error, Result},
 };
 
-/// Part of the names of the files that keep cut tails.
+/// Part of the names of the files that hold copies of truncated tails.
 const CUT: &str = ".log.cut-at-";
 /// Bytes copied at a time.
 const CHUNK: usize = 1 << 20;

@@ -28,9 +28,9 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Returns the last write time for a sweep. A time ahead of the wall clock counts as the time when it was first
-    /// noticed, and ages from there. So a date in the far future does not block deletion for years, and a correct date
-    /// that only looks wrong while the clock is wrong is used again once the clock is right.
+    /// Returns the last write time for a sweep, corrected if it is in the future. A future time is replaced by the time
+    /// at which it was first noticed, and ages from there. So a date in the far future does not block deletion for
+    /// years. If the clock was wrong instead, the original date applies again once the clock is corrected.
     pub(super) fn believable(&mut self, last_ms: i64, now_ms: i64, monotonic: Duration) -> i64 {
         if last_ms <= now_ms {
             self.ahead_since = None;
@@ -83,7 +83,7 @@ impl View {
         self.segments.back().filter(|_| self.has_active).map(|entry| &entry.segment)
     }
 
-    /// Stores since when the times of these segments have been ahead of the clock.
+    /// Records when the times of these segments were first found to be ahead of the clock.
     pub(super) fn note_ahead(&mut self, entries: &[Entry]) {
         for entry in &mut self.segments {
             let base = entry.segment.base();

@@ -1,6 +1,6 @@
-//! The `hwm` file: exact while the log is closed, empty while it is open.
+//! The `hwm` file, which holds the high watermark while the log is closed and is empty while it is open.
 //!
-//! An open log keeps its watermark in memory. If the file still stated a watermark after a crash, it would hide
+//! An open log keeps its watermark in memory. If the file still held a watermark after a crash, it would hide
 //! acknowledged records. So the file is durably emptied before the first advance after an open.
 
 use std::{
@@ -31,7 +31,7 @@ pub(crate) enum Stated {
     Nonsense,
 }
 
-/// Reads the file. If it cannot be read, it states nothing: a fault in this small file must not hide records.
+/// Reads the file. An unreadable file counts as having no watermark, because a fault in it must not hide records.
 pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Stated {
     let path = dir.join(HWM);
     match disk.metadata(&path) {
@@ -72,13 +72,13 @@ pub(crate) struct WatermarkFile {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The file may state a watermark.
+    /// The file may hold a watermark.
     Stated,
     /// An attempt to empty it failed after the file was changed: a later fsync alone would prove nothing.
     Doubtful,
     /// The file is durably empty or absent.
     Released,
-    /// Something that is not a regular file has the name: it states nothing, and nothing can be written.
+    /// The path is not a regular file. It holds no watermark and cannot be written.
     Blocked,
 }
 
@@ -106,8 +106,8 @@ impl WatermarkFile {
         }
         let file = match disk.open(&self.path, OpenMode::ReadWrite) {
             Ok(file) => file,
-            // The file could not be examined when the log was opened, and it does not exist. If its directory is gone,
-            // the file may come back with it, and would hide what is committed now.
+            // There is no file to empty. Accept that only if the directory exists: a missing directory may come back
+            // with the file, whose old watermark would hide what is committed now.
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.has_directory(disk) => {
                 self.state = State::Released;
                 return Ok(());
@@ -115,7 +115,7 @@ impl WatermarkFile {
             Err(error) => return Err(Error::io("open", &self.path, error)),
         };
         if self.state == State::Doubtful {
-            // Change the file again, so that the fsync has something to write. One byte is not a valid statement
+            // Change the file again, so that the fsync has something to write. A one-byte file is not a valid watermark
             // either.
             file.set_len(1).map_err(|error| Error::io("truncate", &self.path, error))?;
         }

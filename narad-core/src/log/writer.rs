@@ -23,15 +23,15 @@ use crate::{
     segment::{EncodeError, Place, Segment, encode_frame, is_written, may_hold_frame},
 };
 
-/// Buffer memory kept from one frame to the next, at most: enough for a batch of a thousand messages of 1 KiB, so that
-/// its pages are not allocated anew for each frame.
+/// The maximum buffer memory kept between frames. It fits a thousand messages of 1 KiB, so such a batch does not
+/// allocate new pages for each frame.
 const KEPT_BYTES: usize = 2 << 20;
-/// Uncompressed bytes in a frame, at most. Leaves room for a codec that expands data it cannot compress.
+/// The maximum uncompressed size of a frame, in bytes. `encode_run` splits a run whose encoded form is too large.
 const RAW_LIMIT: usize = MAX_FRAME_BYTES as usize;
 
 /// Why records could not be made durable, and whether the content of the file is still known.
 pub(super) enum Failure {
-    /// It is known: the tail is cut, and the log continues.
+    /// The content is known: the tail is cut, and the log continues.
     Clean(Error),
     /// An fsync failed: the content is unknown.
     Poison(Error),
@@ -48,7 +48,7 @@ pub(super) struct WriteContext<'a> {
     pub(super) now_ms: i64,
 }
 
-/// The write side.
+/// Writes frames to the active segment, and tracks which of them are synced and committed.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) active: Option<Active>,
@@ -356,7 +356,7 @@ impl Writer {
     }
 
     /// Durably cuts the zeros after the frames, before a segment is sealed or closed, or when it is idle. Everything in
-    /// the segment is synced, so a failure endangers no record. Zeros that stay are read as nothing.
+    /// the segment is synced, so a failure endangers no record. Reads ignore any zeros that remain.
     pub(super) fn trim(&mut self, disk: &dyn Disk) -> Result<()> {
         if !self.unsynced.is_empty() {
             return Ok(());
@@ -441,7 +441,7 @@ impl Writer {
         Some(Unsynced::new(self.written as u64, self.unsynced_records.max(1), now.saturating_sub(since)))
     }
 
-    /// Counts records for the next question to the sync policy.
+    /// Adds to the count of unsynced records that the sync policy sees.
     pub(super) fn count_unsynced(&mut self, records: u64) {
         self.unsynced_records += records;
     }

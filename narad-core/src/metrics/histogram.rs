@@ -28,7 +28,7 @@ pub const WAIT_BOUNDS: &[u64] = &[
     10_000_000_000,
 ];
 
-/// Upper bounds for computing calls, in nanoseconds: 1 µs to 1 s.
+/// Upper bounds for CPU-bound calls, in nanoseconds: 1 µs to 1 s.
 pub const CALL_BOUNDS: &[u64] = &[
     1_000,
     2_500,

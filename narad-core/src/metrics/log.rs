@@ -26,7 +26,7 @@ pub struct LogMetrics {
     deleted: Mutex<BTreeMap<&'static str, Deleted>>,
 }
 
-/// What the opens of a log found since the process started.
+/// Recovery statistics of a log, summed over its opens since the process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovered {
@@ -75,8 +75,8 @@ impl LogMetrics {
         self.flushed_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns what its opens found. While the log is closed and `opens` does not change, its files do not change
-    /// either.
+    /// Returns the log's recovery statistics. While the log is closed and `opens` does not change, its files do not
+    /// change either.
     pub fn recovered(&self) -> Recovered {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Recovered {

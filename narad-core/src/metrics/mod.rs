@@ -1,8 +1,8 @@
 //! The engine's counters: failures, the work of each log, and the calls into each plugin.
 //!
-//! Knows no exporter, and only the metric names that callers pass in. Callers look up their counters once and then only
-//! add to atomics. The counters of a topic are removed with it, so memory does not grow with the names of deleted
-//! topics.
+//! This module is independent of any exporter, and callers supply the metric names. Callers look up their counters once
+//! and then only add to atomics. The counters of a topic are removed with it, so memory does not grow with the names of
+//! deleted topics.
 
 mod calls;
 mod histogram;

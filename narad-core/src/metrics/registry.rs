@@ -31,9 +31,9 @@ pub(super) type Operation = (&'static str, Arc<str>, &'static str);
 /// What retention deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// Bytes.
+    /// The number of bytes.
     pub bytes: u64,
-    /// Offsets.
+    /// The number of offsets.
     pub messages: u64,
 }
 

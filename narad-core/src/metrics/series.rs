@@ -1,4 +1,4 @@
-//! All metrics at one moment. `/metrics` returns them as text, and OTLP sends them.
+//! A point-in-time snapshot of all metrics. `/metrics` returns them as text, and OTLP sends them.
 //!
 //! Each component keeps its own counters, and returns them when asked. A series exists as long as the thing it
 //! describes; nothing here stores one.

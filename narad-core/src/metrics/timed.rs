@@ -32,7 +32,7 @@ impl Metrics {
     }
 
     /// Wraps a wake notifier, so that each call is timed and counted by the notifier's name. A log does this with its
-    /// own notifier. For notifiers that forward announcements to others.
+    /// own notifier. Use it in a notifier that forwards notifications to others.
     pub fn timed_wake(&self, inner: Arc<dyn WakeNotifier>) -> Arc<dyn WakeNotifier> {
         let wake = self.calls("wake", inner.name(), "wake");
         Arc::new(TimedWake { inner, wake })

@@ -11,7 +11,8 @@ use crate::{
     format::{CodecNumber, Offset, Record},
 };
 
-/// Where a frame belongs. A codec can authenticate it together with the frame. Most codecs ignore it.
+/// Identifies the log and the offsets of a frame. A codec can authenticate these together with the frame. Most codecs
+/// ignore it.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct FrameContext<'a> {
@@ -138,7 +139,7 @@ pub trait Codec: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// If the frame cannot be decoded. Readers see its records as corrupt. Return
-    /// [`MissingResource`](super::MissingResource) if the frame may be sound, but the codec lacks something that it
+    /// [`MissingResource`](super::MissingResource) if the frame may be intact, but the codec lacks something that it
     /// needs, such as a key.
     fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError>;
 
@@ -154,14 +155,14 @@ pub trait Codec: Debug + Send + Sync + 'static {
     }
 
     /// Returns true if records cannot be read without a key that is not in the data directory. The broker then also
-    /// encodes the topic's messages in its produce log, which all topics share. A codec over another codec returns true
-    /// if one of the two encrypts.
+    /// encodes the topic's messages in its produce log, which all topics share. A codec that wraps another returns true
+    /// if either of them encrypts.
     fn encrypts(&self) -> bool {
         false
     }
 
     /// Returns true if the codec wants a sample of recent records now. The engine asks before it takes one. A codec
-    /// over another codec returns the answer of that one.
+    /// that wraps another returns the inner codec's answer.
     fn wants_sample(&self) -> bool {
         false
     }
@@ -170,8 +171,8 @@ pub trait Codec: Debug + Send + Sync + 'static {
     /// waits for this call, so it can take seconds.
     ///
     /// The engine calls it about once a minute, from one thread at a time, while [`wants_sample`](Self::wants_sample)
-    /// returns true and new records arrive. Only here, and in its constructor, can a codec do I/O, in its
-    /// [`PluginDir`](super::PluginDir). A codec over another codec passes the call on.
+    /// returns true and new records arrive. A codec may do I/O only here and in its constructor, and only in its
+    /// [`PluginDir`](super::PluginDir). A codec that wraps another forwards the call.
     ///
     /// # Errors
     /// If something went wrong. The engine tries again after a minute.
@@ -185,7 +186,8 @@ pub trait Codec: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone, Default)]
 pub struct CodecSet {
     codecs: BTreeMap<CodecNumber, Arc<dyn Codec>>,
-    /// Codecs that could not be built. They return the reason for each frame. A codec in `codecs` comes first.
+    /// Placeholders for codecs that could not be built. They fail each frame with the reason. A codec in `codecs` takes
+    /// precedence.
     stand_ins: BTreeMap<CodecNumber, Arc<dyn Codec>>,
 }
 

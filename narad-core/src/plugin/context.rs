@@ -10,10 +10,10 @@ use super::{
 };
 use crate::{disk::Disk, identity::LogIdentity};
 
-/// How many plugins can contain one another, as a codec over a codec does.
+/// The maximum nesting depth of plugins, such as a codec that wraps another codec.
 pub const MAX_NESTING: u8 = 8;
 
-/// What a plugin's constructor is given beside its configuration.
+/// The context that a plugin's constructor receives in addition to its configuration.
 ///
 /// A plugin can contain others: its configuration names them, and its constructor builds them from the same registry.
 /// Each is a name, or an object with a `name`:
@@ -45,8 +45,8 @@ pub const MAX_NESTING: u8 = 8;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct PluginContext<'a> {
-    /// The log that the plugin serves. Partition 0 of the topic if the plugin serves all partitions of it. The broker's
-    /// name for a wake notifier that serves all logs of a broker.
+    /// The log that the plugin serves. For a plugin that serves a whole topic, this is partition 0. For a wake notifier
+    /// that serves all logs of a broker, it is the broker's name.
     pub log: LogIdentity,
     files: Option<Arc<dyn PluginFiles>>,
     dir: Option<PluginDir>,
@@ -54,7 +54,7 @@ pub struct PluginContext<'a> {
     registry: Option<&'a Registry>,
     depth: u8,
     is_from_outside: bool,
-    /// The plugin becomes a part of the set of readable codecs of another codec.
+    /// True if the plugin is being built for another codec's set of readable codecs.
     to_be_readable: bool,
 }
 
@@ -91,8 +91,8 @@ impl<'a> PluginContext<'a> {
         self.keeping_in(Arc::new(InPlace(place)))
     }
 
-    /// Keeps the files of the plugins that are built with this context in `files`. For a plugin that contains others
-    /// and keeps their files for them, such as one that encrypts them.
+    /// Stores the files of plugins built with this context in `files`. Use it in a plugin that wraps others and manages
+    /// their files, for example to encrypt them.
     #[must_use]
     pub fn keeping_in(self, files: Arc<dyn PluginFiles>) -> Self {
         Self { files: Some(files), ..self }
@@ -105,14 +105,14 @@ impl<'a> PluginContext<'a> {
         self.in_place(Arc::new(Alone::new(disk, dir.into())))
     }
 
-    /// Marks the configuration as one from a user without rights over the machine, such as the owner of a topic. See
+    /// Marks the configuration as coming from a user without access to the host, such as the owner of a topic. See
     /// [`is_from_outside`](Self::is_from_outside).
     #[must_use]
     pub fn from_outside(self) -> Self {
         Self { is_from_outside: true, ..self }
     }
 
-    /// Returns true if the configuration comes from a user without rights over the machine.
+    /// Returns true if the configuration comes from a user without access to the host.
     ///
     /// The constructor must then refuse to look at a file, an environment variable or an address that the configuration
     /// names: its answer would tell the user what exists there. The broker sets this only when it checks a new
@@ -127,7 +127,7 @@ impl<'a> PluginContext<'a> {
         self.dir.as_ref()
     }
 
-    /// Builds a plugin as a part of the one that is being built.
+    /// Builds a plugin nested inside the one being built.
     ///
     /// # Errors
     /// As [`Registry::build`]; `TooDeep` if more than [`MAX_NESTING`] plugins contain it.
@@ -143,7 +143,7 @@ impl<'a> PluginContext<'a> {
         }
     }
 
-    /// Returns every codec that can be built without configuration. A codec over another one needs them, because
+    /// Returns every codec that can be built without configuration. A codec that wraps another needs them, because
     /// earlier frames may contain the output of another inner codec. Empty if the plugin itself is built for such a
     /// set.
     ///
@@ -151,7 +151,7 @@ impl<'a> PluginContext<'a> {
     /// As [`Registry::readable_codecs`].
     pub fn readable_codecs(&self) -> Result<CodecSet, RegistryError> {
         match self.registry {
-            // Codecs over others would build each other without end.
+            // Wrapping codecs would otherwise build each other recursively without end.
             Some(registry) if !self.to_be_readable => registry.readable_codecs(self),
             _ => Ok(CodecSet::new()),
         }

@@ -25,16 +25,17 @@ const UNFINISHED: &str = ".tmp";
 /// Reads or changes the directory that it is given.
 pub type Visit<'a> = &'a mut dyn FnMut(&dyn Disk, &Path) -> Result<()>;
 
-/// The place of the plugins' directories. The store implements it, because it knows when they can be used.
+/// Gives access to the parent directory of all plugin directories. The store implements it, because it knows when they
+/// can be used.
 pub trait PluginPlace: std::fmt::Debug + Send + Sync + 'static {
-    /// Calls `visit` with the directory that contains those of the plugins. Creates nothing. The directory may not
-    /// exist.
+    /// Calls `visit` with the parent of the plugin directories. Creates nothing. The directory may not exist.
     ///
     /// # Errors
     /// The error of `visit`, or the reason why the directory cannot be used.
     fn look(&self, visit: Visit<'_>) -> Result<()>;
 
-    /// Creates the same directory durably, and calls `visit` with it. During the call nothing else moves or changes it.
+    /// Durably creates the parent of the plugin directories, and calls `visit` with it. During the call nothing else
+    /// moves or changes it.
     ///
     /// # Errors
     /// The error of `visit`, or the reason why the directory cannot be changed.
@@ -47,7 +48,7 @@ pub trait PluginPlace: std::fmt::Debug + Send + Sync + 'static {
 /// ([`PluginContext::keeping_in`](super::PluginContext::keeping_in)). A codec that encrypts the output of another one
 /// must do so.
 ///
-/// Each method promises the same as the method of that name in [`PluginDir`], and has the same errors.
+/// Each method has the same guarantees and errors as the method of that name in [`PluginDir`].
 pub trait PluginFiles: std::fmt::Debug + Send + Sync + 'static {
     /// Returns the names of `plugin`'s files, sorted.
     ///
@@ -138,7 +139,7 @@ impl PluginDir {
     }
 }
 
-/// Keeps a directory for each plugin in a place.
+/// Stores each plugin's files in its own directory below a `PluginPlace`.
 #[derive(Debug)]
 pub(super) struct InPlace(pub(super) Arc<dyn PluginPlace>);
 
@@ -188,7 +189,7 @@ impl PluginFiles for InPlace {
     }
 }
 
-/// The place for a log without a topic.
+/// The `PluginPlace` of a log without a topic.
 #[derive(Debug)]
 pub(super) struct Alone {
     disk: Arc<dyn Disk>,
@@ -214,7 +215,7 @@ impl PluginPlace for Alone {
     }
 }
 
-/// Refuses names that could lead to another directory, or that unfinished files have.
+/// Rejects names that could escape the directory or collide with an unfinished file.
 fn check_file_name(name: &str) -> Result<()> {
     let fits = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -242,7 +243,8 @@ fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Returns true if `path` is a directory, and false if nothing is there. Everything else is an error, also a link.
+/// Returns true if `path` is a directory, and false if nothing is there. Any other entry, including a link, is an
+/// error.
 fn is_directory(disk: &dyn Disk, path: &Path) -> Result<bool> {
     match disk.metadata(path) {
         Ok(metadata) if metadata.kind == FileKind::Directory => Ok(true),
@@ -275,7 +277,7 @@ fn content_of(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// Writes another file first and renames it, so that `name` never has half of its content.
+/// Writes a temporary file and renames it, so that `name` is never partly written.
 fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     let (path, unfinished) = (dir.join(name), dir.join(format!("{name}{UNFINISHED}")));
     unlink(disk, &unfinished)?;

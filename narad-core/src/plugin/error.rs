@@ -57,14 +57,14 @@ pub enum RegistryError {
         /// The problem, with the key that it concerns.
         reason: String,
     },
-    /// Too many plugins contain one another.
+    /// Plugins are nested too deeply.
     #[error("{kind} \"{name}\" stands in more than {limit} others")]
     TooDeep {
         /// The plugin's kind.
         kind: PluginKind,
         /// The name of the innermost plugin.
         name: String,
-        /// How many plugins can contain it.
+        /// The maximum nesting depth.
         limit: u8,
     },
     /// The plugin could not be built.

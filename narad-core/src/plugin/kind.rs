@@ -49,7 +49,7 @@ kinds! {
     Wake: WakeNotifier, "wake notifier";
 }
 
-/// The crate that a plugin comes from, and its version. [`origin!`](crate::origin) returns that of the calling crate.
+/// The crate that a plugin comes from, and its version. [`origin!`](crate::origin) returns it for the calling crate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Origin {

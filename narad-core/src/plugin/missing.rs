@@ -4,7 +4,7 @@ use std::{error::Error, fmt};
 
 use super::PluginError;
 
-/// The error that `decode` returns if the frame may be sound, but the codec lacks something that it needs, such as a
+/// The error that `decode` returns if the frame may be intact, but the codec lacks something that it needs, such as a
 /// key or a dictionary.
 ///
 /// The engine does not treat the frame as damaged. The read fails with [`Error::Lacking`](crate::Error::Lacking),

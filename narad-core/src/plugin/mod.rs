@@ -1,9 +1,9 @@
 //! The plugin traits, and the registry that builds a plugin from its name.
 //!
-//! A plugin decides, the engine acts. The engine asks a question, and the plugin answers it from the arguments alone.
-//! It does no I/O and takes no lock of the engine. The engine checks every answer. A plugin that keeps files, such as
+//! Plugins make decisions, and the engine carries them out. A plugin answers each call from its arguments alone. It
+//! does no I/O and takes no lock of the engine. The engine checks every answer. A plugin that keeps files, such as
 //! dictionaries, reads and writes them in a [`PluginDir`], and only in its constructor and in [`Codec::maintain`],
-//! where no message waits.
+//! which are off the message path.
 
 mod codec;
 mod context;
@@ -19,7 +19,7 @@ mod sync;
 mod unbuilt;
 mod wake;
 
-// Their former path, so that existing plugins build.
+// Re-exported at their former path, so that existing plugins still build.
 #[doc(hidden)]
 pub use crate::identity::{Incarnation, LogIdentity, PartitionId};
 pub use codec::{Codec, CodecSet, FrameContext, Sample};
@@ -28,7 +28,7 @@ pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir, PluginFiles, P
 pub use error::{PluginError, RegistryError};
 pub use kind::{Origin, Plugin, PluginKind};
 pub use missing::MissingResource;
-// Its former name, so that existing plugins build.
+// Re-exported under its former name, so that existing plugins still build.
 #[doc(hidden)]
 pub use missing::MissingResource as Lacking;
 pub use pool::Pool;

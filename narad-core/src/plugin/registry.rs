@@ -1,4 +1,4 @@
-//! The registry: from a name and a configuration to a plugin.
+//! The plugin registry: builds a plugin from its name and configuration.
 
 use std::{
     any::Any,
@@ -100,7 +100,7 @@ impl Registry {
     /// ```
     ///
     /// # Errors
-    /// `Duplicate` if the name is taken, `Name` if no plugin can have it.
+    /// `Duplicate` if the name is taken, `Name` if it is invalid.
     pub fn register<P, C>(
         &mut self,
         origin: Origin,
@@ -119,7 +119,7 @@ impl Registry {
     /// refused.
     ///
     /// # Errors
-    /// `Duplicate` if the name or the number is taken, `Name` if no plugin can have the name.
+    /// `Duplicate` if the name or the number is taken, `Name` if the name is invalid.
     pub fn codec<C: DeserializeOwned + JsonSchema>(
         &mut self,
         origin: Origin,
@@ -165,8 +165,9 @@ impl Registry {
         self.call(entry, &key.1, config, context).map_err(|error| error.of(kind, key.1))
     }
 
-    /// Builds every codec that needs no configuration, so that a log can read what any of them wrote. Add the codec
-    /// that the log writes with by [`CodecSet::insert`]: its own frames are then read with its configuration.
+    /// Builds every codec that needs no configuration, so that a log can read what any of them wrote. Use
+    /// [`CodecSet::insert`] to add the codec that the log writes with, so that its frames are read with its
+    /// configuration.
     ///
     /// A codec that cannot be built stays in the set. For each of its frames it returns
     /// [`MissingResource`](super::MissingResource) with the reason.
@@ -269,7 +270,7 @@ fn typed<C: DeserializeOwned>(config: Value) -> Result<C, BuildError> {
     })
 }
 
-/// Returns true if a plugin can have this name. It becomes the name of a directory and a label of metrics.
+/// Returns true if this is a valid plugin name. The name is used as a directory name and as a metric label.
 pub(crate) fn is_plugin_name(name: &str) -> bool {
     (1..=64).contains(&name.len())
         && name.starts_with(|first: char| first.is_ascii_lowercase() || first.is_ascii_digit())

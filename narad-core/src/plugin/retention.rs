@@ -40,7 +40,7 @@ pub struct RetentionView<'a> {
     pub segments: &'a [SegmentInfo],
     /// Consumers can read the records below this offset.
     pub high_watermark: Offset,
-    /// Up to and including this offset, consumers have settled all records and all child topics have their copies.
+    /// The offset up to which (inclusive) consumers have settled all records and all child topics have copied them.
     /// `None` if there is no such offset, or if it is not known.
     pub frontier: Option<Offset>,
     /// How many partitions the topic has, at least 1. It is 1 for a log without a topic. A policy that bounds the whole
@@ -71,9 +71,9 @@ impl<'a> RetentionView<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RetentionDecision {
-    /// How many of the oldest segments to delete. A number above that of the segments means all of them.
+    /// How many of the oldest segments to delete. A number above the segment count deletes all of them.
     pub expire: usize,
-    /// The reason, as a label of metrics. Use one of a few fixed words.
+    /// The reason, used as a metric label. Use one of a few fixed words.
     pub reason: &'static str,
 }
 
@@ -87,7 +87,7 @@ impl RetentionDecision {
     }
 }
 
-/// Decides which of the oldest segments a sweep deletes, and for how long a segment takes new records.
+/// Decides which of the oldest segments a sweep deletes, and for how long a segment accepts new records.
 ///
 /// # Contract
 /// 1. `decide` depends only on its argument and the policy's configuration. The same view gives the same answer.

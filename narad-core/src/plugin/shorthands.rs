@@ -1,5 +1,5 @@
-//! A method for each kind of plugin in front of the generic ones. It fixes the kind, so that a closure can return
-//! `Ok(Arc::new(Mine))`. A new kind needs none.
+//! Per-kind shorthands for the registry's generic methods. They fix the plugin kind, so that a closure can return
+//! `Ok(Arc::new(Mine))`. A new kind does not need any.
 
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl Registry {
 }
 
 impl PluginContext<'_> {
-    /// Builds a codec as a part of the plugin that is being built.
+    /// Builds a codec nested inside the plugin being built.
     ///
     /// # Errors
     /// As [`build`](Self::build).
@@ -116,7 +116,7 @@ impl PluginContext<'_> {
         self.build(spec)
     }
 
-    /// Builds a retention policy as a part of the plugin that is being built.
+    /// Builds a retention policy nested inside the plugin being built.
     ///
     /// # Errors
     /// As [`build`](Self::build).
@@ -124,7 +124,7 @@ impl PluginContext<'_> {
         self.build(spec)
     }
 
-    /// Builds a sync policy as a part of the plugin that is being built.
+    /// Builds a sync policy nested inside the plugin being built.
     ///
     /// # Errors
     /// As [`build`](Self::build).
@@ -132,7 +132,7 @@ impl PluginContext<'_> {
         self.build(spec)
     }
 
-    /// Builds a wake notifier as a part of the plugin that is being built.
+    /// Builds a wake notifier nested inside the plugin being built.
     ///
     /// # Errors
     /// As [`build`](Self::build).

@@ -27,7 +27,7 @@ impl Unsynced {
 pub enum SyncDecision {
     /// Sync now.
     Now,
-    /// Sync after this time, counted from now. The engine asks the policy again if more is written before.
+    /// Sync after this time, counted from now. The engine asks the policy again if more is written in the meantime.
     Within(Duration),
     /// Do not sync. The engine asks the policy again at the next write. It always syncs when it seals a segment or
     /// closes the log.
@@ -38,7 +38,7 @@ pub enum SyncDecision {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Synced {
-    /// The records that it made durable. Their age is that at the start of the sync.
+    /// The records that it made durable. Their age is measured at the start of the sync.
     pub what: Unsynced,
     /// How long the fsync took.
     pub took: Duration,

@@ -1,4 +1,4 @@
-//! Takes the place of a registered codec that could not be built, in a set of readable codecs.
+//! A placeholder, in a set of readable codecs, for a registered codec that could not be built.
 //!
 //! Without it, the frames of that codec would count as unreadable. Consumers would skip them, only because a setting
 //! or a file descriptor was missing.

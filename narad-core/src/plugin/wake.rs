@@ -1,4 +1,4 @@
-//! `WakeNotifier`: hears when a log may have records to deliver.
+//! `WakeNotifier`: a plugin that is called when a log may have records to deliver.
 
 use std::{any::Any, fmt::Debug};
 
@@ -16,7 +16,7 @@ pub enum WakeReason {
     Closed,
 }
 
-/// Hears when a log may have records to deliver.
+/// Receives a notification when a log may have records to deliver.
 ///
 /// # Contract
 /// 1. The engine calls `wake` for each notification, in order, and holds no lock of the log. It uses a thread that all
@@ -56,8 +56,8 @@ pub trait WakeNotifier: Any + Debug + Send + Sync + 'static {
     /// Tells the notifier that `log` may have records to deliver.
     fn wake(&self, log: &LogIdentity, reason: WakeReason);
 
-    /// Returns true if `wake` is so fast that a commit can call it, for example because it only sets a flag and wakes
-    /// a task. Consumers then hear of a record one thread switch earlier. The engine calls such a notifier for each
+    /// Returns true if `wake` is so fast that a commit can call it, for example because it only sets a flag and wakes a
+    /// task. Consumers then learn of a record one thread switch earlier. The engine calls such a notifier for each
     /// notification, from several threads at once, and commits wait for it. The answer never changes.
     fn is_prompt(&self) -> bool {
         false

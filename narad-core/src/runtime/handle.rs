@@ -26,9 +26,9 @@ pub struct Runtime(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     disk: Arc<dyn Disk>,
-    /// `disk`, as the type that can ask for descriptors.
+    /// `disk` with its concrete type, which can ask holders to close descriptors.
     descriptors: Arc<RetryingDisk>,
-    /// The disk below, as the type that can take a snapshot.
+    /// The wrapped disk with its concrete type, which can take snapshots.
     snapshots: Arc<SnapshotDisk>,
     read_throttle: Arc<ReadThrottle>,
     reclaimer: Reclaimer,
@@ -109,8 +109,8 @@ impl Runtime {
     }
 
     /// Runs blocking work on the pool. `group`, for example a topic's name, limits how many workers the work can take.
-    /// The work runs to its end even if the future is dropped, and belongs to the caller's span. A panic in it
-    /// continues in the future.
+    /// The work runs to its end even if the future is dropped, and belongs to the caller's span. A panic in the work is
+    /// propagated to the task that awaits the future.
     pub fn run_blocking<T, W>(&self, group: &str, work: W) -> impl Future<Output = T> + Send + use<T, W>
     where
         T: Send + 'static,
@@ -156,9 +156,9 @@ impl Runtime {
         self.0.timer.cancel(entry);
     }
 
-    /// Calls `notifier`, in order. Equal announcements that still wait are merged. The call happens in this thread if
-    /// the notifier is prompt, and otherwise on the runtime's own thread. For notifiers that forward announcements to
-    /// others.
+    /// Delivers a notification to `notifier`, in order. Identical pending notifications are merged. The call happens in
+    /// this thread if the notifier is prompt, and otherwise on the runtime's own thread. Use it in a notifier that
+    /// forwards notifications to others.
     pub fn announce(&self, notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
         self.0.notifications.announce(notifier, log, reason);
     }

@@ -47,7 +47,7 @@ impl Notifications {
         Self { shared: Arc::default(), threaded }
     }
 
-    /// Calls `notifier`. If an equal announcement still waits, this one is merged into it.
+    /// Calls `notifier`. If an identical notification is still queued, this one is merged into it.
     pub(crate) fn announce(&self, notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
         if !self.threaded || notifier.is_prompt() {
             return call(notifier, log, reason);

@@ -15,7 +15,7 @@ pub struct RuntimeOptions {
     pub disk: Arc<dyn Disk>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Threads for blocking file I/O, at most. They start when there is work.
+    /// The maximum number of threads for blocking file I/O. They start when there is work.
     pub workers: usize,
     /// Bytes of decoded frames kept in memory.
     pub cache_bytes: usize,

@@ -28,8 +28,8 @@ struct State {
     ready: VecDeque<(Arc<str>, Job)>,
     groups: HashMap<Arc<str>, Group>,
     started: usize,
-    /// The workers that wait for a job, the most recent one on top. It gets the next job, so that under a light load
-    /// few threads do all the work, with warm caches. A worker that is woken is removed from the list.
+    /// The idle workers, as a stack. The most recently idle one gets the next job, so that under a light load few
+    /// threads do all the work, with warm caches. A worker that is woken is removed from the list.
     idle: Vec<Arc<Condvar>>,
     ended: bool,
 }
@@ -106,7 +106,7 @@ impl Shared {
             } else {
                 state.idle.push(Arc::clone(&woken));
                 woken.wait(&mut state);
-                // It woke by itself if it is still in the list.
+                // A worker that is still in the list was not woken for a job.
                 state.idle.retain(|idle| !Arc::ptr_eq(idle, &woken));
             }
         }
@@ -171,7 +171,8 @@ mod tests {
         let group = |name: &str| -> Arc<str> { name.into() };
         for round in 0..200 {
             let (done, finished) = mpsc::channel();
-            // One worker is idle again, or about to be. If the first job gets it, that job needs the second one to end.
+            // One worker is idle again, or about to be. If the first job gets it, that job blocks until the second one
+            // has run.
             pool.spawn(&group("warm"), Box::new(move || done.send(()).unwrap()));
             finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap();
             let (second, first) = mpsc::channel();

@@ -1,4 +1,4 @@
-//! A value that another thread will deliver. It is awaited as a future, on any executor.
+//! A one-shot channel: one thread delivers a value, and a future on any executor awaits it.
 
 use std::{
     future::Future,

@@ -11,7 +11,7 @@ use crate::{
     sync::{Condvar, Mutex, thread},
 };
 
-/// An entry of the timer, with which it can be cancelled.
+/// A handle that cancels a scheduled call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerEntry {
     /// When the call is due, in monotonic time.
@@ -19,7 +19,7 @@ pub(crate) struct TimerEntry {
     number: u64,
 }
 
-/// Can be called by the timer.
+/// A callback that the timer runs.
 pub(crate) trait Due: Send + Sync {
     /// Called when the time has come, on the timer's thread. Must pass its work to the pool.
     fn due(self: Arc<Self>);

@@ -1,30 +1,29 @@
-//! Finds the frames that belong to a file, according to their offsets.
+//! After damage, selects the frames that belong to a segment: the best-scoring series with ascending offsets.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use crate::format::Offset;
 
-/// Added to a frame's worth if it continues the previous frame.
+/// The bonus score of a frame that continues the previous frame.
 const CONTINUES: u64 = 40;
 
 /// A frame that may belong to a series.
 #[derive(Debug, Clone)]
 pub(super) struct Candidate {
     pub(super) offsets: Range<Offset>,
-    /// The points for the evidence that it belongs to the file.
+    /// The score: how strong the evidence is that the frame belongs to the file.
     pub(super) worth: u64,
     /// True if it continues the previous frame: neither a byte nor an offset lies between them.
     pub(super) continues: bool,
 }
 
-/// Returns the indices of the best series of frames whose offsets ascend from `from` on: the one with the highest total
-/// worth. A frame that continues the previous one of the series is worth [`CONTINUES`] more.
+/// Returns the indices of the highest-scoring series of frames whose offsets ascend, starting at or above `from`. A
+/// frame that continues the previous one of the series scores [`CONTINUES`] more.
 ///
-/// `frames` are in the order of the file. If two series have the same worth, the later one wins, and the one that leaves
-/// out fewer offsets.
+/// `frames` are in file order. Ties favour the later series, and the one that skips fewer offsets.
 pub(super) fn best_ascending(frames: &[Candidate], from: Offset) -> Vec<usize> {
     let mut next = vec![None; frames.len()];
-    // The best series found so far, by their first offset. A higher first offset means a lower worth.
+    // The best series found so far, by their first offset. A higher first offset means a lower score.
     let mut series = BTreeMap::<Offset, (u64, usize)>::new();
     let best_from = |series: &BTreeMap<Offset, (u64, usize)>, offset: Offset| {
         series.range(offset..).next().map(|(_, &found)| found)

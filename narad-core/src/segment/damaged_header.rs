@@ -1,4 +1,4 @@
-//! The header of a damaged frame, and which of its fields can be trusted.
+//! Parses the header of a damaged frame and checks which of its fields can be trusted.
 //!
 //! Any of its bytes may be damaged. If the checksum matches after one correction, the header is proven. Otherwise its
 //! fields are only claims, which the caller compares with the intact frames around it.
@@ -9,7 +9,7 @@ use crate::format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offse
 
 /// Bytes of the header that its checksum covers.
 const FIELDS: usize = 21;
-/// Those of them that precede the stored length.
+/// The number of checksummed bytes before the stored length.
 const FIELDS_BUT_LENGTH: usize = 17;
 
 /// A header as read from the file.
@@ -66,7 +66,7 @@ impl DamagedHeader {
         self.stored().map(|stored| HEADER_LEN + stored)
     }
 
-    /// Returns the length of the whole frame if its uncompressed length is also the stored one.
+    /// Returns the length of the whole frame, assuming that the stored length equals the uncompressed length.
     pub(super) fn frame_len_by_uncompressed(&self) -> Option<usize> {
         self.uncompressed().map(|len| HEADER_LEN + len)
     }
@@ -84,7 +84,7 @@ impl DamagedHeader {
         Some(header)
     }
 
-    /// Returns this header, with a count of 1 if its own is out of range. `None` if another field is.
+    /// Returns this header, with a count of 1 if its own is out of range. `None` if another field is out of range.
     pub(super) fn with_valid_count(&self) -> Option<FrameHeader> {
         let mut header = *self;
         if self.count().is_none() {
@@ -135,7 +135,7 @@ fn length(field: [u8; 4]) -> Option<usize> {
 }
 
 /// The effect of changing one byte before the stored length on the checksum of the fields. A CRC is linear, so the
-/// effect does not depend on the other bytes. Ascending.
+/// effect does not depend on the other bytes. Sorted in ascending order.
 static ONE_BYTE: LazyLock<Vec<u32>> = LazyLock::new(|| {
     let zeros = [0; FIELDS];
     let changed = (0..FIELDS_BUT_LENGTH).flat_map(|at| (1..=u8::MAX).map(move |value| (at, value)));

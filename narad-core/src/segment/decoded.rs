@@ -98,7 +98,7 @@ impl DecodedFrame {
         self.raw.len()
     }
 
-    /// Starts a join of several frames with this one, and reserves `room` bytes.
+    /// Starts joining several frames, with this one first. Reserves `room` bytes.
     pub(super) fn begin(self, room: usize) -> Joined {
         let mut raw = Vec::with_capacity(room);
         raw.extend_from_slice(&self.raw);

@@ -11,10 +11,10 @@ use crate::{
     plugin::{Codec, FrameContext, PluginError},
 };
 
-/// The codec's output is too large for one frame: the caller must split the records.
+/// Why a frame could not be encoded.
 #[derive(Debug)]
 pub(crate) enum EncodeError {
-    /// More stored bytes than a frame allows.
+    /// The codec's output is too large for one frame: the caller must split the records.
     TooLarge,
     /// The codec failed.
     Failed(Error),
@@ -76,9 +76,9 @@ fn encode_at(
     Ok(header)
 }
 
-/// Returns true if a scan could find a frame in the stored bytes after their own header is lost: they contain a valid
-/// header, or the beginning of one that the next frame may complete. Ignores offsets, because which offsets would fit
-/// depends on how many earlier frames are lost too.
+/// Returns true if a scan could mistake part of `stored` for a frame, should the real header be lost. That is the case
+/// if it contains a valid header, or the start of one that the next frame may complete. Offsets are ignored, because
+/// the plausible ones depend on how many earlier frames are lost too.
 pub(crate) fn may_hold_frame(stored: &[u8]) -> bool {
     memmem::find_iter(stored, &FRAME_MAGIC).any(|at| {
         let header = stored.get(at..).and_then(<[u8]>::first_chunk).map(FrameHeader::decode);

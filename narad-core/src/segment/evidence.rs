@@ -1,11 +1,11 @@
-//! An index of the intact frames that follow a damaged place in a segment file.
+//! An index of the intact frames that follow a damaged region in a segment file.
 //!
 //! After damage, a scan must find where the next real frame begins. A valid checksum does not prove that, because a
 //! message can contain the bytes of a frame. This module lists all candidates and answers questions about them.
 //! `reading.rs` uses the answers to decide which candidates belong to the log.
 //!
 //! Every query takes time that does not grow with the file, or uses a budget that is proportional to the file's length.
-//! So even a payload made to mislead costs only linear time.
+//! So even a malicious payload costs only linear time.
 
 use std::{collections::HashSet, iter};
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::format::{FRAME_MAGIC, FULL_RECORD_VERSION, FrameHeader, HEADER_LEN, Offset, RECORD_VERSION};
 
-/// Frames examined for one query, at most.
+/// The maximum number of frames examined for one query.
 const MAX_TRIES: usize = 64;
 /// Trailing zeros that may belong to the last record, if preallocated zeros follow it.
 const MAX_ZEROS: usize = 8;
@@ -72,7 +72,7 @@ pub(super) struct Evidence<'a> {
     pub(super) intact: Vec<Intact>,
     /// The position after the last byte that is not zero. The zeros after it may be preallocated.
     pub(super) zeros_from: usize,
-    /// Where the last frame with a valid checksum starts, even if its length or count is false.
+    /// Where the last frame with a valid checksum starts, even if its length or count is wrong.
     last_valid: Option<usize>,
     /// True if an intact frame ends where the file's data ends, and its offsets do not contradict that.
     pub(super) has_last: bool,
@@ -133,7 +133,7 @@ impl<'a> Evidence<'a> {
         found
     }
 
-    /// Returns the frame at `at`, if its fields are in range and its checksum is valid. Its length can be false.
+    /// Returns the frame at `at`, if its fields are in range and its checksum is valid. Its length can be wrong.
     fn check(&self, at: usize) -> Option<Intact> {
         let header = FrameHeader::decode(self.bytes.get(at..)?.first_chunk()?).ok()?;
         let payload = at + HEADER_LEN;
@@ -148,7 +148,7 @@ impl<'a> Evidence<'a> {
         end.and_then(|end| self.crc(header.crc_of_fields(), at + HEADER_LEN, end)) == Some(header.crc())
     }
 
-    /// Removes frames whose checksum holds, although their length or count is false.
+    /// Removes frames that have a valid checksum but a wrong length or count.
     fn remove_false_frames(&mut self) {
         let mut hops_left = self.bytes.len() / 4;
         let mut has_its_records = |frame: &Intact| {
@@ -162,7 +162,7 @@ impl<'a> Evidence<'a> {
         let mut around: Vec<Intact> = Vec::new();
         for frame in &self.intact {
             while around.pop_if(|outer| outer.end() <= frame.at).is_some() {}
-            // Frames contain or follow each other. If two overlap otherwise, the length of the first one is false.
+            // Real frames nest or follow each other. If two overlap partly, the first one has a wrong length.
             while let Some(outer) = around.pop_if(|outer| outer.end() < frame.end()) {
                 crossed.insert(outer.at);
             }
@@ -171,14 +171,14 @@ impl<'a> Evidence<'a> {
         self.intact.retain(|frame| !crossed.contains(&frame.at));
     }
 
-    /// Removes compressed frames with a false length or count. Decodes only frames that contain others, or that do not fit
-    /// what precedes or follows them. That a codec refuses a frame proves nothing alone, because the codec may be wrong.
+    /// Removes compressed frames with a wrong length or count. Decodes only frames that contain others, or that do not
+    /// fit what precedes or follows them. A decoding failure alone proves nothing, because the codec may be at fault.
     fn remove_contradicted_frames(&mut self) {
         let (mut contradicted, mut false_frames) = (HashSet::new(), HashSet::new());
         for (index, frame) in self.intact.iter().enumerate() {
             let fits = self.is_next(frame.end(), Some(frame.header.end()));
-            // A torn write may follow the last frame, so only the high watermark can contradict that one. A codec must not
-            // see a count that cannot be true.
+            // A torn write may follow the last frame, so only the high watermark can contradict that one. A codec must
+            // not see an impossible count.
             let is_last = index + 1 == self.intact.len();
             let fits = if is_last {
                 fits != Some(false) || !has_plausible_count(&frame.header)
@@ -186,7 +186,7 @@ impl<'a> Evidence<'a> {
                 fits.unwrap_or(frame.end() >= self.zeros_from)
             };
             if !fits {
-                // Either this frame is false, or the one that begins where it ends.
+                // Either this frame is invalid, or the one that begins where it ends.
                 contradicted.extend([frame.at, frame.end()]);
             }
             let has_inner = self.intact.get(index + 1).is_some_and(|next| next.at < frame.end());
@@ -199,7 +199,7 @@ impl<'a> Evidence<'a> {
             let is_false = match has_records {
                 Some(true) => false,
                 Some(false) => is_contradicted || self.decoded_end(frame.at).is_some(),
-                // The frame was not decoded. It is false only if a neighbour contradicts it and another frame starts
+                // The frame was not decoded. It is invalid only if a neighbour contradicts it and another frame starts
                 // inside it. A header that claims a newer format is probably damaged, so there the contradiction is
                 // enough.
                 None => is_contradicted && (has_inner || frame.header.is_of_newer_format()),
@@ -211,8 +211,8 @@ impl<'a> Evidence<'a> {
         self.intact.retain(|frame| !false_frames.contains(&frame.at));
     }
 
-    /// Returns where the payload of the compressed frame at `at` ends, according to its codec. Tries the stated end first, then
-    /// the starts of the next intact frames.
+    /// Returns where the payload of the compressed frame at `at` ends, according to its codec. Tries the stated end
+    /// first, then the starts of the next intact frames.
     pub(super) fn decoded_end(&self, at: usize) -> Option<usize> {
         let header = DamagedHeader::at(self.bytes, at)?.with_valid_count()?;
         let trial = self.trial.as_ref().filter(|_| !header.is_uncompressed())?;
@@ -393,7 +393,7 @@ impl<'a> Evidence<'a> {
 
 /// Returns the bytes without the zeros at their end.
 pub(super) fn without_zeros(bytes: &[u8]) -> &[u8] {
-    // Preallocated zeros are many. Whole chunks are compared at once.
+    // There can be many preallocated zeros, so compare whole chunks at once.
     let is_zero = |chunk: &&[u8]| chunk.iter().fold(0, |all, &byte| all | byte) == 0;
     let zeros: usize = bytes.rchunks(256).take_while(is_zero).map(<[u8]>::len).sum();
     let rest = bytes.get(..bytes.len() - zeros).unwrap_or_default();
@@ -401,8 +401,8 @@ pub(super) fn without_zeros(bytes: &[u8]) -> &[u8] {
     rest.get(..len).unwrap_or_default()
 }
 
-/// Returns true if the payload of a frame of codec 0 consists of as many records as its header states. Other payloads are
-/// not read.
+/// Returns true if the payload of a frame of codec 0 consists of as many records as its header states. Other payloads
+/// are not read.
 pub(super) fn has_its_records(header: &FrameHeader, mut payload: &[u8], hops_left: &mut usize) -> bool {
     if !header.is_uncompressed() {
         return true;

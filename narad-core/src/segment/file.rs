@@ -111,7 +111,7 @@ impl Segment {
         self.len.load(Ordering::Acquire)
     }
 
-    /// Returns the place after everything that is known to be in the segment.
+    /// Returns the position and offset at which the segment's known content ends.
     pub(crate) fn place(&self) -> Place {
         self.nav.lock().index.place()
     }
@@ -268,9 +268,8 @@ impl Segment {
         self.walk_for(offset, context, &file, len).map_err(io)
     }
 
-    /// Reads the frame that begins at `offset` if the index of a sealed segment ends exactly there, and adds the frame
-    /// to the index. So a consumer that reads from start to end builds the index on the way, and no byte is read twice.
-    /// `None` in all other cases.
+    /// Reads the frame at `offset` and indexes it, if a sealed segment's index ends exactly there. Returns `None`
+    /// otherwise. So a sequential consumer builds the index as it goes, and no byte is read twice.
     fn read_on(
         &self,
         offset: Offset,
@@ -438,7 +437,7 @@ pub(crate) fn is_written(file: &dyn File, pos: u64, header: &FrameHeader) -> io:
     verify::is_written(file, pos, header)
 }
 
-/// Returns true if the next frame has offsets that the frames before it claim too.
+/// Returns true if the next frame's offsets overlap those of the frames before it.
 fn is_contradicted(window: &mut ReadWindow, after: Place, len: u64) -> io::Result<bool> {
     let header = window.get(len, after.pos, HEADER_LEN)?;
     let next = header.first_chunk().and_then(|bytes| FrameHeader::decode(bytes).ok());

@@ -1,7 +1,7 @@
-//! Finds the frames of a file after its first damaged place.
+//! Finds the real frames of a segment file after the first damage.
 //!
-//! The rule is "Where the next frame is" in docs/format.md. A damaged frame is trusted as little as possible: its header
-//! can only show which bytes are its payload.
+//! The rule is "Where the next frame is" in docs/format.md. A damaged frame is trusted as little as possible: its
+//! header can only show which bytes are its payload.
 //!
 //! Works on the rest of the file in memory. Time and memory are linear in its length, whatever the content. If the file
 //! consists of the smallest possible frames, the tables take several times its size.
@@ -41,22 +41,22 @@ impl Bounds {
     }
 }
 
-/// Records to assume for each byte of a file, at most. Records are small, and similar ones compress well.
+/// The assumed maximum number of records per byte of a file. Records are small, and similar ones compress well.
 pub(crate) const MAX_RECORDS_PER_BYTE: u64 = 1 << 10;
 
-/// Points for the evidence that an intact frame belongs to the file, not to a payload. The series with the highest total
-/// is served. The values were tuned by damaging millions of files: the whole frames in one payload are together worth less
-/// than a frame that leads to the end of the file.
+/// Scores for the evidence that an intact frame belongs to the file and is not part of a payload. The series with the
+/// highest total is served. The values were tuned by damaging millions of files: all frames embedded in one payload
+/// together score less than a frame that leads to the end of the file.
 mod worth {
-    /// Everything before it was read, up to its first byte.
+    /// Every byte before the frame is accounted for.
     pub(super) const LED_TO: u64 = LEADS_TO_END + 10;
     /// The frames that follow it lead to the end of the file.
     pub(super) const LEADS_TO_END: u64 = 1 << 32;
-    /// They lead to a damaged frame with the next offset.
+    /// The frames that follow it lead to a damaged frame with the next offset.
     pub(super) const LEADS_ON: u64 = 160;
-    /// They lead to bytes that can be the rest of a damaged frame.
+    /// The frames that follow it lead to bytes that can be the rest of a damaged frame.
     pub(super) const LEADS_TO_DAMAGE: u64 = 150;
-    /// Nothing but its checksum.
+    /// The only evidence is its checksum.
     pub(super) const ALONE: u64 = 2;
     /// Added if the frame ends the file and its last offset matches the high watermark.
     pub(super) const ENDS_FILE: u64 = 80;
@@ -66,7 +66,7 @@ mod worth {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FileFrame {
     pub(super) frame: Intact,
-    /// The sum of its points, see [`worth`].
+    /// Its total score, see [`worth`].
     worth: u64,
     /// True if its offsets fit its position.
     pub(super) belongs: bool,
@@ -86,13 +86,13 @@ impl FileFrame {
 pub(super) struct Reading {
     /// The intact frames in order, without those inside payloads.
     pub(super) frames: Vec<FileFrame>,
-    /// True if a frame with a valid checksum starts after the last one in `frames`. It may be the payload of an unfinished
-    /// write.
+    /// True if a frame with a valid checksum starts after the last one in `frames`. It may be the payload of an
+    /// unfinished write.
     pub(super) hides_frames: bool,
 }
 
 /// Reads the rest of a file. `bytes` starts where a frame starts, and `expected` is the offset after everything before
-/// it. `trial` decodes frames whose header may be false.
+/// it. `trial` decodes frames whose header may be wrong.
 pub(super) fn read<'a>(
     bytes: &'a [u8],
     expected: Offset,
@@ -101,11 +101,11 @@ pub(super) fn read<'a>(
 ) -> Reading {
     let mut evidence = Evidence::new(bytes, expected, bounds, trial);
     let mut frames = find_frames(&mut evidence, expected, bounds.committed);
-    // A higher offset than this cannot be true: the bytes up to the end of the frame are too few for so many records.
+    // Higher offsets are impossible: that many records do not fit in the bytes up to the end of the frame.
     let most =
         |frame: &Intact| expected.saturating_add((frame.end() as u64).saturating_mul(MAX_RECORDS_PER_BYTE));
-    // Records above the high watermark directly follow those below it. After a damaged frame whose end nothing shows, they
-    // cannot be told from its payload.
+    // Records above the high watermark directly follow those below it. After a damaged frame whose end is unknown, they
+    // cannot be distinguished from its payload.
     let is_beyond = |header: &FrameHeader| bounds.committed > Offset::ZERO && header.end() > bounds.committed;
     let (mut possible, mut candidates) = (Vec::new(), Vec::new());
     let (mut end, mut due, mut start) = (0, expected, expected);
@@ -127,7 +127,7 @@ pub(super) fn read<'a>(
         }
         let ends_file = frame.end() >= evidence.zeros_from && header.end() == bounds.committed;
         let worth = found.worth + if ends_file { worth::ENDS_FILE } else { 0 };
-        // A frame with no evidence but its checksum continues nothing.
+        // A frame whose only evidence is its checksum gets no bonus for continuing the previous one.
         let continues = continues && worth > worth::ALONE;
         candidates.push(Candidate { offsets: header.base..header.end(), worth, continues });
         possible.push(found);
@@ -171,8 +171,8 @@ fn find_frames(evidence: &mut Evidence<'_>, mut due: Offset, committed: Offset) 
     frames
 }
 
-/// Returns where the damaged frame at `at` ends; the bytes before that are its payload. `None` if nothing shows the
-/// end.
+/// Returns where the damaged frame at `at` ends; the bytes before that are its payload. `None` if the end cannot be
+/// determined.
 fn end_of_damaged(evidence: &mut Evidence<'_>, at: usize, due: Offset, committed: Offset) -> Option<usize> {
     let header = DamagedHeader::at(evidence.bytes, at)?;
     let has_valid_checksum = evidence.has_valid_checksum(at, &header);
@@ -180,7 +180,7 @@ fn end_of_damaged(evidence: &mut Evidence<'_>, at: usize, due: Offset, committed
         return Some(end);
     }
     let records = evidence.end_of_records(at, due);
-    // The header was already false when the checksum was computed. Only the payload shows where the frame ends.
+    // The header was already wrong when the checksum was computed. Only the payload shows where the frame ends.
     if has_valid_checksum && let Some(end) = records.map(|(end, _)| end).or_else(|| evidence.decoded_end(at))
     {
         return Some(end);
@@ -189,7 +189,7 @@ fn end_of_damaged(evidence: &mut Evidence<'_>, at: usize, due: Offset, committed
     if let Some(end) = end_by_other_length(evidence, at, &header, next, records.map(|(end, _)| end)) {
         return Some(end);
     }
-    // If the header is known to be false, its length counts only if the frames around it agree.
+    // If the header is known to be wrong, its length counts only if the frames around it agree.
     let is_credible = |end| {
         !has_valid_checksum
             || evidence.can_end_at(end)
@@ -203,12 +203,13 @@ fn end_of_damaged(evidence: &mut Evidence<'_>, at: usize, due: Offset, committed
         return Some(end);
     }
     if let Some(end) = stated.filter(|&end| end >= evidence.zeros_from) {
-        // A damaged length can lead there too. Then the last frame ends there as well.
+        // A damaged length can also point to the end of the data. In that case the last intact frame ends there too.
         let agrees = header.has_equal_lengths() || header.base() == Some(due);
         let is_exact =
             (end == evidence.zeros_from || end == evidence.bytes.len()) && (agrees || !evidence.has_last);
         let can_be_last = next.is_none_or(|next| next >= committed);
-        // The first write after a clean close begins at the high watermark. A frame before that cannot.
+        // The first write after a clean close begins at the high watermark. An earlier frame cannot have such a base
+        // offset.
         let is_beyond = due < committed && header.base() >= Some(committed);
         if is_exact || can_be_last && !is_beyond && is_unfinished(evidence, at, &header, due) {
             return Some(evidence.bytes.len());
@@ -228,8 +229,8 @@ fn end_of_damaged(evidence: &mut Evidence<'_>, at: usize, due: Offset, committed
     ends_at_damage(evidence, at, end, next).then_some(end)
 }
 
-/// Returns where a frame ends whose stored length is damaged, if its uncompressed length shows it. The two are equal in an
-/// uncompressed frame. `next` is the offset after it, and `records` the end of its records.
+/// Returns the end of a frame with a damaged stored length, using its uncompressed length instead. The two are equal in
+/// an uncompressed frame. `next` is the offset after the frame, and `records` the end of its records.
 fn end_by_other_length(
     evidence: &Evidence<'_>,
     at: usize,
@@ -256,8 +257,8 @@ fn ends_at_frame(evidence: &Evidence<'_>, end: usize, next: Option<Offset>) -> b
     }
 }
 
-/// Returns true if the damaged frame at `at` can end at `end`, where its header says so, although no frame is left there.
-/// `next` is the offset after it.
+/// Returns true if the damaged frame at `at` can end at `end`, as its header claims, although no intact frame starts
+/// there. `next` is the offset after it.
 fn ends_at_damage(evidence: &Evidence<'_>, at: usize, end: usize, next: Offset) -> bool {
     let leads_on = |frame: &Intact| frame.at < end && evidence.after_run(frame) != AfterRun::Other;
     let has_next = || evidence.with_base(next, at).any(|frame| frame.at <= end);
@@ -273,7 +274,7 @@ fn is_unfinished(evidence: &mut Evidence<'_>, at: usize, header: &DamagedHeader,
     is_sound && (has_records || !has_follower(evidence, at, header, due))
 }
 
-/// Returns true if the intact frames after the damaged one at `at` may be the ones that follow it.
+/// Returns true if the intact frames after the damaged one at `at` may be its real successors.
 fn has_follower(evidence: &Evidence<'_>, at: usize, header: &DamagedHeader, due: Offset) -> bool {
     let per_byte = if header.has_equal_lengths() { 1 } else { MAX_RECORDS_PER_BYTE };
     let can_follow = |frame: &Intact| {

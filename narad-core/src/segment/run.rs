@@ -15,7 +15,7 @@ const SMALL: usize = 8 << 10;
 /// Frames are joined up to about this size, in bytes.
 const JOINED: usize = 64 << 10;
 
-/// The result of a read at a position, the place after each frame, and the place after all of them.
+/// The result of reading consecutive frames, with the position after each frame and after the whole run.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) found: Found,

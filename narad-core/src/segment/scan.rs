@@ -96,7 +96,7 @@ impl<'a> Walk<'a> {
         Self { window, len, place, bounds, context: None, ahead: None, rest: None }
     }
 
-    /// Makes the walk decode compressed frames after a damaged place if their headers may be false.
+    /// Makes the walk decode compressed frames after damage if their headers may be wrong.
     pub(crate) fn decoding(self, context: ReadContext<'a>) -> Self {
         Self { context: Some(context), ..self }
     }
@@ -138,8 +138,8 @@ impl<'a> Walk<'a> {
         self.step_through_rest()
     }
 
-    /// Returns true if the frame at `pos` has the expected offsets, and the next frame continues them. If no valid frame
-    /// follows, only zeros may, and the payload must not contradict the header: see `can_be_last`.
+    /// Returns true if the frame at `pos` has the expected offsets, and the next frame continues them. If no valid
+    /// frame follows, only zeros may, and the payload must not contradict the header: see `can_be_last`.
     fn follows_well(&mut self, pos: u64, header: &FrameHeader) -> io::Result<bool> {
         let has_true_length = !header.is_uncompressed() || header.uncompressed_len == header.stored_len;
         if header.base != self.place.expected
@@ -157,7 +157,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Returns true if neither the payload of the frame at `pos` nor the high watermark gives reason to doubt its header.
+    /// Returns true if neither the payload of the frame at `pos` nor the high watermark gives reason to doubt its
+    /// header.
     fn can_be_last(&mut self, pos: u64, header: &FrameHeader) -> io::Result<bool> {
         let payload = self.window.get(pos + HEADER_LEN as u64, header.stored_len as usize)?;
         if !header.is_uncompressed() {
@@ -190,7 +191,8 @@ impl<'a> Walk<'a> {
             self.place.expected = found.frame.header.end();
             return Ok(Step::Frame { pos, header: found.frame.header });
         }
-        // No later frame belongs to the file. This one may have messages and a damaged base offset, so they count as lost.
+        // No later frame belongs to the file. This one may hold real messages under a damaged base offset, so count
+        // them as lost.
         let could_reach = || {
             let may_continue = rest.follows_frame || found.frame.header.base >= expected;
             let most = if may_continue { found.most_records() } else { 0 };

@@ -1,4 +1,4 @@
-//! Decodes compressed frames, to find those whose header is false although their checksum is valid.
+//! Trial decoding of compressed frames, to detect headers that are wrong despite a valid checksum.
 
 use std::cell::Cell;
 
@@ -18,13 +18,13 @@ const BUDGET_PER_BYTE: u64 = 8;
 /// The fixed cost of an attempt, in bytes. The stored and the uncompressed length are added.
 const ATTEMPT_COST: u64 = 64 << 10;
 
-/// Decodes frames until its budget is used up, so that a file made for it cannot take a long time.
+/// Decodes frames until its budget is used up, so that a malicious file cannot make a scan slow.
 #[derive(Debug)]
 pub(super) struct TrialDecoder<'a> {
     context: ReadContext<'a>,
     budget: Cell<u64>,
-    /// Discards what codecs log: the caller logs the damage once. All attempts share it, because tracing looks at every log
-    /// statement of the process again when one is created.
+    /// Discards what codecs log: the caller logs the damage once. All attempts share it, because creating a dispatcher
+    /// makes tracing re-evaluate every log statement in the process.
     silent: Dispatch,
 }
 
@@ -35,15 +35,15 @@ impl<'a> TrialDecoder<'a> {
         Self { context, budget, silent: Dispatch::new(NoSubscriber::new()) }
     }
 
-    /// Returns true if `stored` decodes to the records that the header states. `None` if it was not decoded: the codec or
-    /// its key is missing, or the budget is used up.
+    /// Returns true if `stored` decodes to the records that the header states. `None` if it was not decoded: the codec
+    /// or its key is missing, or the budget is used up.
     pub(super) fn has_records(&self, header: &FrameHeader, stored: &[u8]) -> Option<bool> {
         let raw = self.decode(header, stored)?;
         Some(raw.is_some_and(|raw| record_starts(&raw, header.count).is_ok()))
     }
 
-    /// Returns true if `stored` decodes to the uncompressed length that the header states. The header's count and stored
-    /// length may be false.
+    /// Returns true if `stored` decodes to the uncompressed length that the header states. The header's count and
+    /// stored length may be wrong.
     pub(super) fn is_payload(&self, header: &FrameHeader, stored: &[u8]) -> bool {
         // `undo` refuses an impossible count before it calls the codec.
         let count = if has_plausible_count(header) { header.count } else { 1 };
@@ -51,7 +51,7 @@ impl<'a> TrialDecoder<'a> {
             && matches!(self.decode(&FrameHeader { count, ..*header }, stored), Some(Some(_)))
     }
 
-    /// The outer `None` means that nothing is known, the inner one that the codec refuses the bytes.
+    /// Decodes `stored`. Returns `None` if decoding was not possible, and `Some(None)` if the codec rejects the bytes.
     fn decode(&self, header: &FrameHeader, stored: &[u8]) -> Option<Option<Bytes>> {
         let cost = ATTEMPT_COST + stored.len() as u64 + u64::from(header.uncompressed_len);
         self.budget.set(self.budget.get().checked_sub(cost)?);

@@ -23,7 +23,7 @@ pub(crate) struct Window {
     start: u64,
     buf: Vec<u8>,
     chunk: usize,
-    /// Nothing from here on is read, because it may still change.
+    /// The position at which reading stops, because later bytes may still change.
     limit: u64,
 }
 
@@ -71,7 +71,7 @@ impl Window {
     }
 }
 
-/// Which frames a read may join.
+/// Limits on which frames a read may join.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Joining {
     /// Joining stops once the frames hold this many records.

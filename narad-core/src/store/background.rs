@@ -1,5 +1,5 @@
 //! The store's background threads. One writes consumer positions, one maintains the open logs, one applies retention to
-//! the closed ones, and one shows samples to codecs. So a slow recovery or a busy codec delays neither positions nor a
+//! the closed ones, and one passes samples to codecs. So a slow recovery or a busy codec delays neither positions nor a
 //! reopening. A fifth thread touches no file and replaces threads that hang.
 //!
 //! A thread holds only a weak reference to the store, so the threads do not keep it open.
@@ -24,7 +24,7 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(60);
 const HANGS_AFTER: Duration = Duration::from_secs(60);
 /// How often to look for hung threads.
 const WATCH_INTERVAL: Duration = Duration::from_secs(15);
-/// The number of hung threads that are replaced, at most. Beyond that the disk is gone, and the log says so.
+/// The maximum number of hung threads that are replaced. Beyond that, the disk is considered dead, and this is logged.
 const MOST_REPLACED: u64 = 16;
 
 /// When the thread last showed progress.

@@ -1,5 +1,5 @@
-//! What is known of a partition whose log is closed. With it, retention finds that nothing has expired without opening
-//! the log.
+//! Cached state of a partition whose log is closed. It lets retention check for expired records without opening the
+//! log.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Retention of closed partitions. Nothing writes to them, so what is cached about their segments stays true. Only a
-//! partition with expired records is opened, swept once and closed.
+//! The cold walk: applies retention to closed partitions. Nothing writes to them, so their cached segment data stays
+//! valid. Only a partition with expired records is opened, swept once and closed.
 //!
 //! The topic's guard is held while a file is touched. If another thread has the guard, it is opening or closing a log:
 //! the walk skips the partition and comes back soon. A missing directory is not created again.

@@ -1,6 +1,6 @@
 //! Deletes a topic. One durable rename removes the topic; its files are deleted afterwards.
 //!
-//! Needs no open, works on a full disk, never follows a link, and deletes nothing that could belong to another topic.
+//! Opens no log, works on a full disk, never follows a link, and deletes nothing that could belong to another topic.
 
 use std::{path::Path, sync::atomic::Ordering};
 
@@ -34,8 +34,8 @@ impl Inner {
                     tracing::info!(topic = name, deleted = %id, %found, "the directory is another incarnation's");
                     None
                 }
-                // The entry can be anything, also a link or a file. It is kept under another name, out of the way of
-                // the next topic of this name.
+                // The entry can be anything, including a link or a file. It is kept under another name, out of the way
+                // of the next topic of this name.
                 Owner::Unmarked | Owner::Illegible => {
                     incarnation::quarantine(disk, &self.layout, name, id)?;
                     self.count_error("quarantine");

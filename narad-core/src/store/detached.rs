@@ -55,7 +55,7 @@ impl TopicSpec {
     /// codec by now. The record gets this offset.
     ///
     /// # Errors
-    /// `Lacking` and `UnknownCodec` if the record may be sound, but a key or a codec is missing. `InvalidArgument` if
+    /// `Lacking` and `UnknownCodec` if the record may be intact, but a key or a codec is missing. `InvalidArgument` if
     /// the bytes are damaged or belong elsewhere.
     pub fn decode_detached(&self, offset: Offset, stored: &Bytes) -> Result<Record> {
         let invalid = |reason: &str| Error::InvalidArgument { name: "stored", reason: reason.to_owned() };
@@ -91,8 +91,8 @@ impl TopicSpec {
         }
     }
 
-    /// The log that a detached record belongs to, for the codec. A topic has at most `u32::MAX` partitions, so none has
-    /// this number.
+    /// Returns the log identity that the codec sees for a detached record. A topic has at most `u32::MAX` partitions,
+    /// so no real partition has this number.
     fn detached(&self) -> LogIdentity {
         LogIdentity::partition(self.name.clone(), self.incarnation, PartitionId(u32::MAX))
     }

@@ -1,4 +1,4 @@
-//! A topic's directory: its guard, the incarnation that owns it, and the incarnations that are gone.
+//! Guards a topic's directory with a lock, and tracks which incarnation owns it and which ones are retired.
 //!
 //! Hold the guard to create, rename or open by path anything in the directory. File I/O under the guard blocks only
 //! callers of this topic. This module knows nothing of open logs or positions: their owner, the [`Tenant`], is told
@@ -25,7 +25,7 @@ use crate::{
     identity::{Incarnation, PartitionId},
 };
 
-/// How many retired incarnations are remembered. When one drops off the list, no caller uses it any more.
+/// How many retired incarnations are remembered. By the time one drops off the list, no caller still uses it.
 const RETIRED_KEPT: usize = 64;
 
 /// Owns an incarnation's state in memory.

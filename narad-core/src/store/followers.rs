@@ -1,5 +1,5 @@
-//! Followers: readers of a topic's logs in addition to its consumers. They are the child topics that its records are
-//! copied to, and they must not lose records that are not copied yet.
+//! Makes retention take followers into account. Followers are the child topics that a topic's records are copied to.
+//! They read its logs in addition to its consumers, and must not lose records that are not copied yet.
 //!
 //! The store copies nothing itself. It asks for the followers' positions before each sweep, so that a policy that
 //! depends on settled offsets keeps what a follower still needs. If the positions are unknown, nothing counts as

@@ -73,8 +73,8 @@ impl Store {
     /// log.
     ///
     /// # Errors
-    /// `Locked` when another process, or another store of this one, has it open. `Unusable` when one of its own
-    /// directories is something else, for example a symbolic link. `data_dir` itself may be a link.
+    /// `Locked` when another process, or another store in this process, has it open. `Unusable` when one of its own
+    /// directories is not a directory, for example a symbolic link. `data_dir` itself may be a link.
     pub fn open(runtime: &Runtime, data_dir: &Path, options: StoreOptions) -> Result<Self> {
         let (disk, layout) = (&**runtime.disk(), Layout::new(data_dir));
         let create =
@@ -123,7 +123,7 @@ impl Store {
     /// # Errors
     /// `Closed` after [`close`](Self::close); `InvalidArgument` for a partition that the topic does not have, an
     /// invalid topic name, and an incarnation that was deleted or replaced; `Missing` when the partition's
-    /// [`history`](Self::history) tells of messages that are not on disk; any error of [`Log::open`].
+    /// [`history`](Self::history) records messages that are not on disk; any error of [`Log::open`].
     pub fn log(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Log> {
         self.inner.log(spec, partition)
     }
@@ -255,7 +255,8 @@ impl Store {
 
     /// Makes sure that a new topic can use its name. A link, a file, or a directory whose marker is not a regular file
     /// is durably renamed from `topics/<name>` to `<name>.stale-0000000000000000` and kept. Every other directory
-    /// stays. Call it before the topic's metadata exist, because an existing topic's entry may lead to its data.
+    /// stays. Call it before the topic's metadata are created: for an existing topic, the entry may be a link to its
+    /// data.
     ///
     /// # Errors
     /// Fails when the entry cannot be examined or renamed. The error names its path.
@@ -323,10 +324,9 @@ impl Store {
         self.inner.record_position(spec, partition, position);
     }
 
-    /// Returns the place for files of this topic incarnation's plugins, for the
-    /// [`PluginContext`](crate::plugin::PluginContext) that they are built with. Touches no file. Calls on the place
-    /// wait while a log of the topic is being opened or closed, and fail once the incarnation was deleted or the store
-    /// closed.
+    /// Returns the file storage for the plugins of this topic incarnation, to be passed in their
+    /// [`PluginContext`](crate::plugin::PluginContext). Touches no file. Calls on it wait while a log of the topic is
+    /// being opened or closed, and fail once the incarnation was deleted or the store closed.
     pub fn plugin_place(&self, topic: &str, incarnation: Incarnation) -> Arc<dyn PluginPlace> {
         Arc::new(TopicPlugins::new(Arc::downgrade(&self.inner), topic.into(), incarnation))
     }
@@ -336,8 +336,8 @@ impl Store {
         self.inner.layout.produce_log()
     }
 
-    /// The directory of the produce log for topics that only this disk has, while a [`Replica`](crate::disk::Replica)
-    /// has the others.
+    /// The directory of the produce log for local-only topics, used when a [`Replica`](crate::disk::Replica) holds the
+    /// other topics.
     pub fn local_produce_log_dir(&self) -> PathBuf {
         self.inner.layout.local_produce_log()
     }
@@ -375,7 +375,7 @@ impl Store {
         self.inner.background.start(&self.inner)
     }
 
-    /// Closes every log, writes every position exactly, and releases the directory. Idempotent.
+    /// Closes every log, flushes every consumer position, and releases the directory. Idempotent.
     ///
     /// # Errors
     /// Returns the first failure. Everything else is closed anyway.

@@ -1,5 +1,5 @@
-//! The history of a topic's partitions. It is kept outside their directories, so that a partition whose files are gone
-//! is not mistaken for a new one.
+//! Records which offsets each partition of a topic may have used. This history is kept outside their directories, so
+//! that a partition whose files are gone is not mistaken for a new one.
 //!
 //! The owner of the metadata stores histories and passes them back at the next start. Nothing here touches a file. A
 //! history only grows, so two of them are merged by keeping the later one.

@@ -1,4 +1,4 @@
-//! The owner of a topic's directory: a marker file ties the directory to one incarnation of the topic's name.
+//! The marker file that ties a topic's directory to one incarnation of the topic.
 //!
 //! Called under the topic's guard. A directory whose marker names another incarnation is renamed, and never removed
 //! here.
@@ -58,8 +58,8 @@ pub(super) fn owner(disk: &dyn Disk, paths: &TopicPaths) -> Result<Owner> {
     }
 }
 
-/// Like [`owner`], but returns `Illegible` where that one fails with `Unusable`. For callers that move or list the
-/// entry and never open anything in it.
+/// Like [`owner`], but returns `Illegible` instead of failing with `Unusable`. For callers that move or list the entry
+/// and never open anything in it.
 pub(super) fn stated_owner(disk: &dyn Disk, paths: &TopicPaths) -> Result<Owner> {
     match owner(disk, paths) {
         Err(Error::Unusable { .. }) => Ok(Owner::Illegible),
@@ -101,7 +101,7 @@ pub(super) fn claim(
     Ok(before)
 }
 
-/// Quarantines the directory of `name` as `old`'s. It is never served.
+/// Quarantines the directory of `name`, which belongs to incarnation `old`. It is never served.
 pub(super) fn quarantine(disk: &dyn Disk, layout: &Layout, name: &str, old: Incarnation) -> Result<PathBuf> {
     let to = set_aside(disk, layout, layout.topic(name)?.dir(), layout.quarantine(name, old))?;
     tracing::error!(topic = name, incarnation = %old, to = %to.display(), "quarantined a directory");
@@ -126,8 +126,8 @@ pub(super) fn set_aside(
     Err(unusable(dir, "no free name to set it aside under"))
 }
 
-/// Marks a directory as that of the incarnation `id`, which nothing else has. A topic of the same name does not take it
-/// over by accident.
+/// Marks a directory with the incarnation `id`, which must be unused. This keeps a topic of the same name from taking
+/// the directory over by accident.
 ///
 /// # Errors
 /// The marker cannot be written.

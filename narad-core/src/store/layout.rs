@@ -103,12 +103,12 @@ impl Layout {
         TopicPaths { dir: self.topics().join(entry) }
     }
 
-    /// The possible places for the directory of another incarnation. It is kept there and never served.
+    /// Returns the candidate paths for quarantining another incarnation's directory. It is kept there and never served.
     pub(super) fn quarantine(&self, name: &str, old: Incarnation) -> impl Iterator<Item = PathBuf> {
         self.set_aside(name, STALE, old)
     }
 
-    /// The possible places for a deleted topic's directory, until its files are removed.
+    /// Returns the candidate paths for a deleted topic's directory, where it stays until its files are removed.
     pub(super) fn deleted(&self, name: &str, id: Incarnation) -> impl Iterator<Item = PathBuf> {
         self.set_aside(name, DELETED, id)
     }
@@ -129,13 +129,11 @@ pub(super) fn is_deleted_leftover(entry: &OsStr) -> bool {
     entry.to_str().is_some_and(|name| is_set_aside(name, DELETED))
 }
 
-/// What the name of a directory in `topics/` begins with while a topic is restored there. No topic can have such a
-/// name.
+/// The name prefix of a directory in `topics/` into which a topic is being restored. No topic can have such a name.
 pub const RESTORING: &str = "~restoring-";
 
-/// Returns true if a path below the data directory means something on this machine only: the lock, the generated
-/// password of the first user, what narad-bucket notes of its local copy and sets aside, topics that are being
-/// restored, and what belongs to the file system.
+/// Returns true if a path below the data directory is specific to this machine. These are the lock, the first user's
+/// generated password, narad-bucket's local state and set-aside files, topics being restored, and `lost+found`.
 pub(super) fn is_of_the_machine(path: &Path) -> bool {
     ["LOCK", "admin-password", "BUCKET", "set-aside"].iter().any(|name| path == Path::new(name))
         || path.file_name().is_some_and(|name| {
@@ -216,8 +214,8 @@ impl PartitionPaths {
         &self.dir
     }
 
-    /// The possible places for old segments that reappear after their messages were given up and the log began anew at
-    /// `start`.
+    /// Returns the candidate paths for old segments that reappear after their loss was accepted and the log restarted
+    /// at `start`.
     pub(super) fn set_aside(&self, start: Offset) -> impl Iterator<Item = PathBuf> {
         let first = self.dir.join(format!("stale-{start}"));
         let more = self.dir.clone();

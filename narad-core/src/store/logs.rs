@@ -1,4 +1,4 @@
-//! The open logs: opened on first use, queried without opening, closed together.
+//! Manages the store's open logs: opens them on first use, reports statistics without opening, and closes them all.
 //!
 //! Nothing here holds the map's lock across file I/O, or one topic's guard while waiting for another's.
 
@@ -93,7 +93,7 @@ impl Inner {
         Ok(Prepared::Closed(prepared?, mark))
     }
 
-    /// Called while the guard is held by this thread, or by one that waits for this one.
+    /// Opens a prepared partition's log. The guard must be held by this thread, or by one that waits for this thread.
     fn open_prepared(
         &self,
         topic: &Topic,
@@ -264,11 +264,11 @@ impl DescriptorHolder for Inner {
     }
 }
 
-/// The number of threads that may run and have no work.
+/// The number of unused thread slots.
 struct Idle(AtomicUsize);
 
 impl Idle {
-    /// Takes up to `wanted` of them.
+    /// Takes up to `wanted` slots, and returns how many it got.
     fn take(&self, wanted: usize) -> usize {
         let left = |idle: usize| Some(idle.saturating_sub(wanted));
         let before = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);

@@ -1,5 +1,5 @@
-//! Partitions whose files are missing. They are never served as empty. They are served again when the files are back or
-//! the loss is accepted.
+//! Handles partitions whose files are missing. They are never served as empty. They are served again when the files are
+//! back or the loss is accepted.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -94,8 +94,8 @@ impl Store {
                 .is_some_and(|topic| topic.missing.lock().contains(&partition))
     }
 
-    /// Gives up the messages of all partitions whose files are missing now, and returns these partitions. Their logs
-    /// start again at the next multiple of 2^32. The [`history`](Self::history) changes accordingly: store it before
+    /// Accepts the loss of all partitions whose files are missing now, and returns these partitions. Their logs start
+    /// again at the next multiple of 2^32. The [`history`](Self::history) changes accordingly: store it before
     /// acknowledging the acceptance. Idempotent.
     ///
     /// # Errors

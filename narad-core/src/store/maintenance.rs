@@ -1,8 +1,8 @@
-//! Codec maintenance: shows codecs a sample of recent records outside the message path, so that they can prepare
+//! Codec maintenance: gives codecs a sample of recent records outside the message path, so that they can prepare
 //! improvements for later frames.
 //!
-//! A topic without new commits costs only a look at memory. No log is opened, and only a codec that writes a file waits
-//! for a guard. A codec that fails or panics is skipped until the next time.
+//! A topic without new commits costs only an in-memory check. No log is opened, and only a codec that writes a file
+//! waits for a guard. A codec that fails or panics is skipped until the next time.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -18,9 +18,9 @@ use crate::{
     plugin::{Codec, Sample},
 };
 
-/// Records in a sample, at most.
+/// The maximum number of records in a sample.
 const SAMPLE_RECORDS: usize = 1000;
-/// Bytes of keys, payloads and headers in a sample, at most.
+/// The maximum size of the keys, payloads and headers in a sample, in bytes.
 const SAMPLE_BYTES: usize = 1 << 20;
 
 /// When codecs are called next.

@@ -29,8 +29,8 @@
 //! A topic keeps every record unless it has another retention policy. Its other settings are fields: `orders.retention
 //! = Arc::new(narad_retention::Age::new(week))`.
 //!
-//! Get the log from the store at each use, as above. The store may close a [`Log`](crate::log::Log) that is kept for longer (reads do
-//! not count as use); it then returns `Closed`.
+//! Get the log from the store at each use, as above. The store may close a [`Log`](crate::log::Log) that is kept for
+//! longer (reads do not count as use); it then returns `Closed`.
 //!
 //! Lock order, outermost first: a log's produce lock, the topic's guard, the maps. File I/O happens under the guard
 //! only, so opening or closing a log blocks callers of its own topic and no others.

@@ -82,7 +82,7 @@ impl OpenLog {
         }
     }
 
-    /// Returns the end of the log to which a position from the files is limited.
+    /// Returns the upper limit for a consumer position read from the files.
     pub(super) fn end_of_positions(&self) -> Offset {
         self.end_at_open.lock().unwrap_or_else(|| self.log.high_watermark())
     }

@@ -1,4 +1,4 @@
-//! Detects missing partition files, and starts a new log after earlier messages were given up.
+//! Detects missing partition files, and starts a new log once their loss is accepted.
 //!
 //! Called with the topic's guard held. Removes nothing: segments from before the start are moved aside.
 
@@ -35,7 +35,7 @@ fn look(disk: &dyn Disk, paths: &PartitionPaths) -> Result<Found> {
 }
 
 /// Returns false if the partition had messages that are not in its directory. An empty directory counts as missing
-/// messages: it is the mount point of a disk that is not mounted.
+/// messages: it may be the mount point of a disk that is not mounted.
 pub(super) fn is_here(disk: &dyn Disk, paths: &PartitionPaths, history: PartitionHistory) -> Result<bool> {
     if history.limit.is_none() {
         return Ok(true);
@@ -94,7 +94,7 @@ pub(super) fn begin(disk: &dyn Disk, paths: &PartitionPaths, start: Offset) -> R
 
 /// Durably leaves a file in the partition's directory, so that the directory is not empty.
 pub(super) fn leave_trace(disk: &dyn Disk, paths: &PartitionPaths) -> Result<()> {
-    // An empty `hwm` file states no watermark, and the log writes a file of that name anyway when it is closed.
+    // An empty `hwm` file holds no watermark, and the log writes a file of that name anyway when it is closed.
     let path = paths.dir().join(HWM);
     match disk.open(&path, OpenMode::CreateNew) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(Error::io("create", &path, error)),

@@ -1,5 +1,5 @@
-//! Quarantined directories: those of other incarnations, and those that came from elsewhere. They belong to no topic
-//! for now.
+//! Lists, adopts and removes quarantined directories. These come from other incarnations or from elsewhere, and
+//! currently belong to no topic.
 //!
 //! The owner of the metadata decides whether a directory is taken back or removed. Nothing here decides that a topic is
 //! gone, and a directory of unknown origin stays.
@@ -62,8 +62,8 @@ impl Store {
         self.inner.reclaim(directory)
     }
 
-    /// Gives a directory to the topic of its name: marks one without a marker, and moves a quarantined one back. Call
-    /// it before the topic's metadata exist. After a crash in between, call it again.
+    /// Assigns a directory to the topic of the same name. An unmarked directory gets a marker, and a quarantined one is
+    /// moved back. Call it before the topic's metadata are created. After a crash in between, call it again.
     ///
     /// # Errors
     /// `Unusable` when it belongs to another incarnation than `incarnation`, or when the topic already has a directory.

@@ -13,12 +13,11 @@ impl Store {
     /// Takes a snapshot of the data directory: what a `kill -9` would leave at this instant. Opened by another store,
     /// it recovers as after a crash. It has everything that was committed before this call.
     ///
-    /// Changes of the disk wait until the names of all files are listed. Afterwards they go on while the snapshot is
-    /// read. Blocks.
+    /// Disk changes are blocked until all files are listed, and resume while the snapshot is read. Blocking.
     ///
     /// # Errors
-    /// `Closed`; `Io` with `ResourceBusy` while another snapshot is read, with `TimedOut` if a change takes too long, and with any
-    /// error of listing the directory.
+    /// `Closed`; `Io` with `ResourceBusy` while another snapshot is read, with `TimedOut` if a change takes too long,
+    /// and with any error of listing the directory.
     pub fn snapshot(&self) -> Result<Snapshot> {
         self.inner.check_open()?;
         let root = self.inner.layout.root();
@@ -29,8 +28,8 @@ impl Store {
     }
 }
 
-/// Marks the segments that never change again: those before another one with frames. The writer cuts a segment for the
-/// last time before it writes to the next one.
+/// Marks the segments that never change again: those followed by a segment that has frames. The writer cuts a segment
+/// for the last time before it writes to the next one.
 fn mark_sealed(files: &mut [SnapshotFile]) {
     let mut with_frames: Option<PathBuf> = None;
     // The files of a directory follow each other, in the order of their names.

@@ -66,7 +66,7 @@ pub struct TopicSpec {
     pub retention: Arc<dyn RetentionPolicy>,
     /// When to sync records that are appended without a commit.
     pub sync: Arc<dyn SyncPolicy>,
-    /// Called for every announcement of the topic's logs.
+    /// Called when one of the topic's logs may have records to deliver: after a commit, a call to `wake`, or a close.
     pub wake: Arc<dyn WakeNotifier>,
     /// The size at which a segment is full, in bytes.
     pub segment_bytes: u64,
@@ -135,7 +135,7 @@ pub struct PartitionStats {
     pub oldest: Offset,
     /// The offset of the next record; `None` if the log would have to be opened to find it.
     pub next: Option<Offset>,
-    /// The exclusive upper bound of what can be read; `None` when the files of a closed partition do not state it.
+    /// The exclusive upper bound of what can be read; `None` when the files of a closed partition do not record it.
     pub high_watermark: Option<Offset>,
     /// Bytes of all segment files.
     pub bytes: u64,
@@ -216,7 +216,7 @@ pub struct OpenFailure {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Ailment {
-    /// An fsync failed. The log serves reads, and the store retries to reopen it.
+    /// An fsync failed. The log serves reads, and the store keeps trying to reopen it.
     Poisoned(Error),
     /// A commit has run for this long: the disk hangs.
     Hangs(Duration),

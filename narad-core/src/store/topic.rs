@@ -48,7 +48,7 @@ struct Settings {
     codec: Changes<(Arc<dyn Codec>, CodecSet)>,
 }
 
-/// Counts the changes to a setting, and keeps its last value.
+/// A setting's latest value, and how often it has changed.
 #[derive(Debug)]
 struct Changes<T> {
     count: u64,
@@ -183,7 +183,7 @@ impl Topic {
             let (policy, codec) =
                 (settings.retention.since(mark.retention), settings.codec.since(mark.codec));
             let mut spec = spec.clone();
-            // Partitions are only ever added, so a caller with fewer has an older state of the topic.
+            // Partitions are only ever added, so a spec with fewer partitions is out of date.
             let before = settings.spec.as_ref().filter(|before| before.incarnation == spec.incarnation);
             let before = before.map(|before| before.partitions);
             spec.partitions = before.unwrap_or(0).max(spec.partitions);
@@ -246,7 +246,7 @@ fn set_codec(open: &OpenLog, codec: &Arc<dyn Codec>, readable: &CodecSet) {
 }
 
 impl Tenant for Topic {
-    /// Also prevents the incarnation's logs from being opened again.
+    /// Retires the incarnation, which also prevents its logs from being opened again.
     fn retire(&self, id: Incarnation) {
         self.directory.retire(id);
         self.consumers.retire(id);

@@ -1,4 +1,4 @@
-//! The topics that were used since the store was opened. Every request looks one up here.
+//! The map of all topics used since the store was opened. Every request looks one up here.
 //!
 //! No reference into the map leaves this file, so no caller can hold its lock.
 

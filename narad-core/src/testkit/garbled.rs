@@ -1,4 +1,4 @@
-//! A disk that stores changed bytes and transfers one byte per call.
+//! A test disk that scrambles the stored bytes and transfers one byte per call.
 //!
 //! It exposes two mistakes at once: code that bypasses `Disk` reads nonsense, and code that treats a short read or
 //! write as complete loses bytes.
@@ -108,7 +108,7 @@ impl File for GarbledFile {
         self.0.sync_data()
     }
 
-    /// Bytes that a longer length adds must read as zeros, so the garbled form of zero is stored there.
+    /// Bytes added by extending the file must read as zeros, so the garbled form of zero is stored there.
     fn set_len(&self, len: u64) -> io::Result<()> {
         let old = self.0.len()?;
         self.0.set_len(len)?;

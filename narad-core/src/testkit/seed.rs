@@ -1,4 +1,4 @@
-//! The seed of a test's random values, with which a failed run can be repeated.
+//! The random seed of a test run. Set it to reproduce a failure.
 
 /// The environment variable with the seed of the run to repeat.
 const VARIABLE: &str = "NARAD_SEED";

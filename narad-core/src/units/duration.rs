@@ -1,4 +1,4 @@
-//! Durations in readable form: `500ms`, `10s`, `1m30s`, `1.5s`, `7d`, `0`. Used in settings, requests and commands.
+//! Parses and formats durations: `500ms`, `10s`, `1m30s`, `1.5s`, `7d`, `0`. Used in settings, requests and commands.
 //!
 //! Pure functions that accept any text.
 
@@ -85,7 +85,7 @@ fn leading_part(text: &str) -> Result<(u64, &str), DurationError> {
     Ok((nanos.checked_add(fraction_of(fraction, unit)).ok_or(DurationError::TooLong)?, after))
 }
 
-/// Returns the fraction of `unit` that the decimals state, rounded down. Decimals below a nanosecond are ignored.
+/// Returns `0.<decimals>` times `unit`, rounded down. Decimals below a nanosecond are ignored.
 fn fraction_of(decimals: &str, unit: u64) -> u64 {
     let (mut sum, mut place) = (0, unit);
     for digit in decimals.bytes() {

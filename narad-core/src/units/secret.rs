@@ -1,4 +1,4 @@
-//! Secret text. It cannot be printed or logged.
+//! A wrapper that keeps passwords from being printed or logged.
 
 use std::fmt;
 
@@ -7,8 +7,8 @@ use zeroize::Zeroizing;
 /// The maximum length of a password in bytes. The minimum is 1.
 pub const MAX_PASSWORD_BYTES: usize = 72;
 
-/// A password, from its input to the place where it is hashed or sent. `Debug` does not show it, and its memory is
-/// overwritten when it is dropped.
+/// Holds a password from input until it is hashed or sent. `Debug` does not show it, and its memory is overwritten when
+/// it is dropped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<Vec<u8>>);
 

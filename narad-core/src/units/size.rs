@@ -1,4 +1,4 @@
-//! Sizes in readable form: `512`, `64KiB`, `1.5MiB`, `1GB`.
+//! Parses human-readable sizes: `512`, `64KiB`, `1.5MiB`, `1GB`.
 //!
 //! Pure functions that accept any text.
 

@@ -1,4 +1,4 @@
-//! A disk of which a snapshot can be taken.
+//! A `Disk` wrapper that supports point-in-time snapshots of a directory.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -15,24 +15,23 @@ use crate::{
     sync::RwLock,
 };
 
-/// How long a snapshot waits for running changes. New changes wait meanwhile, so a disk that hangs must not block them
-/// for longer.
+/// How long a snapshot waits for disk changes in progress. New changes are blocked meanwhile, so this limits the stall
+/// if the disk hangs.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// A disk of which a snapshot can be taken.
+/// A `Disk` wrapper that supports snapshots.
 #[derive(Debug)]
 pub(crate) struct SnapshotDisk {
     disk: Arc<dyn Disk>,
     latest: Arc<CurrentSnapshot>,
 }
 
-/// The last snapshot. Each change of the disk holds the lock for reading, so no change is under way while it is held
-/// for writing.
+/// The most recent snapshot. Every disk change holds the read lock, so holding the write lock excludes all changes.
 #[derive(Debug, Default)]
 pub(super) struct CurrentSnapshot(RwLock<Option<Arc<SnapshotState>>>);
 
 impl CurrentSnapshot {
-    /// Changes the disk. If there is a snapshot, `keep` first keeps what it needs.
+    /// Runs `work`, which modifies the disk. If a snapshot is active, `keep` first saves the data that it needs.
     pub(super) fn change<T>(
         &self,
         keep: impl FnOnce(&SnapshotState),
@@ -42,7 +41,7 @@ impl CurrentSnapshot {
         let Some(taken) = active(&latest) else { return work() };
         keep(taken);
         match work() {
-            // The snapshot may keep the files whose removal was to make room.
+            // The snapshot may be holding deleted files open, which keeps their space in use.
             Err(error) if is_disk_full(&error) => {
                 taken.give_up("the disk is full");
                 work()
@@ -51,7 +50,7 @@ impl CurrentSnapshot {
         }
     }
 
-    /// Returns true if the snapshot needs the content of a file that has no name any more.
+    /// Returns true if the snapshot needs the content of an unlinked file.
     pub(super) fn needs(&self, file: &dyn File) -> bool {
         let latest = self.0.read();
         active(&latest).is_some_and(|taken| taken.needs(file))
@@ -68,8 +67,8 @@ impl SnapshotDisk {
         Self { disk, latest: Arc::default() }
     }
 
-    /// Takes a snapshot of what is in `dir`, without the paths that `skips` selects. They are relative to `dir`. All
-    /// changes of the disk wait while the names and lengths of the files are read.
+    /// Takes a snapshot of `dir`, except the paths (relative to `dir`) for which `skips` returns true. All disk changes
+    /// are blocked while the names and lengths of the files are read.
     ///
     /// # Errors
     /// `ResourceBusy` while another snapshot is read; `TimedOut` if a change takes too long, so try again;
@@ -81,8 +80,8 @@ impl SnapshotDisk {
         clock: &dyn Clock,
         read_throttle: &Arc<ReadThrottle>,
     ) -> io::Result<Snapshot> {
-        // Brings the names into the system's memory, so that the second walk is quick. A disk that hangs does so here,
-        // where nothing waits for it. Files can vanish meanwhile, so an error means nothing.
+        // Warm the directory cache, so that the second walk is quick. A hung disk then blocks here, before the lock is
+        // taken. Errors are ignored, because files can still vanish.
         _ = walk(&*self.disk, dir, skips);
         let begun = clock.monotonic();
         let Some(mut latest) = self.latest.0.try_write_for(PATIENCE) else {
@@ -105,7 +104,7 @@ impl SnapshotDisk {
         Box::new(WatchedFile::new(file, Arc::clone(&self.latest)))
     }
 
-    /// Makes a change that destroys nothing.
+    /// Runs a disk change that destroys no existing data.
     fn add<T>(&self, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
         self.latest.change(|_| {}, work)
     }

@@ -1,4 +1,4 @@
-//! An open file that keeps its old bytes for the snapshot.
+//! A `File` wrapper that saves old bytes for the snapshot before they are changed.
 
 use std::{io, sync::Arc};
 

@@ -1,6 +1,6 @@
 //! Takes a snapshot of a directory: all its files as they are at one instant, as a `kill -9` would leave them.
 //!
-//! While the snapshot is read, the broker goes on. [`SnapshotDisk`] keeps what a change would destroy:
+//! The broker keeps running while the snapshot is read. [`SnapshotDisk`] saves what a change would destroy:
 //!
 //! | change | what is kept |
 //! | --- | --- |
@@ -8,8 +8,8 @@
 //! | the removal or replacement of a file | its bytes if it is small, otherwise an open descriptor |
 //! | a rename | the new name |
 //!
-//! So nothing is left behind if the process dies. All of this is bounded. At a bound, on a full disk and after any
-//! other failure, the snapshot is given up, and the change is made as always.
+//! So nothing is left behind if the process dies. All of this is bounded. If a limit is reached, the disk is full or
+//! anything else fails, the snapshot is aborted and the change proceeds normally.
 
 mod disk;
 mod file;

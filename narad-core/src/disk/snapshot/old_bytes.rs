@@ -1,18 +1,18 @@
-//! The bytes of one file that changed after the snapshot, and how far the file was read.
+//! Saves the original bytes of a file that changes after a snapshot, and tracks how far the file has been read.
 
 use std::{collections::BTreeMap, io, ops::Range};
 
 use crate::disk::{File, FileExt};
 
-/// Bytes that are looked at together. Only pieces with other bytes than zeros take memory.
+/// The size of the pieces in which old bytes are saved. A piece of only zeros takes no memory.
 const PIECE: u64 = 64 << 10;
 
-/// What has to be kept of one file until it is read.
+/// The original bytes of one file, kept until the snapshot reader has read them.
 #[derive(Debug, Default)]
 pub(super) struct OldBytes {
-    /// Everything before this position was read, and nothing of it is kept any more.
+    /// The read position. Everything before it has been read and released.
     read_to: u64,
-    /// Ranges in ascending order that do not overlap, by their start.
+    /// The saved ranges, keyed by their start. They do not overlap.
     kept: BTreeMap<u64, Kept>,
 }
 
@@ -24,10 +24,10 @@ struct Kept {
 }
 
 impl OldBytes {
-    /// Keeps what `file` has in `range`, before it is changed. Returns how many bytes of memory this takes.
+    /// Saves the bytes of `file` in `range` before they are changed. Returns the memory used, in bytes.
     ///
     /// # Errors
-    /// The file cannot be read, or is shorter than it must be.
+    /// The file cannot be read, or is shorter than expected.
     pub(super) fn keep(&mut self, file: &dyn File, range: Range<u64>) -> io::Result<usize> {
         let mut taken = 0;
         for gap in self.gaps(range) {
@@ -47,10 +47,10 @@ impl OldBytes {
         Ok(taken)
     }
 
-    /// Reads on in `file`, as it was. Returns how many bytes of memory this frees.
+    /// Fills `buf` with the next bytes of `file` as of the snapshot. Returns the memory freed, in bytes.
     ///
     /// # Errors
-    /// The file cannot be read, or is shorter than it must be. The next call then tries the same range.
+    /// The file cannot be read, or is shorter than expected. The next call then tries the same range.
     pub(super) fn read(&mut self, file: Option<&dyn File>, buf: &mut [u8]) -> io::Result<usize> {
         let range = self.read_to..self.read_to + buf.len() as u64;
         let gaps = self.gaps(range.clone());

@@ -10,10 +10,10 @@ use std::{
 use super::state::{FileState, SnapshotState};
 use crate::disk::{File, read_throttle::Beside};
 
-/// Bytes read at a time beside commits. A commit waits for at most one such read.
+/// Bytes read at a time during commits. A commit waits for at most one such read.
 const STEP: usize = 256 << 10;
 
-/// All files of a directory as they were at one instant. They can change while the snapshot is read.
+/// A point-in-time view of all files in a directory. The live files can change while the snapshot is read.
 ///
 /// The broker keeps what the reader has not read yet, so read each file once, and without delay: see
 /// [`open`](Self::open). Drop the snapshot as soon as possible.
@@ -63,7 +63,7 @@ impl SnapshotFile {
 }
 
 impl Snapshot {
-    /// Returns the paths of the directories, relative to the one of the snapshot. A directory comes before those in it.
+    /// Returns the paths of the directories, relative to the snapshot's root. Parents come before their children.
     pub fn dirs(&self) -> &[PathBuf] {
         &self.dirs
     }
@@ -82,7 +82,7 @@ impl Snapshot {
         &self.others
     }
 
-    /// Returns how long changes of the disk had to wait while the snapshot was taken.
+    /// Returns how long disk changes were blocked while the snapshot was taken.
     pub fn paused(&self) -> Duration {
         self.paused
     }
@@ -98,10 +98,10 @@ impl Snapshot {
         Ok(SnapshotReader { snapshot: self, state: Arc::clone(&file.state), file: opened })
     }
 
-    /// Gives a file another name instead of reading it. Do this only with a file that never changes.
+    /// Hard-links a file to `to` instead of reading it. Use this only for a file that never changes.
     ///
     /// # Errors
-    /// The file has no name any more, or the disk cannot link it there. It can still be read.
+    /// The file has been unlinked, or the disk cannot link it there. It can still be read.
     pub fn link(&self, file: &SnapshotFile, to: &Path) -> io::Result<()> {
         self.taken.check()?;
         self.taken.link(&file.state, to)?;
@@ -109,11 +109,11 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Fails if the snapshot was given up, because the broker could not keep the old content. What was read before is
+    /// Fails if the snapshot was aborted because the broker could not keep the old content. Data read before that is
     /// correct.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason for the abort.
     pub fn check(&self) -> io::Result<()> {
         self.taken.check()
     }
@@ -134,10 +134,10 @@ pub struct SnapshotReader<'a> {
 }
 
 impl SnapshotReader<'_> {
-    /// Reads on. Returns the number of bytes, which is 0 only at the end of the file.
+    /// Reads the next bytes into `buf`. Returns the number of bytes, which is 0 only at the end of the file.
     ///
     /// # Errors
-    /// The file cannot be read, or the snapshot was given up.
+    /// The file cannot be read, or the snapshot was aborted.
     pub fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let len = if self.snapshot.beside.commits() {
             self.snapshot.beside.give_way();

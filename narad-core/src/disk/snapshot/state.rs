@@ -1,4 +1,4 @@
-//! What a snapshot knows of its files while they change.
+//! Tracks the files of an active snapshot through writes, renames and removals.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,10 +17,10 @@ use crate::{
     },
 };
 
-/// The most memory for old bytes. Files that are changed in place are small, except for the metadata of very many
-/// topics.
+/// The memory limit for saved old bytes. Files that are changed in place are small, except for the metadata of very
+/// many topics.
 const MAX_OLD_BYTES: usize = 64 << 20;
-/// The most files that stay open because they were removed before they were read.
+/// The maximum number of removed files that are held open until they are read.
 const MAX_REMOVED: usize = 256;
 /// A removed file up to this size is kept in memory instead.
 const SMALL_FILE: u64 = 64 << 10;
@@ -54,7 +54,7 @@ pub(super) struct FileState {
 #[derive(Debug)]
 enum Place {
     At(PathBuf),
-    /// Its name is gone. It is still open, or all of it is kept in memory.
+    /// The file was unlinked. It is held open, or saved completely in memory.
     Removed,
 }
 
@@ -94,7 +94,7 @@ impl SnapshotState {
 
     // ---- called before and during changes
 
-    /// Returns false if changes need not keep anything any more.
+    /// Returns true while disk changes must still save old content for the snapshot.
     pub(super) fn is_active(&self) -> bool {
         !self.has_ended.load(Relaxed)
     }
@@ -121,7 +121,8 @@ impl SnapshotState {
         Ok(())
     }
 
-    /// Notes that `file` was opened at `path`. A disk over another one may give a file a new id when it is first used.
+    /// Notes that `file` was opened at `path`. A disk that wraps another one may give a file a new id when it is first
+    /// used.
     pub(super) fn note_opened(&self, path: &Path, file: &dyn File) {
         let state = self.names.lock().get(path).cloned();
         if let Some(state) = state
@@ -163,7 +164,7 @@ impl SnapshotState {
             let moved: Vec<_> = below.map(|(path, state)| (path.clone(), Arc::clone(state))).collect();
             (moved, names.get(to).cloned().filter(|_| from != to))
         };
-        // The reader must not look for a file between its two names.
+        // The reader must not look up a file in the middle of its rename.
         let mut places: Vec<_> = moved.iter().map(|(_, state)| state.place.lock()).collect();
         let mut replaced = replaced.as_ref().map(|state| {
             let place = state.place.lock();
@@ -186,7 +187,7 @@ impl SnapshotState {
         Ok(())
     }
 
-    /// Makes sure that a file can be read after it has lost its name.
+    /// Keeps the content of a file readable after the file is unlinked.
     fn hold(&self, state: &FileState, path: &Path) {
         let held = if state.len <= SMALL_FILE {
             let file = self.disk.open(path, OpenMode::Read);
@@ -204,7 +205,7 @@ impl SnapshotState {
         }
     }
 
-    /// Ends the snapshot, because a change could not keep what it needs.
+    /// Aborts the snapshot because old content could not be saved.
     pub(super) fn give_up(&self, reason: &str) {
         self.failure.lock().get_or_insert_with(|| reason.to_owned());
         self.end();
@@ -212,7 +213,7 @@ impl SnapshotState {
 
     // ---- called by the reader
 
-    /// Stops keeping anything.
+    /// Ends the snapshot: no more old content is saved.
     pub(super) fn end(&self) {
         self.has_ended.store(true, Relaxed);
         let removed = std::mem::take(&mut *self.removed.lock());
@@ -221,7 +222,7 @@ impl SnapshotState {
         self.names.lock().clear();
     }
 
-    /// Fails if the snapshot was given up.
+    /// Fails if the snapshot was aborted.
     pub(super) fn check(&self) -> io::Result<()> {
         match &*self.failure.lock() {
             Some(reason) => Err(io::Error::other(format!("the snapshot was given up: {reason}"))),
@@ -237,7 +238,7 @@ impl SnapshotState {
         }
     }
 
-    /// Gives a file another name, unless its own is gone.
+    /// Hard-links a file, unless it has been unlinked.
     pub(super) fn link(&self, state: &FileState, to: &Path) -> io::Result<()> {
         match &*state.place.lock() {
             Place::At(path) => self.disk.link(path, to),
@@ -245,7 +246,7 @@ impl SnapshotState {
         }
     }
 
-    /// Reads on in a file, as it was at the instant of the snapshot.
+    /// Reads the next bytes of a file as of the snapshot.
     pub(super) fn read(
         &self,
         state: &FileState,
@@ -257,12 +258,12 @@ impl SnapshotState {
         let freed = old.read(file, buf.get_mut(..wanted).unwrap_or_default())?;
         drop(old);
         self.old_bytes.fetch_sub(freed, Relaxed);
-        // If the snapshot was given up meanwhile, a change may have overwritten these bytes before they were read.
+        // If the snapshot was aborted meanwhile, a change may have overwritten these bytes before they were read.
         self.check()?;
         Ok(wanted)
     }
 
-    /// Forgets a file that needs no more reading.
+    /// Releases a file that the reader no longer needs.
     pub(super) fn forget(&self, state: &FileState) {
         let place = state.place.lock();
         let freed = state.old.lock().forget_before(state.len);

@@ -1,4 +1,4 @@
-//! Lists what is in a directory and in those below it.
+//! Lists a directory recursively for a snapshot.
 
 use std::{
     io,
@@ -7,7 +7,7 @@ use std::{
 
 use crate::disk::{Disk, FileKind, Metadata, named};
 
-/// What a directory holds. All paths are relative to it, and a directory comes before its content.
+/// The entries below a directory. All paths are relative to it, and parents come before their children.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) dirs: Vec<PathBuf>,

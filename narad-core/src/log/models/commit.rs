@@ -1,4 +1,4 @@
-//! Threads and futures commit to a whole log at once, on a pool with a single worker.
+//! Shuttle tests: threads and futures commit concurrently to one log, on a pool with a single worker.
 
 use shuttle::{future::block_on, thread};
 

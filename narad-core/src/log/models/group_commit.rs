@@ -1,5 +1,5 @@
-//! Group commit alone, around a cycle that may panic. The engine's own cycle never should, so this runs outside the
-//! code that catches a panic in a commit.
+//! Shuttle tests: group commit in isolation, with a cycle that may panic. The engine's own cycle should never panic, so
+//! these tests bypass the code that catches a panic in a commit.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// Commits like a log, but to a list.
+/// A stand-in for a log that commits to a list.
 #[derive(Default)]
 struct Line {
     group_commit: GroupCommit,
@@ -34,7 +34,7 @@ struct Line {
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
     Committed(u64),
-    /// The leader panicked. A caller that led itself notices through the panic.
+    /// The leader panicked. A caller that was the leader sees the panic itself.
     Panicked,
 }
 

@@ -1,6 +1,6 @@
-//! Models of several threads that use one log at once: the real engine, over the simulated disk, on shuttle's
-//! scheduler. Shuttle picks the thread that continues at every lock, wait and atomic access. A model ends when all its
-//! threads end. A thread left waiting is a deadlock, which shuttle reports.
+//! Concurrency tests ("models") in which several threads use one log. They run the real engine on the simulated disk,
+//! under shuttle's scheduler. Shuttle picks the thread that continues at every lock, wait and atomic access. A model
+//! ends when all its threads end. A thread left waiting is a deadlock, which shuttle reports.
 //!
 //! `cargo test -p narad-core --features shuttle,testkit --lib models`
 //!

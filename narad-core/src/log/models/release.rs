@@ -1,4 +1,4 @@
-//! Descriptors are closed while other threads commit and read: the only effect is that a file is opened again.
+//! Shuttle tests: closing descriptors while other threads commit and read only causes files to be reopened.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What all models share: the search over schedules, and a log on a simulated disk.
+//! Shared setup of the shuttle tests: the schedule search, and a log on a simulated disk.
 
 use std::{path::Path, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::{
     testkit::{self, ManualClock, SeedGuard, SimDisk, Verbatim},
 };
 
-/// Preemptions in a schedule that has few.
+/// The number of preemptions in a low-preemption (PCT) schedule.
 const PREEMPTIONS: usize = 3;
 
 /// Runs the model under `schedules` schedules, or under the one in `NARAD_SCHEDULE`.

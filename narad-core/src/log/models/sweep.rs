@@ -1,4 +1,4 @@
-//! Reads while retention deletes: a read returns the record or `Expired`, and nothing else.
+//! Shuttle tests: a read that races with retention returns either the record or `Expired`.
 
 use std::{sync::Arc, time::Duration};
 

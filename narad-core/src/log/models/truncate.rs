@@ -1,4 +1,4 @@
-//! Reads while a failed commit is cut off: readers never see a refused record and always see the kept ones.
+//! Shuttle tests: while a failed commit is truncated, readers never see a refused record and always see the kept ones.
 
 use std::sync::Arc;
 

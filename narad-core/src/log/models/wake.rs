@@ -1,11 +1,11 @@
-//! WK-02: a reader that subscribes before its last look for data misses no announcement.
+//! Shuttle tests (WK-02): a reader that subscribes before its last check for data misses no notification.
 
 use shuttle::{future::block_on, thread};
 
 use super::{Rig, explore, record};
 use crate::{error::Error, log::Log};
 
-/// Waits until `wanted` records are committed or the log is closed. Returns whether they are.
+/// Waits until `wanted` records are committed or the log is closed. Returns true if they are committed.
 fn wait_for(log: &Log, wanted: u64) -> bool {
     loop {
         let announced = log.subscribe();

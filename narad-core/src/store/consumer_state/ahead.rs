@@ -1,5 +1,5 @@
-//! The file `consumer.ahead`, kept open. One slot is the anchor, which is known to be durable. The other is the window,
-//! which is overwritten.
+//! Writes consumer positions to the two slots of `consumer.ahead`, and keeps the file open. One slot, the anchor, is
+//! known to be durable. The other, the window, is overwritten.
 //!
 //! The anchor is never written to, so whatever a crash does to the window, the newest durable record survives.
 
@@ -27,8 +27,9 @@ pub(super) struct AheadFile {
 }
 
 impl AheadFile {
-    /// Opens or creates the file. The newest record is written again unchanged, and synced. It could be in the page
-    /// cache only, and would then be no anchor. After a failed sync the cache would still look clean.
+    /// Opens or creates the file. The newest record is written again unchanged, and synced. Otherwise it might exist
+    /// only in the page cache and could not serve as the anchor. A sync alone is not enough, because pages look clean
+    /// after a failed sync.
     pub(super) fn open(disk: &dyn Disk, paths: &PartitionPaths) -> Result<Self> {
         let path = paths.consumer_ahead();
         let file = open_or_create(disk, &path)?;
@@ -54,8 +55,8 @@ impl AheadFile {
     }
 
     /// Restarts the sequence after its largest value. The first sequence number is written with the same position to
-    /// the other slot before the slot with the largest number is emptied. So the file states the same position after
-    /// any crash.
+    /// the other slot before the slot with the largest number is emptied. So the file holds the same position after any
+    /// crash.
     fn start_over(&mut self, anchor: usize, record: &AheadRecord) -> Result<()> {
         let first = AheadRecord { sequence: 1, ..record.clone() };
         self.put(1 - anchor, &first)?;
@@ -99,8 +100,8 @@ impl AheadFile {
         self.file.sync_data().map_err(|error| Error::io("fsync", &self.path, error))
     }
 
-    /// Makes the window durable. It becomes the anchor, and the old anchor the window. On an error they do not change,
-    /// and the whole window must be written again.
+    /// Makes the window durable. It becomes the anchor, and the old anchor the window. On an error the roles do not
+    /// change, and the whole window must be written again.
     pub(super) fn sync(&mut self) -> Result<()> {
         self.sync_file()?;
         self.window = 1 - self.window;

@@ -20,7 +20,7 @@ use crate::{
     store::Inner,
 };
 
-/// The partitions whose files are behind memory.
+/// Tracks the partitions whose position in memory is newer than their files.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Committer {
     trailing: Mutex<Vec<(Arc<TopicPositions>, Arc<TrackedPosition>)>>,

@@ -1,5 +1,5 @@
-//! The files `consumer.details-0` and `consumer.details-1`: delivery counts, delivery times, key order and dead letters. They
-//! exist only if there was any of this.
+//! Stores delivery counts, delivery times, key order and dead letters in `consumer.details-0` and `consumer.details-1`.
+//! The files are created only when there is something to store.
 //!
 //! One file is the anchor, which is known to be durable. The other is the window, which is overwritten. The anchor is
 //! never written to, so the newest durable details survive every crash.
@@ -22,17 +22,17 @@ use crate::{
 /// Larger details are written less often: at most this many bytes per second.
 const BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Encodes what a [`ConsumerPosition`](super::ConsumerPosition) cannot say, such as how often a record was delivered.
+/// Encodes consumer state beyond a [`ConsumerPosition`](super::ConsumerPosition), such as delivery counts.
 pub trait ConsumerDetails: Debug + Send + Sync + 'static {
-    /// Returns the details as they are now. Empty if there is nothing to say. Called by a background thread of the
-    /// store. Must not do I/O.
+    /// Returns the current details, or nothing if there are none. Called by a background thread of the store. Must not
+    /// do I/O.
     fn encode(&self) -> Vec<u8>;
 }
 
 impl Store {
-    /// Notes that the details of a partition's consumers have changed. The store asks `details` for them when it writes
-    /// them: as soon as a position ([`record_position`](Self::record_position)), but at most 1 MiB a second. They are
-    /// exact on disk after [`close`](Self::close). A crash before that leaves earlier details.
+    /// Notes that the details of a partition's consumers have changed. The store gets them from `details` at write
+    /// time. It writes them as promptly as a position ([`record_position`](Self::record_position)), but at most 1 MiB
+    /// per second. They are exact on disk after [`close`](Self::close). A crash before that leaves earlier details.
     pub fn record_details(
         &self,
         spec: &TopicSpec,
@@ -80,7 +80,7 @@ impl DetailsFiles {
         let files = [(open_or_create(disk, &first)?, first), (open_or_create(disk, &second)?, second)];
         let (anchor, before) = newest.unwrap_or((1, DetailsRecord::default()));
         let mut details = Self { files, window: anchor, sequence: before.sequence, unsynced: false };
-        // This makes the newest details durable: they could be in the page cache only, and would then be no anchor.
+        // Make the newest details durable. If they were only in the page cache, they could not serve as the anchor.
         details.put(&before)?;
         details.sync()?;
         sync_dir(disk, paths.dir())?;

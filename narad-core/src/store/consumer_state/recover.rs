@@ -76,8 +76,8 @@ pub(super) struct Fitted {
     pub(super) lost: u64,
 }
 
-/// Moves the position past everything before the log's `start`. Those records were given up: they count neither as lost
-/// to retention nor as settled.
+/// Moves the position past everything before the log's `start`. The loss of those records was accepted: they count
+/// neither as lost to retention nor as settled.
 pub(super) fn skip_to(position: &mut ConsumerPosition, start: Offset) {
     let last = start.get().checked_sub(1).and_then(Offset::new);
     if position.frontier < last {
@@ -86,7 +86,7 @@ pub(super) fn skip_to(position: &mut ConsumerPosition, start: Offset) {
     }
 }
 
-/// Moves a position into the bounds of its log: nothing is settled at or above `end`, and everything below `start` is.
+/// Clamps a position to its log: everything below `start` counts as settled, and nothing at or above `end` does.
 pub(super) fn fit(position: &mut ConsumerPosition, start: Offset, end: Offset) -> Fitted {
     let last_before = |bound: Offset| bound.get().checked_sub(1).and_then(Offset::new);
     let (lowest, highest) = (last_before(start), last_before(end));

@@ -1,4 +1,4 @@
-//! The positions of one topic that are newer than its files. Never locked across file I/O.
+//! Holds one topic's consumer positions that are newer than its files. Its lock is never held across file I/O.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -19,7 +19,7 @@ pub(in crate::store) struct TopicPositions {
     held: Mutex<HashMap<PartitionId, Arc<TrackedPosition>>>,
 }
 
-/// What is recorded.
+/// A change to record: a new position or new details.
 #[derive(Debug)]
 pub(in crate::store) enum Change {
     Position(ConsumerPosition),
@@ -28,11 +28,11 @@ pub(in crate::store) enum Change {
 
 /// The result of recording a change.
 pub(super) enum Recorded {
-    /// Nothing to do: the files have it or soon will, or the incarnation is gone.
+    /// Nothing to do: the files have the change or soon will, or the incarnation is gone.
     Nothing,
-    /// It is newer than the position that the committer has written.
+    /// The change is newer than the position that the committer has written.
     Newer,
-    /// It is newer, and the committer does not have this position on its list yet.
+    /// The change is newer, and the committer does not have this position on its list yet.
     Unlisted(Arc<TrackedPosition>),
 }
 

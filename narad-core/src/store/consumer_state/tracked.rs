@@ -60,7 +60,7 @@ pub(super) struct Memory {
     pub(super) position: Option<ConsumerPosition>,
     /// True if the position is newer than the one last written to `consumer.ahead`.
     pub(super) dirty: bool,
-    /// Knows the details, if they are newer than those on disk.
+    /// The source of the details, if they are newer than those on disk.
     pub(super) details: Option<Arc<dyn ConsumerDetails>>,
     /// True if the committer has it on its list.
     pub(super) queued: bool,
@@ -134,7 +134,7 @@ impl TrackedPosition {
         if dirty {
             files.level_due.get_or_insert(now.saturating_add(LEVEL_INTERVAL));
         }
-        // The details come first: a position can leave out settled offsets that they have.
+        // Write the details first: a position may omit settled offsets that the details contain.
         let detailed = self.write_details(&mut files, step, details.as_deref());
         let written = self.write_ahead(&mut files, step, position.as_ref().filter(|_| dirty));
         let synced = files.sync(step);
@@ -178,8 +178,8 @@ impl TrackedPosition {
         }
     }
 
-    /// Writes `position`, if given, to the window. Returns `false` if the topic's guard was taken and the file could not
-    /// be opened: other topics must not wait for this one.
+    /// Writes `position`, if given, to the window. Returns `false` if the topic's guard was taken and the file could
+    /// not be opened: other topics must not wait for this one.
     fn write_ahead(
         &self,
         files: &mut Files,
@@ -215,7 +215,7 @@ impl TrackedPosition {
             return Ok(());
         };
         let bytes = encode_consumer_offset(position.frontier);
-        // Eight zero bytes look like damage and prove nothing. With an empty file, recovery uses consumer.ahead.
+        // Eight zero bytes look like damage, so write an empty file instead. Recovery then uses consumer.ahead.
         let bytes = if position.frontier == Some(Offset::ZERO) { &[][..] } else { &bytes };
         overwrite(&*file, bytes, &paths.consumer_offset())?;
         files::sync_dir(disk, paths.dir())?;

@@ -12,12 +12,12 @@ use crate::plugin::is_plugin_name;
 
 /// The seed of every suite. It is fixed, so that failures can be repeated.
 pub(super) const SEED: u64 = 0x6e61_7261_6400_0001;
-/// Longer than any call takes that does not block, even on the slowest machine.
+/// The timeout after which a call counts as blocking. It is long enough for the slowest machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// How many threads call a plugin at once.
 const THREADS: usize = 4;
 
-/// Panics with the point and the input unless `holds`.
+/// Panics unless `holds` is true. The message names the contract point and the input.
 #[track_caller]
 pub(super) fn check(point: &str, holds: bool, input: impl FnOnce() -> String) {
     assert!(holds, "contract point {point} does not hold: {}", input());

@@ -1,4 +1,4 @@
-//! The contract of `Codec`.
+//! Conformance suite for the contract of `Codec`.
 
 use std::{sync::Arc, thread};
 
@@ -58,7 +58,7 @@ pub fn codec(make: impl Fn() -> Arc<dyn Codec>) {
     round_trip(&*other, &context_of_large, &large, &stored, "3");
     drop((large, stored));
     same(&codec, &other);
-    // What `maintain` prepared is known to codecs that are built later, and may not be to `other`.
+    // Rebuild `other`: only a codec built after `maintain` is sure to know what it prepared.
     let (codec, other) = (maintained(codec, &make, &log, &payloads), make());
     same(&codec, &other);
 
@@ -221,9 +221,9 @@ fn encode(codec: &dyn Codec, context: &FrameContext<'_>, payload: &Payload) -> V
     stored
 }
 
-/// Returns true if `stored` has the middle of `payload` in clear.
+/// Returns true if `stored` contains the middle of `payload` as plain text.
 fn shows(stored: &[u8], payload: &[u8]) -> bool {
-    /// So many bytes are not equal by chance.
+    /// A match of this many bytes is not a coincidence.
     const PIECE: usize = 16;
     let middle = payload.get(payload.len() / 2..).and_then(|rest| rest.first_chunk::<PIECE>());
     middle.is_some_and(|middle| stored.windows(PIECE).any(|piece| piece == middle))

@@ -7,7 +7,7 @@ use crate::format::{Batch, FULL_RECORD_VERSION, Headers, RecordParts};
 /// Unix milliseconds at which the records were committed.
 const COMMITTED_MS: i64 = 1_700_000_000_000;
 
-/// A payload with the name that it has in the message of a failure.
+/// A test payload, with a name for failure messages.
 pub(super) struct Payload {
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
@@ -81,7 +81,7 @@ fn full_records() -> Vec<Payload> {
     ]
 }
 
-/// Returns so many headers of a typical kind.
+/// Returns `count` typical headers.
 pub(super) fn headers(count: u64) -> Headers {
     let all: [(&str, Option<&[u8]>); 3] =
         [("traceparent", Some(b"00-4bf92f3577b34da6-01")), ("tag", None), ("tag", Some(b"\xFF"))];

@@ -1,4 +1,4 @@
-//! The contract of `Disk` and `File`, except what only a power loss can show.
+//! Conformance suite for the contracts of `Disk` and `File`, except behaviour on power loss.
 
 use std::{
     fmt::Debug,

@@ -1,4 +1,4 @@
-//! The contract of `RetentionPolicy`.
+//! Conformance suite for the contract of `RetentionPolicy`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::{
 const NOW_MS: i64 = 1_767_225_600_000;
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
-/// How much later point 3 asks again: from within a day to a century.
+/// The time steps after which point 3 repeats a decision: from less than a day to a century.
 const LATER_MS: [i64; 14] = [
     0,
     1,
@@ -36,7 +36,7 @@ const MAX_REASONS: usize = 8;
 
 /// Checks a retention policy. `make` builds it, each time with the same configuration.
 ///
-/// The suite cannot see whether the policy looks at another clock than `now_ms`.
+/// The suite cannot detect a policy that reads a clock other than `now_ms`.
 ///
 /// # Panics
 /// If a point does not hold. The message has the point and the input that broke it.
@@ -129,9 +129,9 @@ fn nothing_more_unknown(policy: &dyn RetentionPolicy, case: &Case) {
 
 /// Point 2, and the trait's usual mistake: an old segment behind young ones must not expire the young ones.
 ///
-/// All segments are young, and one of them becomes old. It is not the newest one, from which a policy can tell when
-/// the log was last written to. Nor is it the first one that stays, from which a policy can tell when the expired
-/// ones ended.
+/// The test starts with young segments and makes one of them old. It skips the newest segment, which a policy may use
+/// for the log's last write time. It also skips the first retained segment, which a policy may use for the end time of
+/// the expired ones.
 fn prefixes(policy: &dyn RetentionPolicy) {
     const SEGMENTS: u32 = 8;
     for bytes in [1, 1 << 20, 64 << 20] {

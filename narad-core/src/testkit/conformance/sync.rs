@@ -1,4 +1,4 @@
-//! The contract of `SyncPolicy`.
+//! Conformance suite for the contract of `SyncPolicy`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,13 +7,13 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use super::{SEED, at_once, calm, check, check_name};
 use crate::plugin::{SyncDecision, SyncPolicy, Unsynced};
 
-/// How often a policy can ask for more time for the same records before it counts as one that never syncs.
+/// How often a policy may postpone the sync of the same records before the suite concludes that it never syncs.
 const PATIENCE: usize = 1_000;
 
 /// Checks a sync policy. `make` builds it, each time with the same configuration.
 ///
-/// It also checks the trait's usual mistake. A policy that asked for a time must sync after it. It must not delay the
-/// sync forever, and a write in between must not delay it further.
+/// It also checks the trait's usual mistake. A policy that asks for a delay must sync once the delay has passed. It
+/// must not delay the sync forever, and a write in between must not delay it further.
 ///
 /// # Panics
 /// If a point does not hold. The message has the point and the input that broke it.
@@ -39,7 +39,7 @@ pub fn sync_policy(make: impl Fn() -> Arc<dyn SyncPolicy>) {
     });
 }
 
-/// Asks again each time that the policy's own time has passed.
+/// Calls the policy again whenever the delay that it asked for has passed.
 fn keeps_its_time(policy: &dyn SyncPolicy, first: Unsynced) {
     let mut unsynced = first;
     let mut due: Option<Duration> = None;
@@ -50,7 +50,7 @@ fn keeps_its_time(policy: &dyn SyncPolicy, first: Unsynced) {
         check("1 (the usual mistake)", asked_for <= due, || {
             format!("{unsynced:?} puts the sync off from age {due:?} to {asked_for:?}")
         });
-        // One more write halfway, then the time itself, both with the age that they would have.
+        // Simulate one more write halfway through the delay, then the end of the delay, each with the matching age.
         let halfway = Unsynced::new(unsynced.bytes, unsynced.records, unsynced.age.saturating_add(wait / 2));
         if let SyncDecision::Within(wait) = policy.decide(&halfway) {
             let asked_for = halfway.age.saturating_add(wait);

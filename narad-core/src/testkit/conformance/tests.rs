@@ -35,7 +35,7 @@ fn the_plugins_beside_their_traits_keep_their_contracts() {
     conformance::wake_notifier(|| Arc::new(SilentWake));
 }
 
-/// A codec that keeps the contract except for one fault.
+/// The one way in which a test codec breaks the contract.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Fault {
     Nothing,

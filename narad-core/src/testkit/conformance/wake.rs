@@ -1,4 +1,4 @@
-//! The notifier's part of the contract of `WakeNotifier`.
+//! Conformance suite for the notifier's side of the `WakeNotifier` contract.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -19,7 +19,8 @@ const BURST: usize = 10_000;
 /// Checks a wake notifier. `make` builds it.
 ///
 /// The notifier gets many notifications, from several logs, with every reason, and also after `Closed`, as when a log
-/// is opened again. It must never block, even if nothing takes what it passes on. The engine keeps the other points.
+/// is opened again. It must never block, even if nothing consumes what it forwards. The other points are the engine's
+/// responsibility.
 ///
 /// # Panics
 /// If a point does not hold. The message has the point and the input that broke it.

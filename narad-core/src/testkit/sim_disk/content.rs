@@ -1,4 +1,4 @@
-//! The bytes of one file: the state that processes see, the durable state, and the writes between the two.
+//! Simulates a file's content: the visible bytes, the durable bytes, and the unsynced writes.
 //!
 //! Between two syncs, each 512-byte sector may be written to the platter at any moment, with its content at that
 //! moment, independently of the others. Changes of the length reach the platter in order. So after a power loss, a

@@ -22,7 +22,7 @@ use crate::{
 /// Which unsynced changes survive a power loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Survival {
-    /// Each sector, length and name survives or not, chosen from the seed.
+    /// Each sector, length and name survives at random, based on the seed.
     Random,
     /// None: only synced data survives.
     Nothing,

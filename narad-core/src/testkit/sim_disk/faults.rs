@@ -1,4 +1,4 @@
-//! Faults: which calls fail, and how.
+//! Fault injection for the simulated disk: which calls fail, and how.
 
 use std::{io, path::Path};
 
@@ -44,7 +44,7 @@ impl Failure {
     }
 }
 
-/// The fate of a call.
+/// What the injected faults do to a call.
 #[derive(Debug, Clone)]
 pub(super) enum Verdict {
     Proceed,
@@ -179,7 +179,8 @@ impl FaultPlan {
         }
     }
 
-    /// Decides the fate of a call. Every matching fault counts it, and the first one that is due decides.
+    /// Decides which fault, if any, hits a call. Every matching fault counts the call, and the first one that is due
+    /// applies.
     pub(super) fn judge(&mut self, kind: CallKind, path: &Path) -> Verdict {
         let mut verdict = None;
         for planned in self.0.iter_mut().filter(|planned| planned.active) {

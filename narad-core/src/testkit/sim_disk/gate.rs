@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use crate::sync::{Condvar, Mutex};
 
-/// The limit of every wait, so that a failed test ends. No step of a test should take longer.
+/// The timeout of every wait, so that a failed test ends. No step of a test should take longer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Holds the calls that a [`Fault::hold`](super::Fault::hold) sends to it. Clones share one gate.
@@ -31,7 +31,7 @@ impl Gate {
         Self::default()
     }
 
-    /// Waits until `calls` calls have arrived since the gate was created, including calls that went on.
+    /// Waits until `calls` calls have arrived since the gate was created, including calls that have already passed.
     pub fn wait_for(&self, calls: usize) {
         let mut state = self.0.state.lock();
         while state.arrived < calls {

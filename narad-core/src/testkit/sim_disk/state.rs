@@ -38,7 +38,7 @@ pub(super) struct State {
     pub(super) faults: FaultPlan,
 }
 
-/// The locked state during one call, and the fate of that call.
+/// The locked state during one call, and the fault verdict for that call.
 pub(super) struct Entered<'a> {
     pub(super) state: MutexGuard<'a, State>,
     pub(super) verdict: Verdict,
@@ -65,8 +65,8 @@ impl Shared {
         self.state.lock()
     }
 
-    /// Logs a call and decides its fate. A held call waits here, outside the lock. If the process of the call (`epoch`)
-    /// has crashed, the call is `EIO`. It is not logged if the crash came before it.
+    /// Logs a call and applies faults to it. A held call waits here, outside the lock. If the process of the call
+    /// (`epoch`) has crashed, the call is `EIO`. It is not logged if the crash came before it.
     pub(super) fn enter(
         &self,
         epoch: Option<u64>,

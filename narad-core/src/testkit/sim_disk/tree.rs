@@ -1,4 +1,4 @@
-//! Names and directories: the state that processes see, the durable state, and the changes between the two.
+//! Simulates the directory tree: the visible names, the durable names, and the unsynced changes.
 //!
 //! A change of names (a create, a rename, an unlink) becomes durable when a directory that it touches is synced, or at
 //! random. A rename survives completely or not at all. The sectors and lengths of files are in `content`.
@@ -223,8 +223,8 @@ impl Tree {
         }
     }
 
-    /// Removes nodes that cannot reappear. A node with a pending change can: the change may survive without the one
-    /// that removed the name again.
+    /// Removes nodes that cannot reappear. A node with a pending change is kept: that change may survive a power loss
+    /// while the later unlink does not.
     fn collect(&mut self) {
         let mut roots = vec![ROOT];
         roots.extend(self.pending.iter().flatten().filter_map(|edit| edit.to));
