@@ -1,4 +1,4 @@
-//! The use cases, from narad-broker, and the default plugins.
+//! Re-exports narad-broker and the default plugins.
 
 #[doc(inline)]
 pub use narad_broker::*;

@@ -1,4 +1,4 @@
-//! The log output and the export to a collector, from narad-telemetry.
+//! Re-exports narad-telemetry: log output and export to a collector.
 
 #[doc(inline)]
 pub use narad_telemetry::*;

@@ -9,7 +9,7 @@ use std::{
 use narad_core::disk::{Disk, File, FileExt, OpenMode};
 use serde::{Deserialize, Serialize};
 
-/// The folder of a backup with the files.
+/// The folder in a backup that holds the files.
 pub(crate) const DATA: &str = "data";
 /// The name of the manifest.
 pub(crate) const MANIFEST: &str = "backup.json";
@@ -27,7 +27,7 @@ pub struct Manifest {
     pub taken_at_ms: i64,
     /// The names of the topics.
     pub topics: Vec<String>,
-    /// The paths of the directories. Each comes before those in it.
+    /// The paths of the directories, parents before their children.
     pub dirs: Vec<String>,
     /// The files.
     pub files: Vec<FileRecord>,
@@ -41,7 +41,7 @@ pub struct Manifest {
 pub struct FileRecord {
     /// Its path below the data directory.
     pub path: String,
-    /// Bytes.
+    /// Its length in bytes.
     pub len: u64,
     /// The SHA-256 checksum in hexadecimal digits. A linked segment has none, because it was not read. Its frames have
     /// checksums.
@@ -84,7 +84,7 @@ impl Manifest {
     }
 }
 
-/// An object store does not tell the length of a file.
+/// Reads a whole file without asking for its length, which an object store does not report.
 fn read_to_end(file: &dyn File) -> io::Result<Vec<u8>> {
     let (mut bytes, mut buf) = (Vec::new(), vec![0; 64 << 10]);
     loop {

@@ -1,8 +1,8 @@
-//! What a broker says of its backups.
+//! The status that a broker reports for each backup.
 
 use std::time::Duration;
 
-/// What is known of a backup. Numbers of bytes grow while it runs.
+/// The status of a backup. The byte counts grow while it runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupReport {
     /// Its id.

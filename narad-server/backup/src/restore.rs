@@ -10,15 +10,15 @@ use sha2::{Digest, Sha256};
 
 use crate::{BackupDir, DATA, FileRecord, Manifest, hex};
 
-/// Bytes that are copied at once.
+/// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
 
 /// What was copied out of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Restored {
-    /// Files.
+    /// The number of files.
     pub files: u64,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub bytes: u64,
     /// Files without a checksum in the manifest: sealed segments, whose frames have checksums.
     pub unchecked: u64,

@@ -14,7 +14,7 @@ use crate::DATA;
 /// A directory for a backup.
 #[derive(Debug, Clone)]
 pub struct BackupDir {
-    /// The disk, or an object store behind the interface of one.
+    /// The disk, or an object store behind the `Disk` interface.
     pub disk: Arc<dyn Disk>,
     /// The directory.
     pub dir: PathBuf,
@@ -23,8 +23,8 @@ pub struct BackupDir {
 }
 
 impl BackupDir {
-    /// Takes the directory for a new backup, and creates it if it is missing. Of several brokers that do this at the
-    /// same time, one succeeds.
+    /// Claims the directory for a new backup, and creates it if it is missing. If several brokers do this at the same
+    /// time, only one succeeds.
     ///
     /// # Errors
     /// It has files, or cannot be created.
@@ -48,7 +48,7 @@ impl BackupDir {
     }
 }
 
-/// Returns true if `dir` can be the path of a backup on the broker's machine. Looks at no file.
+/// Returns true if `dir` can be the path of a backup on the broker's machine. Does not access the disk.
 pub fn is_full_path(dir: &Path) -> bool {
     dir.is_absolute() && !dir.components().any(|part| part == Component::ParentDir)
 }
@@ -59,7 +59,7 @@ pub fn is_inside(disk: &dyn Disk, dir: &Path, data_dir: &Path) -> bool {
     let id = |path: &Path| disk.metadata(&path.join(".")).ok().and_then(|metadata| metadata.id);
     let Some(data) = id(data_dir) else { return false };
     let Some(existing) = dir.ancestors().find(|above| id(above).is_some()) else { return false };
-    // From there upwards in the file system, not in the path, which may lead through links.
+    // Walk up through the file system, not through the path's components, which may include links.
     let (mut above, mut current) = (existing.to_owned(), id(existing));
     while current != Some(data) {
         above.push("..");

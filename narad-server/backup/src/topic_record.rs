@@ -1,5 +1,4 @@
-//! What the metadata of a backup say of a topic. A restore puts it into the topic's directory, and adoption takes it
-//! over.
+//! A topic's metadata from a backup. A restore writes it to the topic's directory, and adoption applies it.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -15,7 +14,7 @@ use serde_json::Value;
 /// The name of the file.
 const FILE: &str = "restored.json";
 
-/// A topic without its name, its id and its links.
+/// A topic's metadata, without its name, id and links.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct TopicRecord {
     /// Its settings.
@@ -37,7 +36,7 @@ pub struct TopicRecord {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct GroupRecord {
     name: Arc<str>,
-    /// The positions in the topic's directory are by this id.
+    /// The group's positions in the topic's directory are stored under this id.
     id: u64,
     start: GroupStart,
     offsets: Vec<u64>,
@@ -65,10 +64,11 @@ impl TopicRecord {
         }
     }
 
-    /// Returns the settings that the topic gets unless `given` has others. Its retention is not among them: the
-    /// messages may be older, and must not be deleted at once. Nor is its dead-letter topic, which may not exist.
+    /// Fills the settings that `given` omits from this record, with two exceptions. Retention is skipped, because the
+    /// messages may be older and must not be deleted at once. The dead-letter topic is skipped, because it may not
+    /// exist.
     pub fn complete(&self, mut given: GivenSettings) -> GivenSettings {
-        // Without `..`, so that the compiler asks for each new setting.
+        // No `..`, so that a new setting causes a compile error here.
         let TopicSettings {
             partitions,
             codec,
@@ -143,7 +143,7 @@ impl TopicRecord {
         disk.sync_dir(dir)
     }
 
-    /// Removes the record after it was taken over.
+    /// Removes the record after adoption has applied it.
     ///
     /// # Errors
     /// The file cannot be removed.

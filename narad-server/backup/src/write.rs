@@ -11,14 +11,14 @@ use sha2::{Digest, Sha256};
 
 use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, hex};
 
-/// Bytes that are copied at once.
+/// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
-/// Zeros are left out of a copy in pieces of this size, so that prepared segments take no space.
+/// A copy skips all-zero blocks of this size, so that preallocated segments take no space.
 const PIECE: usize = 64 << 10;
 /// Bytes after which a copy is synced. One large sync at the end would delay the commits of the broker.
 const SYNC_AFTER: u64 = 8 << 20;
 
-/// How far a backup is.
+/// The progress of a backup.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// The bytes of all files.
@@ -29,12 +29,12 @@ pub struct Progress {
     pub copied: AtomicU64,
     /// The number of files.
     pub files: AtomicU64,
-    /// Set it to end the backup.
+    /// Set this to cancel the backup.
     pub is_cancelled: AtomicBool,
 }
 
-/// Writes a backup to a directory that was [claimed](BackupDir::claim) for it. `about` has what the manifest says
-/// beside the files. The copy leaves at least `reserve` bytes free.
+/// Writes a backup to a directory that was [claimed](BackupDir::claim) for it. `about` supplies the manifest's fields
+/// other than the files. The copy leaves at least `reserve` bytes free.
 ///
 /// When this returns, the backup survives a power loss. After a crash before that, there is no manifest.
 ///
@@ -64,7 +64,8 @@ pub fn write(
     }
     drop(snapshot);
     if *can_link {
-        // Only now: while the snapshot exists, the broker keeps old content for it, and each sync takes milliseconds.
+        // Sync only now: while the snapshot exists, the broker keeps old content for it, and each sync takes
+        // milliseconds.
         for file in manifest.files.iter().filter(|file| file.sha256.is_some()) {
             let synced = disk.open(&data.join(&file.path), OpenMode::Read).and_then(|file| file.sync_data());
             synced.map_err(named(file.path.as_ref()))?;
@@ -132,7 +133,7 @@ impl Writer<'_> {
                 unsynced = 0;
             }
         }
-        // For the zeros at the end.
+        // Extend the file over any trailing zeros that were skipped.
         to.set_len(at)?;
         if !self.can_link {
             to.sync_data()?;
@@ -165,7 +166,7 @@ pub fn clean_up(BackupDir { disk, dir, .. }: &BackupDir) {
         }
         _ = disk.remove_dir(dir);
     }
-    // First, so that a crash leaves no manifest with missing files.
+    // Remove the manifest first, so that a crash never leaves a manifest whose files are missing.
     _ = disk.remove_file(&dir.join(MANIFEST));
     _ = disk.sync_dir(dir);
     remove(&**disk, &dir.join(DATA));

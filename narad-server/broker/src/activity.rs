@@ -1,7 +1,7 @@
-//! What the topics did in the last hour: messages produced and consumed, and the lag.
+//! Recent activity of each topic: messages produced and consumed, and the lag, over the last hour.
 //!
-//! The broker takes a sample every 30 seconds, so that a page can plot the hour before it was opened. This opens no
-//! log. A topic without messages and lag in this hour takes no memory here. Each other topic takes 3 KiB.
+//! The broker takes a sample every 30 seconds, so a page can plot the past hour as soon as it loads. Sampling opens no
+//! log. A topic with no messages and no lag in that hour takes no memory here. Any other topic takes 3 KiB.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 /// How many samples are kept: those of an hour.
 const KEPT: usize = 120;
 
-/// What the topics that a caller may see did lately.
+/// The recent activity of the topics that a caller may see.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Activity {
@@ -33,7 +33,7 @@ pub struct Activity {
     pub topics: Vec<TopicActivity>,
 }
 
-/// What a topic did lately.
+/// The recent activity of one topic.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct TopicActivity {
@@ -46,7 +46,7 @@ pub struct TopicActivity {
     /// Messages that a consumer group has not settled: in each partition, from the oldest one to the end. `None` if the
     /// disk does not answer.
     pub lag: Option<u64>,
-    /// One for each of the times; empty if all of them would be zero.
+    /// One sample for each entry of `Activity::times`; empty if all samples would be zero.
     pub samples: Vec<ActivitySample>,
 }
 
@@ -54,11 +54,11 @@ pub struct TopicActivity {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ActivitySample {
-    /// Messages produced since the sample before.
+    /// Messages produced since the previous sample.
     pub produced: u64,
-    /// Messages given to consumers since the sample before.
+    /// Messages given to consumers since the previous sample.
     pub consumed: u64,
-    /// As [`TopicActivity::lag`].
+    /// The lag, as defined for [`TopicActivity::lag`].
     pub lag: u64,
 }
 
@@ -77,7 +77,7 @@ struct TopicSamples {
     /// The totals at the last sample.
     produced: u64,
     consumed: u64,
-    /// The last ones. Those before them were zero.
+    /// The most recent samples. Earlier ones were zero.
     latest: VecDeque<ActivitySample>,
 }
 
@@ -133,8 +133,7 @@ impl TopicSamples {
 }
 
 impl Broker {
-    /// Returns what the topics that `caller` may see did after `since`, in Unix milliseconds, and at most in the last
-    /// hour.
+    /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that `caller` may see.
     pub(crate) async fn activity(&self, caller: &Caller, since: i64) -> Activity {
         let entries = self.0.catalog.entries();
         let seen = entries.iter().filter(|entry| caller.may_see(&entry.topic));

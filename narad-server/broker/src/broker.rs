@@ -62,14 +62,14 @@ pub(crate) struct Inner {
     pub(crate) groups: Arc<Groups>,
     pub(crate) requests: Requests,
     pub(crate) user_quotas: UserQuotas,
-    /// Held while a change is checked that could send messages in a circle: a new child or dead-letter topic.
+    /// Held while checking that a new child or dead-letter topic creates no cycle.
     pub(crate) routes: tokio::sync::Mutex<()>,
-    /// Held while the links are read and given to the fan-out, so that an older reading never replaces a newer one.
+    /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
     pub(crate) links: tokio::sync::Mutex<()>,
     pub(crate) defaults: TopicDefaults,
     /// See [`BrokerSettings::audit_topic`].
     pub(crate) audit_topic: Option<String>,
-    /// The default of new topics. Used only with a bucket.
+    /// The default durability of new topics. Used only with a bucket.
     pub(crate) durability: Durability,
     pub(crate) node_id: String,
     pub(crate) startup: Startup,
@@ -100,8 +100,8 @@ impl Broker {
         Self::open_with(runtime, registry, settings, |_| ()).await
     }
 
-    /// Like [`open`](Self::open), and lets `adjust` change the store options that the configuration led to. Use it for
-    /// options without a setting, such as how often retention looks at the logs.
+    /// Like [`open`](Self::open), but lets `adjust` change the store options derived from the configuration. Use it for
+    /// options without a setting, such as how often retention checks the logs.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -115,7 +115,7 @@ impl Broker {
         let startup = Startup::begin(&runtime);
         let mut options = store_options(&settings.storage);
         adjust(&mut options);
-        // Before anything is opened: a configuration that cannot be used leaves the directory as it is.
+        // Check the plugins first, so that an invalid configuration leaves the directory untouched.
         let plugins = Plugins::new(registry, settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
         let (store, meta) = {
@@ -208,15 +208,14 @@ impl Broker {
         &self.0.node_id
     }
 
-    /// Makes logs that are not in use close their files. Call it when the process has no file descriptor left for
-    /// something else.
+    /// Closes the files of idle logs. Call it when the process has run out of file descriptors.
     pub async fn spare_descriptors(&self) {
         let runtime = self.0.runtime.clone();
         // There is nothing to do if this fails.
         let _ = blocking(move || runtime.spare_descriptors()).await;
     }
 
-    /// Answers waiting consumes at once, without messages, and refuses new ones. Produces go on.
+    /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted.
     pub fn stop_consumes(&self) {
         self.0.queues.close();
     }
@@ -265,7 +264,7 @@ fn open_files(
     match open_metadata(runtime, &store) {
         Ok(meta) => Ok((store, meta)),
         Err(error) => {
-            // If it were only dropped, the store would keep the directory until its threads notice.
+            // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
             warn_if_unclean(store.close());
             Err(error)
         }

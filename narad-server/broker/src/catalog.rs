@@ -37,8 +37,7 @@ use crate::{
     topic_plugins::Plugins,
 };
 
-/// How long the broker waits before it tries again to build the plugins of a topic. The cause of the failure may have
-/// passed.
+/// How long the broker waits before it retries building a topic's plugins. The failure may be temporary.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 
 /// How long a readiness check waits for the plugins of a topic to be built.
@@ -52,9 +51,9 @@ pub(super) struct TopicEntry {
     pub(super) life: Arc<TopicLife>,
     /// One for each partition, shared with `life`.
     pub(super) counters: Vec<Arc<PartitionCounters>>,
-    /// What is remembered of its partitions, shared with the store.
+    /// The recorded history of its partitions, shared with the store.
     pub(super) history: Arc<TopicHistory>,
-    /// What it accepts in a second, if there is a limit.
+    /// Its rate limits, if it has any.
     pub(super) rates: Option<Arc<RateLimits>>,
 }
 
@@ -151,7 +150,7 @@ impl Catalog {
     }
 
     async fn find(&self, name: &str) -> Result<Option<Arc<TopicEntry>>, BrokerError> {
-        // Before the read: a change in between then makes the next lookup read again.
+        // Take the version before reading, so that a concurrent change makes the next lookup read again.
         let version = *self.version.borrow();
         if let Some(cached) = self.entries.get(name)
             && cached.checked.load(Ordering::Acquire) == version
@@ -159,11 +158,11 @@ impl Catalog {
         {
             return Ok(Some(Arc::clone(&cached.entry)));
         }
-        // In a box, because it is rare, and would otherwise make the future of each request large.
+        // Boxed: this path is rare and would otherwise enlarge the future of every request.
         Box::pin(self.read(name, version)).await
     }
 
-    /// Reads the topic from the metastore. The metadata had `version` before.
+    /// Reads the topic from the metastore. `version` is the metadata version from before the read.
     async fn read(&self, name: &str, version: u64) -> Result<Option<Arc<TopicEntry>>, BrokerError> {
         match self.meta.topic(name).await? {
             Some(topic) => {
@@ -181,9 +180,8 @@ impl Catalog {
         }
     }
 
-    /// Makes lookups return `topic`, which was read at `version` of the metadata or later. A new retention or codec
-    /// reaches the open logs before this returns. If the plugins of the topic cannot be built, it is kept as not
-    /// served.
+    /// Caches `topic`, which was read at metadata version `version` or later. A new retention or codec reaches the open
+    /// logs before this returns. If the topic's plugins cannot be built, it is cached as unserved.
     ///
     /// # Errors
     /// `Stopped`.
@@ -309,8 +307,8 @@ impl Catalog {
         &self.plugins
     }
 
-    /// Returns the topics that are not served, by name, each with the reason. Tries again to build their plugins where
-    /// that is due.
+    /// Returns the unserved topics, sorted by name, each with the reason. Retries building their plugins if a retry is
+    /// due.
     pub(super) async fn unserved(&self) -> Vec<BrokerError> {
         let mut unserved = Vec::new();
         for entry in self.entries().into_iter().filter(|entry| entry.queue().is_err()) {
@@ -322,7 +320,7 @@ impl Catalog {
         unserved
     }
 
-    /// Returns every known topic, by name: those found at the start and those used since.
+    /// Returns every known topic, sorted by name: those found at startup and those used since.
     pub(super) fn entries(&self) -> Vec<Arc<TopicEntry>> {
         let mut entries: Vec<_> = self.entries.iter().map(|cached| Arc::clone(&cached.entry)).collect();
         entries.sort_by(|one, other| one.topic.name.cmp(&other.topic.name));

@@ -1,4 +1,4 @@
-//! Consume and settle.
+//! Leases messages to consumers and settles the leases.
 
 use std::{
     borrow::Cow,
@@ -23,7 +23,7 @@ use crate::{
 
 /// The shortest lease that a consumer can ask for.
 pub const SHORTEST_LEASE: Duration = Duration::from_secs(1);
-/// The longest lease that a consumer can ask for, and the longest time for which it can give a message back.
+/// The longest lease that a consumer can ask for, and the longest redelivery delay when it releases a message.
 pub const LONGEST_LEASE: Duration = Duration::from_secs(12 * 3600);
 
 /// A running consume. Its duration is recorded when it is dropped, even if the client has left.
@@ -42,8 +42,8 @@ impl Drop for Waiting<'_> {
 }
 
 impl Broker {
-    /// Leases the next messages. Waits for the first one as long as `request` says, and returns none if none came.
-    /// Dropping the future gives all leases back.
+    /// Leases the next messages. Waits for the first one as long as `request` allows, and returns no messages on a
+    /// timeout. Dropping the future gives all leases back.
     ///
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`, including when the topic was deleted during
@@ -139,7 +139,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Returns the queue of a group that has leases. An ack creates no group.
+    /// Returns the queue of the group that holds the lease. An ack never creates a group.
     pub(crate) async fn queue_for_ack<'a>(
         &self,
         entry: &'a Arc<TopicEntry>,

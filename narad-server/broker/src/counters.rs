@@ -124,12 +124,12 @@ pub(super) struct TopicLife {
     pub(super) waits: Waits,
     /// Produces that have not been answered yet.
     pub(super) in_flight: RunningCalls,
-    /// Each produce holds it for reading. A move to the bucket holds it for writing, because the topic then changes its
-    /// produce log.
+    /// Each produce holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
+    /// the other produce log.
     pub(super) turns: Arc<tokio::sync::RwLock<()>>,
-    /// What the topic stores, if there is a limit.
+    /// The bytes that the topic stores, if there is a limit.
     pub(super) storage: StoredBytes,
-    /// When a limit of stored bytes last refused a produce, by the monotonic clock. `None` once one was accepted.
+    /// When a storage quota last refused a produce, by the monotonic clock. Reset to `None` when a produce is accepted.
     pub(super) full_at: Mutex<Option<Duration>>,
     partitions: Mutex<Vec<Arc<PartitionCounters>>>,
     rejections: Mutex<BTreeMap<&'static str, u64>>,

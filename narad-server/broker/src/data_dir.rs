@@ -1,4 +1,4 @@
-//! The size of the data directory. It is measured at most once a minute, because that looks at every file.
+//! Measures the size of the data directory, at most once a minute because a measurement visits every file.
 
 use std::{
     path::{Path, PathBuf},
@@ -29,7 +29,7 @@ pub(super) struct DataDir {
 #[derive(Debug, Default)]
 struct Looked {
     seen: Option<(Duration, Seen)>,
-    /// A measurement is running. It may hang in the disk, so no second one begins.
+    /// True while a measurement runs. It may hang on the disk, so no second one is started.
     looking: bool,
 }
 
@@ -51,7 +51,7 @@ impl DataDir {
         &self.dir
     }
 
-    /// Returns the last measurement, after a new one if that is due. `None` until the first one has ended.
+    /// Returns the latest measurement, and measures first if one is due. `None` until the first measurement finishes.
     pub(super) async fn look(&self, runtime: &Runtime) -> Option<Seen> {
         let now = runtime.clock().monotonic();
         let due = {
@@ -75,7 +75,7 @@ impl DataDir {
     }
 }
 
-/// Adds what is below `dir`. Entries that disappear meanwhile or cannot be read count as nothing.
+/// Adds the contents of `dir` to `seen`. Ignores entries that disappear meanwhile or cannot be read.
 fn walk(disk: &dyn Disk, dir: &Path, seen: &mut Seen) {
     for entry in disk.list(dir).unwrap_or_default() {
         let path = dir.join(&entry.name);

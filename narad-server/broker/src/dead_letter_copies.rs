@@ -1,4 +1,4 @@
-//! Dead-letter topics: which topic can be one, and the copies that go there.
+//! Validates dead-letter settings and copies dead messages to their dead-letter topic.
 
 use std::{
     collections::BTreeSet,
@@ -16,17 +16,17 @@ use narad_queue::{
 
 use crate::{Broker, BrokerError, broker::Inner, catalog::TopicEntry, security::Caller, users::forbidden};
 
-/// The topic, the partition and the offset that a dead message had.
+/// The headers with the original topic, partition and offset of a dead message.
 pub(crate) const DEAD_TOPIC: &str = "narad-dead-topic";
 const DEAD_PARTITION: &str = "narad-dead-partition";
 const DEAD_OFFSET: &str = "narad-dead-offset";
 const DEAD_DELIVERIES: &str = "narad-dead-deliveries";
 const DEAD_REASON: &str = "narad-dead-reason";
-/// The group in which it died. Missing for the default group.
+/// The header with the group in which the message was dead-lettered. Absent for the default group.
 pub(crate) const DEAD_GROUP: &str = "narad-dead-group";
-/// The reason of a reject without one.
+/// The default reason of a reject.
 const REJECTED: &str = "rejected";
-/// The most bytes of a reason.
+/// The maximum length of a reason, in bytes.
 const MAX_REASON: usize = 1024;
 
 /// Copies the dead messages of a broker.
@@ -151,7 +151,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Fails if a new child would send dead letters in a circle, or delay them.
+    /// Fails if a new child would delay dead letters or route them in a cycle.
     ///
     /// # Errors
     /// `DeadLetterRoute`.
@@ -177,7 +177,8 @@ impl Broker {
         }
     }
 
-    /// Returns true if messages of the topic `from` come to one of `goals`, as dead letters or as copies for children.
+    /// Returns true if messages of the topic `from` can reach one of `goals`, as dead letters or as copies for
+    /// children.
     async fn leads_to(&self, from: &str, goals: &[Option<&str>]) -> bool {
         let (mut seen, mut next) = (BTreeSet::new(), vec![Arc::<str>::from(from)]);
         while let Some(name) = next.pop() {
@@ -195,8 +196,8 @@ impl Broker {
     }
 }
 
-/// Prepares a copy of a record for the topic `target`. The headers `own` replace those of the broker. Those of the
-/// producer stay.
+/// Prepares a copy of a record for the topic `target`. Replaces the broker's headers with `own` and keeps the
+/// producer's.
 pub(crate) fn restage<'h>(
     target: &TopicEntry,
     record: Record,

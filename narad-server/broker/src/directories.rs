@@ -1,5 +1,5 @@
-//! Directories without a topic. The broker deletes them if their topic was deleted, and makes a topic of one if an
-//! admin asks for it.
+//! Handles directories that belong to no topic. The broker removes those of deleted topics, and adopts one as a topic
+//! when an admin asks.
 //!
 //! Unless the metastore is sure that the topic was deleted, the directory stays: its data may come from another
 //! installation, or the metadata from an old backup.
@@ -23,17 +23,17 @@ use crate::{Broker, BrokerError, broker::Inner, catalog::TopicEntry, security::C
 /// How often the broker looks for quarantined directories that it can delete.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// How much is read at a time to find out which records an adopted topic has.
+/// Batch limits for the scan that finds out which kinds of records an adopted topic has.
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 4 << 20;
 
-/// The fewest partitions that an adopted topic had, most likely: the default, and the minimum of other engines. A
+/// The likely minimum number of partitions of an adopted topic: our default, and the minimum of other engines. A
 /// partition that was never used has no directory.
 const LIKELY_PARTITIONS: u32 = 3;
 
 impl Broker {
-    /// Returns the directories below `topics/` that belong to no topic, by name. Some were copied from elsewhere, some
-    /// are quarantined.
+    /// Returns the directories below `topics/` that belong to no topic, sorted by name. Some were copied from
+    /// elsewhere, some are quarantined.
     ///
     /// # Errors
     /// A failure of the disk or the metastore.
@@ -54,9 +54,9 @@ impl Broker {
         Ok(found)
     }
 
-    /// Makes a topic of a directory without one, with the messages and consumer positions in it. Settings that
-    /// `settings` leaves open get their defaults, except two. The topic has as many partitions as the directory, and at
-    /// least 3, so that keys most likely keep their places. It keeps its messages forever, so that none is deleted by
+    /// Adopts a directory as a topic, with the messages and consumer positions in it. Settings missing from `settings`
+    /// get their defaults, with two exceptions. The topic has as many partitions as the directory, and at least 3, so
+    /// that keys most likely map to the same partitions. It keeps its messages forever, so that none is deleted by
     /// surprise.
     ///
     /// A crash before this returns leaves the directory ready to be adopted again.
@@ -92,7 +92,7 @@ impl Broker {
                 (topic.former_codecs, topic.record_version) =
                     (record.former_codecs.clone(), record.record_version);
                 schema = record.schema.clone();
-                // A user that is younger than the topic has only the name of its owner.
+                // A user created after the topic is not its owner, even if the name matches.
                 if let Some(owner) = &record.owner
                     && let Some(user) = catalog.meta().user(owner).await?
                     && user.created_at_ms <= record.created_at_ms
@@ -116,7 +116,7 @@ impl Broker {
         .await
     }
 
-    /// Returns what a restore has noted of the topic, if the directory comes from a backup.
+    /// Returns the topic record that a restore left, if the directory comes from a backup.
     async fn restored_record(&self, directory: &TopicDirectory) -> Result<Option<TopicRecord>, BrokerError> {
         let (disk, dir) = (Arc::clone(self.0.runtime.disk()), self.0.store.topic_dir(&directory.entry));
         let read = {
@@ -139,8 +139,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Reads the records of an adopted topic in the background, and notes in the topic if older programs cannot read
-    /// one.
+    /// Scans an adopted topic in the background, and marks it if it has records that older programs cannot read.
     fn find_full_records(&self, entry: Arc<TopicEntry>) {
         let broker = Arc::downgrade(&self.0);
         tokio::spawn(async move {
@@ -205,7 +204,7 @@ impl Broker {
     }
 }
 
-/// Fills in what an adopted topic gets instead of the defaults.
+/// Fills in the settings whose defaults differ for an adopted topic.
 fn fitting(mut settings: GivenSettings, directory: &TopicDirectory) -> Result<GivenSettings, BrokerError> {
     if settings.retention.is_none() {
         settings.retention_ms = settings.retention_ms.or(Some(UpTo::ZERO));

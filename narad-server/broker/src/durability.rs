@@ -1,4 +1,4 @@
-//! Where the messages of a topic are kept: in the bucket, or only on the local disk.
+//! Decides whether a topic is stored in the bucket or only on the local disk, and moves topics to the bucket.
 //!
 //! A produce log is as durable as its directory, so topics of each kind have their own.
 
@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::{Broker, BrokerError, catalog::TopicEntry, tasks::blocking};
 
-/// How long a commit to a partition in the bucket may take until the produce log takes the message as well.
+/// How long a direct commit to a partition in the bucket may take before the message also goes to the produce log.
 const REPLICA_PATIENCE: Duration = Duration::from_secs(1);
 /// How long the producers of a topic wait while its last local messages reach their partitions.
 const MOVE_WAIT: Duration = Duration::from_secs(5);
@@ -34,13 +34,13 @@ const MOVE_LOOK: Duration = Duration::from_millis(10);
 /// The produce logs of a broker.
 #[derive(Debug)]
 pub(crate) struct ProduceLogs {
-    /// For every topic, or with a bucket for those that it keeps.
+    /// Serves every topic or, if there is a bucket, the topics in the bucket.
     pub(super) main: ProduceLog,
-    /// For the topics that the bucket does not keep.
+    /// Serves the topics that are not in the bucket.
     pub(super) local: Option<ProduceLog>,
 }
 
-/// Returns the name of this run of the machine. Linux has a new one after each start.
+/// Returns the machine's boot id. Linux generates a new one at each boot.
 fn boot(disk: &dyn Disk) -> Option<Arc<str>> {
     let id = disk.read_small(Path::new("/proc/sys/kernel/random/boot_id"), 64).ok()?;
     let id = std::str::from_utf8(&id).ok()?.trim();
@@ -67,10 +67,10 @@ impl ProduceLogs {
             (main_options.direct_patience, main_options.note_commits) = (REPLICA_PATIENCE, true);
             main_options.boot = None;
         }
-        // The main one first: it compares its notes with the partitions before anything is committed to them.
+        // Open the main log first: it checks its commit notes against the partitions before any new commit.
         let main =
             ProduceLog::open(runtime, store.produce_log_dir(), Arc::clone(partitions), main_options).await?;
-        // Without a bucket, the other one can have messages from before.
+        // Even without a bucket, the local log may hold messages from an earlier run.
         if !has_bucket && disk.metadata(&dir).is_err() {
             return Ok(Self { main, local: None });
         }
@@ -142,7 +142,7 @@ impl Broker {
                 "durability",
                 "shared needs a broker with a bucket: narad serve --bucket URL",
             )),
-            // If the broker gets a bucket later, that will have the topic.
+            // If a bucket is configured later, the topic is stored in it.
             _ if !has_bucket => Ok(None),
             (Some(Durability::Local), Some(topic)) if !topic.settings.is_local() => {
                 Err(BrokerError::InBucket(Arc::clone(&topic.name)))
@@ -174,11 +174,12 @@ impl Broker {
         blocking(exclude).await?.map_err(failed)
     }
 
-    /// Copies a local topic to the bucket. Its producers wait until the result is dropped: later messages go through
-    /// the other produce log, and must not overtake earlier ones.
+    /// Copies a local topic to the bucket. Its producers wait until the returned guard is dropped: later messages go
+    /// through the other produce log, and must not overtake earlier ones.
     ///
     /// # Errors
-    /// `Missing` if a part of the topic is on another disk, and `Waiting` if earlier messages do not reach their partitions.
+    /// `Missing` if a part of the topic is on another disk, and `Waiting` if earlier messages do not reach their
+    /// partitions.
     pub(super) async fn move_to_bucket(
         &self,
         topic: &Topic,
@@ -210,7 +211,7 @@ impl Broker {
         timeout(MOVE_WAIT, arrived).await.map_err(|_| stuck(log))
     }
 
-    /// Fails if files of a partition are missing. The bucket would get a part of the topic.
+    /// Fails if files of a partition are missing, because the bucket would get an incomplete topic.
     async fn require_all_files(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
         let (store, spec) = (self.0.store.clone(), Arc::clone(entry.spec()?));
         let look = move || {
@@ -245,7 +246,7 @@ impl Broker {
     }
 }
 
-/// Says which messages are in the way of a move.
+/// Returns an error that says which messages block a move.
 fn stuck(log: &ProduceLog) -> BrokerError {
     BrokerError::Waiting(match log.failing().first() {
         Some(one) => format!("messages wait for {}/{}: {}", one.topic, one.partition, one.error),

@@ -1,4 +1,4 @@
-//! The errors of the broker, and their kinds. They know no HTTP: each front end has its own code for each kind.
+//! The broker's errors and their kinds. They are independent of HTTP: each front end maps the kinds to its own codes.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use crate::security::{
     quotas::{Exceeded, TooManyInFlight},
 };
 
-/// Why the broker did not do what the caller asked for.
+/// Why a broker call failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BrokerError {
     /// The topic does not exist.
     #[error("there is no topic {0}")]
     NoTopic(String),
-    /// The directory does not exist, or a topic has it.
+    /// The directory does not exist, or belongs to a topic.
     #[error("directory {0} does not exist, or a topic has it")]
     NoDirectory(String),
     /// The name is not allowed for a topic.
@@ -31,8 +31,8 @@ pub enum BrokerError {
         /// The existing topic.
         existing: Arc<str>,
     },
-    /// The name differs from that of an existing topic only in letter case. Existing clients tell this from
-    /// `TopicExists` by the message.
+    /// The name differs from that of an existing topic only in letter case. Existing clients distinguish this from
+    /// `TopicExists` by the error message.
     #[error("the name differs only in letter case from topic {existing}, which exists")]
     TopicExistsInOtherCase {
         /// The existing topic.
@@ -52,7 +52,7 @@ pub enum BrokerError {
         /// The id of the token.
         id: String,
     },
-    /// The user has as many API tokens as a user can have.
+    /// The user already has the maximum number of API tokens.
     #[error("user {user} has {count} tokens: delete one first")]
     TooManyTokens {
         /// The user.
@@ -138,7 +138,7 @@ pub enum BrokerError {
         /// The topic that its dead letters go to.
         dead_letter: Arc<str>,
     },
-    /// The topics cannot be linked, because of the way that dead letters take.
+    /// The topics cannot be linked, because the link conflicts with the routing of dead letters.
     #[error("{0}")]
     DeadLetterRoute(String),
     /// The topics cannot be linked.
@@ -152,13 +152,13 @@ pub enum BrokerError {
         /// Its parent.
         parent: Arc<str>,
     },
-    /// The bucket has the topic's directory, so the topic cannot be local.
+    /// The topic is already in the bucket, so it cannot be local.
     #[error("durability: the bucket has the directory of topic {0}, so it cannot be local")]
     InBucket(Arc<str>),
     /// Another backup is being written.
     #[error("backup {0} is running; there is one at a time")]
     BackupRuns(String),
-    /// There was no such backup since the broker has started.
+    /// No such backup has run since the broker started.
     #[error("there was no backup {0} since the broker has started")]
     NoBackup(String),
     /// An argument is not valid.
@@ -172,9 +172,9 @@ pub enum BrokerError {
     /// The message is too large.
     #[error("the message has {bytes} bytes; at most {limit} are taken")]
     MessageTooLarge {
-        /// The bytes of its payload.
+        /// The size of its payload, in bytes.
         bytes: usize,
-        /// The most bytes that the broker takes.
+        /// The maximum size that the broker accepts, in bytes.
         limit: usize,
     },
     /// One message of a batch is refused, and with it the whole batch.
@@ -210,10 +210,10 @@ pub enum BrokerError {
     /// The disk is full. Nothing was kept. Retry when there is space again.
     #[error("the disk is full")]
     DiskFull,
-    /// The bucket that keeps the data directory does not answer. Nothing was changed.
+    /// The bucket that stores the data directory does not respond. Nothing was changed.
     #[error("the bucket does not answer; nothing was changed")]
     ReplicaAway,
-    /// The bucket that keeps the data directory did not confirm the change in time. It may be there, now or later.
+    /// The bucket that stores the data directory did not confirm the change in time. The change may still take effect.
     #[error("the bucket did not confirm it in time; it may have been done")]
     Unconfirmed,
     /// The topic cannot move to the bucket yet. Retry later.
@@ -276,15 +276,15 @@ pub enum ErrorKind {
     NotFound,
     /// The request conflicts with what exists.
     Conflict,
-    /// The request says that it repeats another one, and differs from it.
+    /// The request claims to repeat an earlier one, but differs from it.
     Mismatch,
     /// The message or the lease no longer exists.
     Gone,
-    /// The message is larger than the broker takes.
+    /// The message exceeds the broker's size limit.
     TooLarge,
     /// The caller tries too often, has too many requests in flight, or a quota is used up.
     TooMany,
-    /// The request can succeed later without a change.
+    /// The same request may succeed later.
     Unavailable,
     /// The broker failed.
     Failed,

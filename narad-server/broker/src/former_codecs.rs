@@ -1,4 +1,4 @@
-//! Forgets the former codecs of a topic that none of its frames needs, so that their plugins can be taken out.
+//! Forgets a topic's former codecs once no frame needs them, so that their plugins can be removed.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use narad_meta::{Topic, TopicChange, UnusedCodecs};
 use crate::{Broker, BrokerError, catalog::TopicEntry, tasks::blocking};
 
 impl Broker {
-    /// Looks at the frames of each topic that once had another codec.
+    /// Forgets the unused codecs of every topic whose codec has changed.
     pub(crate) async fn forget_unused_codecs(&self) {
         for entry in self.0.catalog.entries() {
             self.without_unused_codecs(entry).await;
         }
     }
 
-    /// The topic, after its unused codecs were forgotten. If that fails, nothing is lost: it is tried again.
+    /// Forgets the topic's unused codecs and returns the updated topic. A failure is harmless: this is retried later.
     pub(crate) async fn without_unused_codecs(&self, entry: Arc<TopicEntry>) -> Arc<TopicEntry> {
-        // A message in the produce log may be encrypted with a former codec. But a topic that is not served may need to
-        // lose one to be served again, and its messages wait until then.
+        // A message in the produce log may be encrypted with a former codec, so wait for the backlog. An unserved topic
+        // is the exception: its messages wait until it is served again, which may require forgetting a codec.
         let may_be_needed = entry.queue().is_ok() && self.0.produce_logs.backlog() > 0;
         if entry.topic.former_codecs.is_empty() || may_be_needed {
             return entry;

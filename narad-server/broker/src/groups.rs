@@ -1,7 +1,7 @@
 //! Consumer groups: creates, finds, lists and deletes them, and removes unused ones.
 //!
-//! The metastore decides which groups there are. They are in memory too, because each consume and each sweep of
-//! retention asks for them. The positions of a group belong to the queue.
+//! The metastore is the source of truth for groups. They are also cached in memory, because every consume and every
+//! retention sweep needs them. The queue owns a group's positions.
 
 mod known;
 
@@ -17,9 +17,9 @@ use tokio::time::{sleep, timeout};
 pub(crate) use self::known::{GroupFollowers, Groups, InUse, KnownGroup};
 use crate::{Broker, BrokerError, PartitionReport, broker::Inner, catalog::TopicEntry};
 
-/// The longest time between two looks for unused groups.
+/// The longest interval between two sweeps for unused groups.
 const SWEEP: Duration = Duration::from_secs(30);
-/// The stored time of the last use may be late by this part of the expiry: by one hour in seven days.
+/// The stored time of last use may lag by the expiry divided by this: one hour for an expiry of seven days.
 const STORED_PART: u32 = 168;
 /// How long a new group waits for earlier messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const ARRIVAL: Duration = Duration::from_secs(1);
 pub struct ConsumerGroup {
     /// Its name.
     pub name: Arc<str>,
-    /// Where it was to begin.
+    /// The start position that it was created with.
     pub start: GroupStart,
     /// Messages that it has not settled; `None` if that cannot be determined now.
     pub lag: Option<u64>,
@@ -52,7 +52,7 @@ impl Broker {
     ) -> Result<(Arc<KnownGroup>, InUse<'_>), BrokerError> {
         let group = match (self.0.groups.find(entry.topic.id, name), start) {
             (Some(group), _) => group,
-            // In a box, because it is rare, and would otherwise make the future of each consume large.
+            // Boxed: this path is rare and would otherwise enlarge the future of every consume.
             (None, Some(start)) => Box::pin(self.create_group(entry, name, start)).await?.0,
             (None, None) => {
                 check_name(name)?;
@@ -63,8 +63,8 @@ impl Broker {
         Ok((group, in_use))
     }
 
-    /// Creates a group. It gets each message whose producer is answered after this returns. Also returns true if the
-    /// group is new.
+    /// Creates a group, and returns it with true if it is new. The group receives every message that is acknowledged
+    /// after this returns.
     ///
     /// # Errors
     /// `Invalid` for the name, `Meta` if the topic has too many groups. Also fails if a partition cannot be opened,
@@ -81,7 +81,7 @@ impl Broker {
         }
         let (broker, entry, name): (_, _, Arc<str>) = (self.clone(), Arc::clone(entry), name.into());
         self.change(async move {
-            // Until the group is known, retention must not delete what it is to get.
+            // Until the group is registered, retention must not delete the messages that it will receive.
             let _linking = broker.0.fanout.linking(entry.topic.id);
             let offsets = broker.offsets_of(&entry, start).await?;
             let clock = broker.0.runtime.clock();
@@ -97,7 +97,7 @@ impl Broker {
         .await
     }
 
-    /// Stores a group of a restored topic. It keeps its id, and is not removed soon, however long it was not used.
+    /// Stores a group of a restored topic. It keeps its id and does not expire right away, however long it was idle.
     pub(crate) async fn insert_group(&self, entry: &TopicEntry, group: Group) -> Result<(), BrokerError> {
         let clock = self.0.runtime.clock();
         let group = Group { last_active_ms: clock.unix_ms(), ..group };
@@ -112,7 +112,8 @@ impl Broker {
         match start {
             GroupStart::Earliest => Ok(Arc::default()),
             GroupStart::Latest => {
-                // Messages that were accepted before are not for the group. They are on their way to their partitions.
+                // The group must not get messages that were accepted earlier, so wait for them to reach their
+                // partitions.
                 _ = timeout(ARRIVAL, self.0.produce_logs.clear_of(entry.topic.id)).await;
                 self.ends_of(entry).await
             }
@@ -126,7 +127,7 @@ impl Broker {
         }
     }
 
-    /// Reads where the groups of a topic are, so that retention knows it.
+    /// Loads the positions of a topic's groups, which retention needs.
     pub(crate) async fn load_positions(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
         let (queues, spec) = (Arc::clone(&self.0.queues), Arc::clone(entry.spec()?));
         let load = move || {
@@ -135,10 +136,10 @@ impl Broker {
         Ok(self.0.runtime.run_blocking(&entry.topic.name, load).await?)
     }
 
-    /// Creates a group, unless it is there with the same start. Returns it, and whether it is new.
+    /// Creates a group, unless it already exists with the same start. Returns it, and whether it is new.
     ///
     /// # Errors
-    /// As [`create_group`](Self::create_group); `GroupExists` if it is there with another start.
+    /// As [`create_group`](Self::create_group); `GroupExists` if it exists with another start.
     pub(crate) async fn ensure_group(
         &self,
         topic: &str,
@@ -159,7 +160,7 @@ impl Broker {
         Ok((self.describe_group(&entry, &group).await, is_new))
     }
 
-    /// Returns the groups of a topic, by name.
+    /// Returns the groups of a topic, sorted by name.
     pub(crate) async fn groups(&self, topic: &str) -> Result<Vec<ConsumerGroup>, BrokerError> {
         let entry = self.0.catalog.topic(topic).await?;
         let mut groups = Vec::new();
@@ -260,12 +261,12 @@ impl Broker {
         }
     }
 
-    /// Stores when the groups were last used. For a shutdown.
+    /// Stores when each group was last used. Called at shutdown.
     pub(crate) async fn store_uses_of_groups(&self) {
         let clock = &**self.0.runtime.clock();
         let used: Vec<Group> = self.0.groups.all().iter().map(|group| group.record_now(clock)).collect();
         if !used.is_empty() {
-            // Otherwise they are kept a little shorter.
+            // If this fails, the groups only expire a little earlier.
             _ = self.0.catalog.meta().touch_groups(used).await;
         }
     }

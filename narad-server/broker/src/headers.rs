@@ -5,15 +5,15 @@ use narad_queue::headers::{DELIVER_AT, PREFIX};
 
 use crate::BrokerError;
 
-/// The most headers of a message that a client sends.
+/// The maximum number of headers that a client may send with a message.
 pub const MAX_HEADERS: usize = 64;
-/// The most bytes of their names and values.
+/// The maximum total size of a message's header names and values, in bytes.
 pub const MAX_HEADER_BYTES: usize = 16 << 10;
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 
-/// Checks the headers that a client sends. The broker does this for every message. Front ends can call it before they encode
-/// headers, so that hostile ones take no memory.
+/// Checks the headers that a client sends. The broker does this for every message. Front ends can call it before they
+/// encode headers, so that hostile ones take no memory.
 ///
 /// # Errors
 /// `Invalid` if there are too many or too large ones, or if a name belongs to the broker.
@@ -37,7 +37,7 @@ pub fn check_headers<'h>(headers: impl IntoIterator<Item = Header<'h>>) -> Resul
     Ok(())
 }
 
-/// Returns the headers with those of the request's trace, unless the message has a `traceparent` of its own.
+/// Adds the request's trace headers, unless the message has its own `traceparent`.
 pub(crate) fn with_trace(headers: Headers, trace: Headers) -> Headers {
     let is = |name: &str, wanted: &str| name.eq_ignore_ascii_case(wanted);
     if trace.is_empty() || headers.iter().any(|(name, _)| is(name, TRACEPARENT)) {
@@ -46,7 +46,7 @@ pub(crate) fn with_trace(headers: Headers, trace: Headers) -> Headers {
     if headers.is_empty() {
         return trace;
     }
-    // Without a traceparent, a tracestate means nothing, and it would not belong to this one.
+    // Drop the message's own tracestate: it does not belong to the request's traceparent.
     let own = headers.iter().filter(|(name, _)| !is(name, TRACESTATE));
     // This fails only for empty names, and these headers have none.
     Headers::new(own.chain(trace.iter())).unwrap_or_default()

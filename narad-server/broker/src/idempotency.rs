@@ -1,8 +1,8 @@
-//! Requests that clients can repeat: a produce with an idempotency key is stored once, although it is sent again.
+//! Idempotent produces: a request with an idempotency key is stored once, even if the client sends it again.
 //!
-//! A note of the request goes into the produce log together with its messages, in one batch. A crash keeps both or
-//! neither. Like a message, the note then moves to a log of its own, which is in the place of a topic. A start reads
-//! this log. Requests without a key pay nothing for this.
+//! A note of the request goes into the produce log in the same batch as its messages, so a crash keeps both or neither.
+//! The note is then dispatched like a message, to a dedicated log that is stored like a topic. The broker reads that
+//! log after a restart. Requests without a key have no overhead.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -32,20 +32,20 @@ use crate::{Broker, BrokerError};
 
 /// How long a request is remembered.
 const KEPT: Duration = Duration::from_secs(600);
-/// The most bytes of a key.
+/// The maximum length of a key, in bytes.
 const MAX_KEY: usize = 128;
 /// The directory of the notes, below `topics/`. No topic can have this name.
 const NOTES: &str = "idempotency keys";
 /// The directory of the notes for topics that are only on this disk.
 const LOCAL_NOTES: &str = "idempotency keys (local)";
-/// The incarnation of both.
+/// The incarnation of both note logs.
 pub(crate) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
 /// How long the first request after a start waits until the notes can be read.
 const PATIENCE: Duration = Duration::from_secs(10);
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 1 << 20;
 
-/// The idempotency key of a request, and what must be the same when the client sends it again.
+/// The idempotency key of a request, with the content that a retry must match.
 #[derive(Debug, Clone)]
 pub struct IdempotencyKey {
     key: String,
@@ -53,7 +53,7 @@ pub struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
-    /// Creates it from the text of the key, and from all parts of the request that must be the same.
+    /// Creates a key from its text and the parts of the request that a retry must match.
     ///
     /// # Errors
     /// `Invalid` unless the key has 1 to 128 bytes.
@@ -80,7 +80,7 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
     digest.first_chunk().map_or(0, |half| u128::from_be_bytes(*half))
 }
 
-/// What is stored of a request whose messages were accepted.
+/// The stored record of a request whose messages were accepted.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Note {
     /// The hash of the topic and the key.
@@ -89,7 +89,7 @@ struct Note {
     at_ms: i64,
 }
 
-/// The requests of the last minutes.
+/// The recent requests.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     known: Mutex<Known>,
@@ -105,7 +105,7 @@ struct Known {
 
 #[derive(Debug)]
 enum Request {
-    /// It has no answer yet. The channel closes when that changes.
+    /// The request is still running. The channel closes when it finishes.
     Running(watch::Receiver<()>),
     Accepted {
         content: u128,
@@ -129,8 +129,8 @@ impl Known {
     }
 }
 
-/// A request that runs for the first time. If this is dropped before [`accepted`](Self::accepted), the next request
-/// with its key runs too.
+/// The first attempt of a request. If this is dropped before [`accepted`](Self::accepted), the next request with the
+/// same key runs as a first attempt.
 pub(crate) struct FirstRun {
     broker: Broker,
     note: Note,
@@ -251,7 +251,7 @@ async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
             }
             read => read?,
         };
-        // A note that cannot be read counts as none.
+        // Unreadable notes are ignored.
         notes.extend(
             batch.records.iter().filter_map(|record| serde_json::from_slice::<Note>(&record.payload).ok()),
         );

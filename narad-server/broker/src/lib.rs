@@ -1,5 +1,5 @@
-//! The use cases: topics, produce, consume, settle, replay, users. Front ends reach them through a [`Session`], which
-//! checks what its caller may do.
+//! The broker's operations: topics, produce, consume, settle, replay, users. Front ends call them through a
+//! [`Session`], which checks the caller's permissions.
 //!
 //! To let clients speak another protocol, write a [front end](front_end).
 //!
@@ -50,7 +50,7 @@ mod wake;
 pub use narad_security as security;
 pub use narad_security::quotas::{Exceeded, Identity, Scope};
 
-// What the calls of a broker take and return, so that a front end needs no other crate.
+// Re-exports the argument and return types of broker calls, so that a front end needs no other crate.
 pub use narad_core::{
     format::{Headers, Offset, Record},
     identity::PartitionId,

@@ -1,7 +1,7 @@
 //! Links between parents and children: attaches, detaches and lists children, and tells the fan-out about them.
 //!
-//! The metastore decides which topics are linked. This module tells the fan-out at the start and after every change. It
-//! never asks the fan-out what is linked.
+//! The metastore is the source of truth for links. This module updates the fan-out at startup and after every change.
+//! It never asks the fan-out what is linked.
 
 use std::{
     sync::{Arc, Weak},
@@ -123,7 +123,7 @@ impl Broker {
         }
     }
 
-    /// Returns the topic and its children, by name, each with what has not been copied to it yet. Opens no log.
+    /// Returns the topic and its children, sorted by name, each with its lag. Opens no log.
     ///
     /// # Errors
     /// `NoTopic`.
@@ -155,8 +155,8 @@ impl Broker {
 
     /// Returns the end of each partition.
     ///
-    /// A message can be in its partition before its producer is answered. So this waits until the produces that began
-    /// before the ends were read are answered. Each message whose producer is answered after this returns is behind them.
+    /// A message can be in its partition before it is acknowledged, so this also waits for the produces that began
+    /// before the ends were read. Every message acknowledged after this returns lies at or after the returned offsets.
     pub(super) async fn ends_of(&self, topic: &TopicEntry) -> Result<Arc<[Offset]>, BrokerError> {
         let mut offsets: Vec<Offset> = Vec::new();
         for partition in (0..topic.topic.settings.partitions).map(PartitionId) {
@@ -167,8 +167,8 @@ impl Broker {
         Ok(offsets.into())
     }
 
-    /// Makes the fan-out copy along the links in the metastore, and no others. Copying along removed links has ended
-    /// when this returns. If the links cannot be read now, [`follow_links`](Self::follow_links) tries again.
+    /// Syncs the fan-out with the links in the metastore. When this returns, copying along removed links has stopped.
+    /// If the links cannot be read now, [`follow_links`](Self::follow_links) tries again.
     pub(super) async fn settle_links(&self) {
         if let Err(error) = self.try_settle_links().await {
             tracing::warn!(%error, "the links between topics could not be read yet");

@@ -1,5 +1,6 @@
-//! Partitions whose files are missing. The broker remembers which partitions have messages, so it notices missing
-//! files. It refuses to serve such a partition until the files are back or the topic's owner accepts the loss.
+//! Detects and handles partitions whose files are missing. The broker records which partitions have messages, so it
+//! notices missing files. It refuses to serve such a partition until the files are back or the topic's owner accepts
+//! the loss.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::{
 };
 
 impl Catalog {
-    /// Loads what the topic's record remembers of its partitions. Call it before anything of the topic is opened.
+    /// Loads the partition history from the topic's record. Call it before any file of the topic is opened.
     pub(super) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
         // No log is opened under a name that the store refuses.
         let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
@@ -64,7 +65,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Records which partitions have messages, as the start found them. The records of earlier versions do not say it.
+    /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.
     pub(super) async fn learn(&self, entries: &[Arc<TopicEntry>], failures: &[OpenFailure]) {
         let learned = entries.iter().filter_map(|entry| {
             let spec = entry.spec().ok()?;
@@ -98,8 +99,9 @@ fn learned(entry: &TopicEntry, is_complete: bool) -> Learned {
 }
 
 impl Broker {
-    /// Gives up the messages of the topic's partitions whose files are missing. These partitions are served again, and
-    /// their next messages get offsets from the next multiple of 2^32 on. Changes nothing when no files are missing.
+    /// Accepts the loss of the messages in partitions whose files are missing. These partitions are served again, and
+    /// their next messages get offsets starting at the next multiple of 2^32. Changes nothing when no files are
+    /// missing.
     ///
     /// # Errors
     /// `NoTopic`, `Unserved`; a failure of the disk or the metastore, after which the call can be repeated.
@@ -109,7 +111,7 @@ impl Broker {
         self.change(async move {
             let (store, lost) = (broker.0.store.clone(), Arc::clone(&spec));
             let given_up = blocking(move || store.accept_loss(&lost)).await??;
-            // Even if no files are missing: an earlier try may have failed here.
+            // Do this even if no files are missing: an earlier attempt may have failed here.
             broker.0.catalog.meta().remember(vec![learned(&entry, false)]).await?;
             for partition in given_up {
                 broker.0.store.log_async(&spec, partition).await?;

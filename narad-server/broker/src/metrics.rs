@@ -45,10 +45,11 @@ impl Source for Broker {
 }
 
 impl Broker {
-    /// Adds the series of `collect` to those of this broker, so that `/metrics` and the export have them. Front ends
-    /// publish their counts with it.
+    /// Registers `collect` as a source of extra series for `/metrics` and the export. Front ends use it to publish
+    /// their metrics.
     ///
-    /// `collect` must not wait, and must not call this function. It must not hold a `Broker`, which could then never be dropped.
+    /// `collect` must not wait, and must not call this function. It must not hold a `Broker`, which could then never be
+    /// dropped.
     pub fn add_series(&self, collect: impl Fn(&mut Families) + Send + Sync + 'static) {
         self.0.extra_series.0.write().push(Box::new(collect));
     }
@@ -136,7 +137,7 @@ fn engine_logs(logs: &[Arc<LogMetrics>], entries: &[Arc<TopicEntry>], out: &mut 
         let identity = log.identity();
         let topic = match identity.incarnation {
             None if &*identity.name == "ingress" => PRODUCE_LOG,
-            // The other produce log, called after its directory.
+            // The local produce log, which is named after its directory.
             None => &*identity.name,
             Some(id) if topics.get(&*identity.name) == Some(&id) => &*identity.name,
             Some(_) => continue,

@@ -1,7 +1,7 @@
 //! The size and the consumer lag of each partition, for the metrics.
 //!
-//! If a log is open, they come from memory. Of a closed log the files are read once: they do not change until the log
-//! is opened again. This never opens a log, and never keeps an idle one open.
+//! For an open log, the values come from memory. The files of a closed log are read only once, because they do not
+//! change until the log is reopened. This never opens a log, and never keeps an idle one open.
 
 use std::{
     collections::HashMap,
@@ -24,9 +24,9 @@ use crate::{
     groups::{Groups, KnownGroup},
 };
 
-/// How long a look may take. If it takes longer, the series of partitions are left out.
+/// The timeout of a scan. After a timeout, the partition series are omitted.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long a scrape reads records to learn their age. After that, the age of the segment stands in.
+/// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
 pub(super) const READING: Duration = Duration::from_millis(200);
 
 /// The series of one partition.
@@ -38,7 +38,7 @@ pub(super) struct PartitionGauges {
     pub(super) segments: usize,
     /// Messages that are not acked; `None` when the files do not say where the log ends.
     pub(super) lag: Option<u64>,
-    /// The lag of the slowest named group: 0 without one, `None` if that of one is unknown.
+    /// The lag of the slowest named group: 0 if there is no named group, `None` if the lag of any is unknown.
     pub(super) group_lag: Option<u64>,
     /// True if the default group has settled a message here, or if there is no other group.
     pub(super) uses_default_group: bool,
@@ -47,7 +47,7 @@ pub(super) struct PartitionGauges {
     pub(super) queue: Option<QueueStats>,
 }
 
-/// What is remembered between two looks, for partitions that still exist.
+/// Values cached between scans, for partitions that still exist.
 #[derive(Debug, Default)]
 pub(super) struct PartitionGaugeCache(Arc<Mutex<Known>>);
 
@@ -56,7 +56,7 @@ type Known = HashMap<(Incarnation, PartitionId), Seen>;
 #[derive(Debug, Clone, Default)]
 struct Seen {
     labels: Option<Labels>,
-    /// How often the log had been opened at the last look.
+    /// How many times the log had been opened at the last scan.
     opens: u64,
     /// What the files hold; `None` if the log was open.
     files: Option<PartitionStats>,
@@ -67,8 +67,8 @@ struct Seen {
 }
 
 impl PartitionGaugeCache {
-    /// Looks at every partition of `entries`, which are all topics. Reads records for up to `reading`, to learn their
-    /// age. Returns nothing if the disk does not answer.
+    /// Scans every partition of `entries`, which must list all topics. Reads records for up to `reading` to find their
+    /// age. Returns nothing if the disk does not respond.
     pub(super) async fn look(
         &self,
         broker: &Inner,
@@ -85,7 +85,7 @@ impl PartitionGaugeCache {
         let groups = Arc::clone(&broker.groups);
         let now_ms = broker.runtime.clock().unix_ms();
         let look = move || {
-            // Another look may hang in the disk. This one then returns nothing, so that no second worker hangs.
+            // Another scan may be stuck on the disk. Return nothing then, so that a second worker does not hang too.
             let Some(mut known) = known.try_lock_for(PATIENCE) else { return Vec::new() };
             let until = Instant::now() + reading;
             let mut look = Look { store: &store, queues: &queues, groups: &groups, now_ms, opens, until };
@@ -107,7 +107,7 @@ struct Look<'a> {
     groups: &'a Groups,
     now_ms: i64,
     opens: HashMap<(Incarnation, PartitionId), u64>,
-    /// Until when records may be read.
+    /// The deadline for reading records.
     until: Instant,
 }
 
@@ -222,7 +222,7 @@ impl Look<'_> {
     }
 }
 
-/// Returns the oldest offset that is kept and not settled, if everything up to `frontier` is.
+/// Returns the oldest offset that is kept and not settled, given that everything up to `frontier` is settled.
 fn head(frontier: Option<Offset>, stats: &PartitionStats) -> Offset {
     frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1)).max(stats.oldest)
 }

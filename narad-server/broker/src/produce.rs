@@ -1,4 +1,4 @@
-//! Produce: picks a partition by number, by key or in turn, and writes messages to the produce log.
+//! Produces messages: picks a partition by number, by key or round-robin, and writes to the produce log.
 
 use std::{cell::LazyCell, ops::Range, sync::Arc, time::Duration};
 
@@ -20,16 +20,16 @@ use crate::{Broker, BrokerError, catalog::TopicEntry, headers, idempotency::Firs
 
 /// The largest payload of a message, in bytes.
 pub const MAX_PAYLOAD_BYTES: usize = 1 << 20;
-/// The largest key of a message, in bytes. It keeps an answer with one message within its limit, however JSON
+/// The largest key of a message, in bytes. It keeps a single-message response within the size limit, however JSON
 /// encodes the key and the payload.
 pub const MAX_KEY_BYTES: usize = 64 << 10;
-/// The most messages of one batch.
+/// The maximum number of messages in a batch.
 pub const MAX_BATCH_MESSAGES: usize = 1000;
 
-/// The version of records with headers and the like.
+/// The record version that supports headers and the other newer fields.
 const NEWEST_VERSION: u32 = FULL_RECORD_VERSION as u32;
 
-/// Unix times in seconds since 2001. As milliseconds, they lie in the first months of 1970.
+/// The range of Unix times in seconds from 2001 on. Read as milliseconds, they fall in the first months of 1970.
 const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// A message to produce.
@@ -39,8 +39,8 @@ pub struct Message {
     pub key: Bytes,
     /// The content: 1 byte to 1 MiB.
     pub payload: Bytes,
-    /// The partition, which takes precedence over the key. The message goes to no other one, and waits while this one
-    /// takes no messages.
+    /// The partition, which takes precedence over the key. The message is never rerouted: it waits while this partition
+    /// accepts no messages.
     pub partition: Option<PartitionId>,
     /// When consumers may get it; at once if `None`. At most a year ahead.
     pub deliver: Option<DeliverTime>,
@@ -115,7 +115,7 @@ impl Broker {
         Ok(count)
     }
 
-    /// Removes the trace context of the request, if messages are not to have it.
+    /// Removes the request's trace context, unless messages are configured to carry it.
     fn traced(&self, message: Message) -> Message {
         let trace = if self.0.defaults.trace_headers { message.trace } else { Headers::default() };
         Message { trace, ..message }
@@ -129,7 +129,7 @@ impl Broker {
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         if entry.topic.record_version < NEWEST_VERSION && staged.iter().any(Staged::is_full) {
-            // In a box, because it happens once for a topic.
+            // Boxed: this runs only once for each topic.
             Box::pin(self.note_record_version(entry)).await?;
         }
         let sizes: Vec<_> = staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
@@ -138,7 +138,7 @@ impl Broker {
         let (_turn, local) = match &self.0.produce_logs.local {
             Some(log) => {
                 let turn = entry.life.turns.read().await;
-                // The topic may have moved since the caller looked.
+                // The topic may have moved to the bucket since the caller looked it up.
                 let topic = &self.0.catalog.same(&entry.topic).await?.topic;
                 (Some(turn), topic.settings.is_local().then_some(log))
             }
@@ -159,8 +159,8 @@ impl Broker {
             Err(error) => entry.life.reject(reason(error), sizes.len() as u64),
         }
         if local.is_none() {
-            // Also after an error: if another broker has taken over, every commit fails, and the error would name
-            // files.
+            // Do this after an error too: if another broker has taken over, every commit fails, and the commit's error
+            // would only name files.
             self.settled().await?;
         }
         taken?;
@@ -174,7 +174,8 @@ impl Broker {
 }
 
 impl Broker {
-    /// Notes in the topic that it has records which older programs cannot read, before it gets the first one.
+    /// Marks the topic as having records that older programs cannot read. Call it before the first such record is
+    /// stored.
     pub(crate) async fn note_record_version(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
         let change = TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() };
         let catalog = &self.0.catalog;
@@ -207,7 +208,7 @@ fn reason(error: &ProduceLogError) -> &'static str {
     }
 }
 
-/// Takes the next partition in turn when it is first needed.
+/// Returns the next round-robin partition, which is chosen lazily on first use.
 fn turn(entry: &TopicEntry) -> LazyCell<PartitionId, impl FnOnce() -> PartitionId> {
     LazyCell::new(|| entry.life.next_partition(entry.topic.settings.partitions))
 }

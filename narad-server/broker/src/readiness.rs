@@ -1,4 +1,4 @@
-//! Tells if the broker is ready. The startup opens every partition first (engine rule ST-03).
+//! Reports whether the broker is ready. Startup opens every partition first (engine rule ST-03).
 
 use std::{
     sync::{Arc, OnceLock},
@@ -27,7 +27,7 @@ const DISK_PATIENCE: Duration = Duration::from_secs(3);
 pub enum Readiness {
     /// Partitions are still being opened.
     Starting {
-        /// What the broker is doing, in words.
+        /// A description of what the broker is doing.
         reason: String,
     },
     /// Requests are served.
@@ -98,7 +98,7 @@ impl Broker {
                 match broker.open_all().await {
                     Ok(failures) => {
                         broker.0.startup.end(Progress::Done(failures));
-                        // An unserved topic may lack only a codec that it no longer needs.
+                        // A topic may be unserved only because of a missing codec that it no longer needs.
                         return broker.forget_unused_codecs().await;
                     }
                     Err(BrokerError::ShuttingDown) => return,
@@ -158,7 +158,7 @@ impl Broker {
             degraded.push(format!("bucket: no answer for {} s", away.as_secs()));
         }
         degraded.extend(self.failing_metadata().await);
-        // While the bucket is away, commits wait for it and not for the disk.
+        // While the bucket is unreachable, commits wait for the bucket, not for the disk.
         if away.is_none() {
             degraded.extend(self.ailing());
         }
@@ -169,8 +169,7 @@ impl Broker {
         Readiness::Ready { degraded }
     }
 
-    /// Returns why the metastore does not answer, if it does not. Asking it also makes it open its file again after a
-    /// failure.
+    /// Returns the metastore's failure, if any. The probe also makes a failed metastore reopen its file.
     async fn failing_metadata(&self) -> Option<String> {
         match tokio::time::timeout(PATIENCE, self.0.catalog.meta().topics(None, 1)).await {
             Ok(Ok(_)) => None,
@@ -254,7 +253,7 @@ impl Broker {
     }
 }
 
-/// Says which message keeps consumers from getting others.
+/// Describes a message that blocks its partition for consumers.
 fn blocked(by: &Blocked) -> String {
     let Blocked { topic, group, partition, offset, deliveries, .. } = by;
     let group = if group.is_empty() { String::new() } else { format!(" of group {group}") };

@@ -26,7 +26,7 @@ const BATCH: usize = 100;
 /// Where a dead letter goes.
 struct Target {
     topic: Arc<TopicEntry>,
-    /// The only group that gets it there; `None` for all.
+    /// The only consumer group that receives it; `None` for all groups.
     group: Option<String>,
 }
 
@@ -35,7 +35,8 @@ impl Broker {
     /// message is settled.
     ///
     /// # Errors
-    /// `NoTopic` for either topic; `Quota` if the target takes no more. Messages that were moved before an error stay moved.
+    /// `NoTopic` for either topic; `Quota` if the target takes no more. Messages that were moved before an error stay
+    /// moved.
     pub(crate) async fn redrive(
         &self,
         caller: &Caller,
@@ -52,7 +53,8 @@ impl Broker {
             Some(to) => Some(self.0.catalog.topic(to).await?),
             None => None,
         };
-        // Each redrive stores the messages once more. Only an admin may move them back beyond a quota.
+        // Each redrive stores the messages again. Only an admin who moves them back to their origin bypasses the
+        // quotas.
         let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
         let (queue, mut moved) = (entry.queue()?, 0);
         for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
@@ -68,7 +70,7 @@ impl Broker {
         Ok(moved)
     }
 
-    /// Moves those of `waiting` that can go somewhere, and gives the others back. Returns how many were moved.
+    /// Moves the messages in `waiting` that have a destination, and releases the others. Returns how many were moved.
     async fn redrive_batch(
         &self,
         (caller, payer): (&Caller, &Payer),
@@ -115,7 +117,7 @@ impl Broker {
             self.settle_all(from, leases, how).await;
         }
         self.settle_all(from, staying, Settle::Undelivered).await;
-        // The caller hears of a failure only if nothing was moved. It repeats the call anyway.
+        // Report a failure only if nothing was moved. The caller repeats the call anyway.
         if moved == 0 { outcome.map(|()| 0) } else { Ok(moved) }
     }
 
@@ -126,8 +128,8 @@ impl Broker {
         }
     }
 
-    /// Returns where a dead letter came from. `None` if it cannot go back: it never died, its topic or its group is
-    /// gone, or the caller may not produce there.
+    /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or
+    /// group is gone, or the caller may not produce there.
     async fn origin(&self, caller: &Caller, headers: &Headers) -> Option<Target> {
         let text = |name| own(headers, name).and_then(|value| std::str::from_utf8(value).ok());
         let name = text(DEAD_TOPIC)?;

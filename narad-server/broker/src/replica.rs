@@ -1,5 +1,5 @@
-//! Waits for the replica of the data directory, such as a bucket. Except for local topics, the
-//! broker promises nothing before the replica has it.
+//! Waits for the replica of the data directory, such as a bucket. Except for local topics, the broker acknowledges
+//! nothing until the replica has it.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::{Broker, BrokerError, tasks::run_to_completion};
 
 /// How long a request waits for the replica.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// After this time without an answer, new requests wait before they change anything.
+/// If the replica has not responded for this long, new requests wait before they change anything.
 pub(super) const AWAY: Duration = Duration::from_secs(1);
 
 impl Broker {
@@ -38,7 +38,8 @@ impl Broker {
         }
     }
 
-    /// Runs `work`, which changes topics or users, to its end even if the caller leaves. Waits for the replica before that.
+    /// Waits for the replica to respond, then runs `work`, a change of topics or users. `work` runs to completion even
+    /// if the caller disconnects.
     ///
     /// # Errors
     /// Those of `work`; `ReplicaAway`: nothing was changed; `Unconfirmed`: the change goes on.

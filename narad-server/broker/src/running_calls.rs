@@ -22,7 +22,7 @@ impl RunningCalls {
         Running { _generation: Arc::clone(&self.0.lock()) }
     }
 
-    /// Waits for every call that began before this one.
+    /// Waits for every call that is already running.
     pub(super) fn settled(&self) -> impl Future<Output = ()> + Send + use<> {
         let generation = mem::take(&mut *self.0.lock());
         let mut ended = generation.subscribe();

@@ -12,9 +12,9 @@ use narad_schema::{Checker, Schema};
 
 use crate::{Broker, BrokerError, catalog::TopicEntry};
 
-/// The most versions of a topic's schema.
+/// The maximum number of versions of a topic's schema.
 pub const MAX_SCHEMA_VERSIONS: u32 = 100;
-/// The group of this work among the runtime's workers.
+/// The name of the worker group that runs schema work.
 const GROUP: &str = "schemas";
 
 impl Broker {
@@ -71,7 +71,7 @@ impl Broker {
         mut topic: Topic,
     ) -> Result<(Topic, Vec<SchemaVersion>), BrokerError> {
         let versions = self.0.catalog.meta().schemas(topic.id).await?;
-        // A new version may have come since.
+        // A new version may have been added meanwhile.
         topic.schema_version = versions.last().map_or(0, |last| last.version);
         Ok((topic, versions))
     }

@@ -1,4 +1,4 @@
-//! Sessions: the broker for one caller, and the only way to the use cases.
+//! A session gives one caller access to the broker. It is the only way to reach the broker's operations.
 //!
 //! Each call checks what the caller may do, so front ends check nothing themselves.
 
@@ -22,10 +22,10 @@ use crate::{
     users::{admins_only, forbidden},
 };
 
-/// The broker for one caller. Cheap to clone.
+/// One caller's handle to the broker. Cheap to clone.
 ///
-/// A topic that does not exist is `NoTopic` for each caller. To produce, consume and create, the name must match a
-/// grant: without one the answer is `Forbidden`, whether the topic exists or not.
+/// A missing topic is `NoTopic` for every caller. Produce, consume and create first need a grant that matches the name:
+/// without one they return `Forbidden`, whether the topic exists or not.
 #[derive(Debug, Clone)]
 pub struct Session {
     broker: Broker,
@@ -34,7 +34,7 @@ pub struct Session {
 }
 
 impl Broker {
-    /// The broker for `caller`.
+    /// Returns a session for `caller`.
     pub fn session(&self, caller: Caller) -> Session {
         Session { broker: self.clone(), caller, address: Ipv4Addr::UNSPECIFIED.into() }
     }
@@ -68,7 +68,7 @@ impl Session {
         Ok(Producer::new(&self.broker, topic, self.payer(), slot))
     }
 
-    /// Returns the payer of what the caller produces.
+    /// Returns whose quotas the caller's produces count against.
     fn payer(&self) -> Payer {
         let rates = self.broker.0.user_quotas.rates_of(&self.caller);
         Payer::Caller(rates.map(|rates| rates.produced))
@@ -109,8 +109,8 @@ impl Session {
         Ok(topic)
     }
 
-    /// Returns the topics after `after`, in name order, that the caller may see. There are at most `limit` of them, and
-    /// at most 1000.
+    /// Lists the topics that the caller may see, in name order, starting after `after`. Returns at most `limit` topics,
+    /// and never more than 1000.
     ///
     /// # Errors
     /// A failure of the metastore.
@@ -118,14 +118,13 @@ impl Session {
         self.broker.topics(&self.caller, after, limit).await
     }
 
-    /// Returns what the topics that the caller may see did after `since`, in Unix milliseconds, and at most in the last
-    /// hour.
+    /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that the caller may see.
     pub async fn activity(&self, since: i64) -> Activity {
         self.broker.activity(&self.caller, since).await
     }
 
-    /// Returns the topic, its schema and the state of its partitions: of all of them, or only of `only`. The positions
-    /// are those of `group`, or of the default group.
+    /// Returns the topic, its schema and the state of all its partitions, or just of the partition `only`. The
+    /// positions are those of `group`, or of the default group.
     ///
     /// # Errors
     /// As [`topic`](Self::topic); `Invalid` for a partition that the topic does not have. With a group also `NoGroup`,
@@ -150,7 +149,7 @@ impl Session {
         self.broker.schema_versions(self.topic(name).await?).await
     }
 
-    /// Returns the topic and its children, by name, each with what has not been copied to it yet.
+    /// Returns the topic and its children, sorted by name, each with its lag.
     ///
     /// # Errors
     /// As [`topic`](Self::topic).
@@ -206,14 +205,14 @@ impl Session {
         .await
     }
 
-    /// Why `topic` is not served, if it is not: a plugin that it needs is missing.
+    /// Returns why `topic` is not served (a plugin that it needs is missing), or `None` if it is served.
     pub async fn why_unserved(&self, topic: &Topic) -> Option<String> {
         let entry = self.broker.0.catalog.same(topic).await.ok()?;
         entry.queue().err().map(|error| error.to_string())
     }
 
-    /// Deletes `topic`, but never a later topic of the same name. Its children become topics of their own and keep
-    /// their messages.
+    /// Deletes `topic`, but never a later topic of the same name. Its children become independent topics and keep their
+    /// messages.
     ///
     /// # Errors
     /// `NoTopic`, `Forbidden`; a failure of the metastore, which leaves the topic as it was; `FilesRemain` if the topic
@@ -227,8 +226,9 @@ impl Session {
         .await
     }
 
-    /// Gives up the messages of the topic's partitions whose files are missing. These partitions are served again, and
-    /// their next messages get offsets from the next multiple of 2^32 on. Changes nothing when no files are missing.
+    /// Accepts the loss of the messages in partitions whose files are missing. These partitions are served again, and
+    /// their next messages get offsets starting at the next multiple of 2^32. Changes nothing when no files are
+    /// missing.
     ///
     /// # Errors
     /// `NoTopic`, `Forbidden`, `Unserved`; a failure of the disk or the metastore, after which the call can be
@@ -278,8 +278,8 @@ impl Session {
         .await
     }
 
-    /// Returns the directories below `topics/` that belong to no topic, by name. Some were copied from elsewhere, some
-    /// are quarantined.
+    /// Returns the directories below `topics/` that belong to no topic, sorted by name. Some were copied from
+    /// elsewhere, some are quarantined.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin; a failure of the disk or the metastore.
@@ -288,8 +288,8 @@ impl Session {
         self.broker.directories().await
     }
 
-    /// Makes a topic of a directory without one, with the messages and consumer positions in it. Unless `settings` says
-    /// otherwise, the topic keeps its messages forever and has the partitions of the directory.
+    /// Adopts a directory as a topic, with the messages and consumer positions in it. Unless `settings` says otherwise,
+    /// the topic keeps its messages forever and has the partitions of the directory.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin; `NoDirectory`; `NameTaken` if another topic has the name; `Invalid`
@@ -303,8 +303,8 @@ impl Session {
         .await
     }
 
-    /// Begins a backup of the whole data directory to `to`: a directory on the broker's machine that is empty or does
-    /// not exist, or the URL of an object store. It has each message that was accepted before this call.
+    /// Starts a backup of the whole data directory. `to` is an empty or missing directory on the broker's machine, or
+    /// the URL of an object store. The backup includes every message accepted before this call.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin; `Invalid`; `BackupRuns`. Later errors are in the report.
@@ -317,7 +317,7 @@ impl Session {
         .await
     }
 
-    /// Returns the backups since the broker has started, the newest first. Only the last ones are kept.
+    /// Returns the backups since the broker started, newest first. Only the most recent ones are kept.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin.
@@ -353,7 +353,7 @@ impl Session {
         self.broker.user(&self.caller, name).await
     }
 
-    /// Changes the limits of a user. The new ones count from its next request on.
+    /// Changes the limits of a user. They apply from the user's next request.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin, and always for root; `Invalid` if nothing would change; `NoUser`.
@@ -365,7 +365,7 @@ impl Session {
         .await
     }
 
-    /// Replaces the grants of a user. The new ones count from its next request on.
+    /// Replaces the grants of a user. They apply from the user's next request.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin. Also for the caller's own grants, for those of root, and for `admin`
@@ -378,8 +378,8 @@ impl Session {
         .await
     }
 
-    /// Sets a new password for a user. It counts from the user's next request on. A caller that is no admin can change
-    /// only its own password, and has to give `current`.
+    /// Sets a new password for a user. It applies from the user's next request. A non-admin caller can change only its
+    /// own password, and has to give `current`.
     ///
     /// # Errors
     /// `Forbidden` for another user's password unless the caller is an admin, for root's unless the caller is root, and
@@ -409,7 +409,7 @@ impl Session {
         .await
     }
 
-    /// Returns the identity that the requests of this session count for.
+    /// Returns the identity that this session's requests are attributed to.
     pub fn identity(&self) -> Identity {
         Identity::of(&self.caller, self.address)
     }
@@ -425,7 +425,7 @@ impl Session {
         Err(forbidden(format!("topic {} belongs to another user", topic.name)))
     }
 
-    /// Checks the current record, because `topic` may be old or made up.
+    /// Checks ownership against the current record, because `topic` may be stale or forged.
     async fn check_still_owns(&self, topic: &Topic) -> Result<(), BrokerError> {
         self.check_owns(&self.broker.0.catalog.same(topic).await?.topic)
     }

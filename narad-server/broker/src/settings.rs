@@ -24,11 +24,11 @@ pub struct BrokerSettings {
     pub node: Node,
     /// Which callers may use the broker.
     pub access: Access,
-    /// The most produces in flight for each user, or for each address while security is off; 0 means no limit.
+    /// The maximum number of produces in flight per user, or per address while security is off; 0 means no limit.
     pub max_produces_in_flight: u32,
-    /// The most consumes in flight, counted like produces.
+    /// The maximum number of consumes in flight, counted like produces.
     pub max_consumes_in_flight: u32,
-    /// A topic that gets a message for each change of topics and users. The log has them anyway.
+    /// A topic that gets a message for each change of topics and users. Changes are logged in any case.
     pub audit_topic: Option<String>,
 }
 
@@ -45,9 +45,9 @@ pub struct Storage {
     pub codec: Value,
     /// Which segments may be deleted. `age` uses the `retention_ms` of each topic.
     pub retention: Value,
-    /// When records are synced that were appended but not committed.
+    /// When to sync records that were appended but not committed.
     pub sync: Value,
-    /// What is notified, beside the broker itself, when a log has messages.
+    /// What to notify, besides the broker itself, when a log has new messages.
     pub wake: Value,
     /// An idle log is closed after this time; 0 turns it off, else at least 60000.
     pub idle_log_eviction_ms: u64,
@@ -124,7 +124,7 @@ impl Default for TopicDefaults {
 }
 
 impl TopicDefaults {
-    /// Returns the settings of a topic that leaves all of them open.
+    /// Returns the settings of a topic that uses all the defaults.
     pub(crate) fn settings(&self) -> TopicSettings {
         TopicSettings {
             partitions: self.default_partitions,
@@ -145,7 +145,7 @@ pub struct Security {
     /// True if requests must authenticate. If not, every client that reaches the API may do everything, including
     /// changes to users. `--dev` turns it off.
     pub enabled: bool,
-    /// A topic that gets a message for each change of topics and users. The log has them anyway.
+    /// A topic that gets a message for each change of topics and users. Changes are logged in any case.
     pub audit_topic: Option<String>,
 }
 

@@ -44,8 +44,8 @@ pub struct PartitionReport {
 }
 
 impl PartitionReport {
-    /// Returns the end of the partition. If the files of a closed partition do not state the high watermark, the next offset
-    /// stands in for it.
+    /// Returns the end of the partition. Falls back to the next offset if the files of a closed partition do not state
+    /// the high watermark.
     pub fn end(&self) -> Offset {
         let stats = self.stats.as_ref();
         stats.and_then(|stats| stats.high_watermark.or(stats.next)).unwrap_or_else(|| self.oldest())
@@ -58,7 +58,7 @@ impl PartitionReport {
 
     /// Returns the oldest offset that is not acked.
     pub fn unacked(&self) -> Offset {
-        // A position is moved into the log's bounds only when it is used. Here it was only looked at.
+        // A position is clamped to the log's bounds only when it is used, and this one was only read.
         let unacked = self.frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1));
         unacked.clamp(self.oldest(), self.end().max(self.oldest()))
     }
@@ -69,7 +69,7 @@ impl PartitionReport {
     }
 }
 
-/// Numbers of the whole broker.
+/// Broker-wide values for the metrics.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Gauges {
@@ -111,7 +111,7 @@ impl Broker {
         Ok(Description { topic, schema, partitions })
     }
 
-    /// Looks at the partitions of a topic, and how far a group is: without `group`, the default one.
+    /// Reports the partitions of a topic with the positions of `group`, or of the default group.
     pub(crate) async fn look_at(
         &self,
         topic: &Topic,

@@ -1,10 +1,10 @@
-//! Runs work that goes on after its caller has left.
+//! Runs work to completion even if its caller disconnects.
 
 use tracing::{Instrument, Span};
 
 use crate::BrokerError;
 
-/// Runs blocking work without blocking the executor, and to its end even if the caller leaves.
+/// Runs blocking work off the executor, to completion even if the caller disconnects.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, BrokerError> {
@@ -12,7 +12,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(move || span.in_scope(work)).await.map_err(|_| BrokerError::Stopped)
 }
 
-/// Runs `work` to its end even if the caller leaves: a client that hangs up leaves no change half done.
+/// Runs `work` to completion even if the caller disconnects, so that no change is left half done.
 pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
 ) -> Result<T, BrokerError> {

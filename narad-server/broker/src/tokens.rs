@@ -1,4 +1,4 @@
-//! API tokens: creates, lists and deletes them for callers who may do that.
+//! Creates, lists and deletes API tokens for authorized callers.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use crate::{
     users::{admins_only, check_may_let_in, forbidden},
 };
 
-/// The most tokens of one user.
+/// The maximum number of tokens per user.
 const MAX_TOKENS: usize = 100;
-/// The shortest life of a token.
+/// The shortest lifetime of a token.
 const SHORTEST: Duration = Duration::from_secs(1);
 /// The longest description of a token, in bytes.
 const MAX_DESCRIPTION: usize = 200;
@@ -73,7 +73,7 @@ impl Broker {
         Ok(self.user_with_tokens(caller, name).await?.tokens)
     }
 
-    /// Deletes an API token. Its next request is refused.
+    /// Deletes an API token. The next request that uses it is refused.
     ///
     /// # Errors
     /// As [`tokens`](Self::tokens); `NoToken`.
@@ -111,7 +111,7 @@ impl Broker {
             if matches!(token, TokenChange::Add(_)) && valid >= MAX_TOKENS {
                 return Err(BrokerError::TooManyTokens { user: user.name.to_string(), count: MAX_TOKENS });
             }
-            // Another user may have the name by now. Its password has another salt.
+            // Another user may have the same name by now. The password tells them apart, because its salt differs.
             let if_password = Some(user.password);
             let change =
                 UserChange { token: Some(token), if_password, updated_at_ms: now, ..UserChange::default() };

@@ -38,8 +38,8 @@ pub(super) struct Plugins {
 }
 
 impl Plugins {
-    /// Keeps `settings` if a topic's plugins can be built from them. Touches no file of a topic, and notifies nothing
-    /// yet.
+    /// Checks that a topic's plugins can be built from `settings`, and keeps the settings. Touches no topic files and
+    /// sends no notifications.
     ///
     /// # Errors
     /// An unknown plugin, or a configuration that does not fit it.
@@ -65,8 +65,8 @@ impl Plugins {
         self.registry.build_wake(&self.settings.wake, &context)
     }
 
-    /// Builds the store's description of `topic`. `before` is an earlier state of a topic of that name. Plugins whose
-    /// settings have not changed since are taken from it, so that a codec keeps what it has in memory.
+    /// Builds the store's description of `topic`. `before` is an earlier state of a topic of that name. Its plugins are
+    /// reused if their settings have not changed, so that a codec keeps its in-memory state.
     ///
     /// # Errors
     /// A plugin is missing or cannot be built.
@@ -130,14 +130,15 @@ impl Plugins {
         Ok((codec, readable))
     }
 
-    /// The names of the topic's former codecs that wrote none of its frames. `used` has the numbers of those that did.
+    /// Returns the names of the topic's former codecs that no frame uses. `used` holds the numbers of the codecs in
+    /// use.
     pub(super) fn unused_codecs(&self, topic: &Topic, used: &BTreeSet<CodecNumber>) -> Vec<String> {
         let numbers: HashMap<&str, CodecNumber> =
             self.registry.plugins().filter_map(|plugin| Some((plugin.name, plugin.number?))).collect();
         let are_all_known = used.iter().all(|used| numbers.values().any(|number| number == used));
         let is_unused = |name: &&str| match numbers.get(name) {
             Some(number) => !used.contains(number),
-            // The number of a codec that this broker does not have is unknown. Other codecs wrote all frames.
+            // This broker lacks the codec, so its number is unknown. It is unused if known codecs wrote all frames.
             None => are_all_known,
         };
         let names = topic.former_codecs.iter().filter_map(plugin_name);
@@ -176,9 +177,9 @@ impl Plugins {
         built.map(drop).map_err(|error| BrokerError::invalid("codec", error.to_string()))
     }
 
-    /// Checks the retention in `given` like [`check_codec`](Self::check_codec) does a codec, and replaces it by what the
-    /// topic keeps of it. `retention_ms` is the argument of the policy `age`, even if topics have another policy by
-    /// default.
+    /// Checks the retention in `given` as [`check_codec`](Self::check_codec) checks a codec, and converts it to the
+    /// form that the topic stores. `retention_ms` always means the policy `age`, even if the default policy is another
+    /// one.
     ///
     /// # Errors
     /// `Invalid` says what is wrong.

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::{Broker, BrokerError, security::Caller, tasks::blocking};
 
-/// The most topics on a page.
+/// The maximum number of topics on a page.
 const MAX_PAGE: usize = 1000;
 /// How long a delete waits until the topic's files are removed. After that, it answers while the removal goes on.
 const FILES_WAIT: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub struct ChildOf {
 pub struct TopicEdit {
     /// The new settings. `visibility_timeout_ms` cannot change, and `partitions` can only grow.
     pub settings: GivenSettings,
-    /// A new version of the schema, which must take everything that the current one takes.
+    /// A new version of the schema. It must accept every message that the current version accepts.
     pub schema: Option<String>,
     /// The version that the new schema is based on.
     pub schema_base_version: Option<u32>,
@@ -66,9 +66,9 @@ impl Broker {
     /// opened. So after a crash, the topic exists as a whole or not at all.
     ///
     /// # Errors
-    /// `Quota`, `TopicName`, `Invalid`, `TopicExists`, `TopicExistsInOtherCase`; `Storage` if something other than a topic's
-    /// directory is in its place and cannot be moved. With a parent also the errors of [`attach`](Self::attach); no
-    /// topic is created then.
+    /// `Quota`, `TopicName`, `Invalid`, `TopicExists`, `TopicExistsInOtherCase`; `Storage` if something other than a
+    /// topic's directory is in its place and cannot be moved. With a parent also the errors of
+    /// [`attach`](Self::attach); no topic is created then.
     pub(crate) async fn create_topic(
         &self,
         caller: &Caller,
@@ -99,9 +99,9 @@ impl Broker {
         .await
     }
 
-    /// Prepares the directory of a new topic: moves aside what would keep its partitions from opening, and includes it
-    /// in the bucket or excludes it. Runs before the metastore has the topic: otherwise a crash in between could leave
-    /// a topic that takes messages and delivers none.
+    /// Prepares the directory of a new topic. Moves aside anything that would keep its partitions from opening, and
+    /// includes the directory in the bucket or excludes it. Runs before the topic is stored in the metastore: otherwise
+    /// a crash in between could leave a topic that accepts messages but delivers none.
     pub(super) async fn prepare_directory(&self, topic: &Topic) -> Result<(), BrokerError> {
         if self.0.catalog.meta().topic(&topic.name).await?.is_some() {
             // The creation is about to be refused. Nothing of the existing topic may be moved.
@@ -138,7 +138,8 @@ impl Broker {
         Ok(topic)
     }
 
-    /// Checks the settings of a request, and returns what the topic keeps of them. `current` are the topic's settings.
+    /// Checks the settings of a request and returns them as the topic stores them. `current` holds its present
+    /// settings.
     async fn checked(
         &self,
         caller: &Caller,
@@ -146,8 +147,8 @@ impl Broker {
         current: &TopicSettings,
     ) -> Result<GivenSettings, BrokerError> {
         let given = given.with_defaults(&self.0.defaults.settings());
-        // Only for an admin may a plugin look at files or addresses that its settings name. But every caller may send
-        // what the topic has already.
+        // A plugin may access files or addresses named in its settings only if an admin asks. But any caller may resend
+        // the topic's current settings.
         let codec_by_admin = caller.is_admin() || given.codec == current.codec;
         let retention_by_admin = caller.is_admin() || given.retention == current.retention;
         let plugins = Arc::clone(self.0.catalog.plugins());
@@ -176,8 +177,8 @@ impl Broker {
         Ok(self.0.catalog.topic(name).await?.topic.clone())
     }
 
-    /// Returns the topics after `after`, in name order, that `caller` may see. There are at most `limit` of them, and
-    /// at most 1000.
+    /// Lists the topics that `caller` may see, in name order, starting after `after`. Returns at most `limit` topics,
+    /// and never more than 1000.
     pub(crate) async fn topics(
         &self,
         caller: &Caller,
@@ -185,7 +186,7 @@ impl Broker {
         limit: usize,
     ) -> Result<Page, BrokerError> {
         let limit = limit.clamp(1, MAX_PAGE);
-        // An admin sees every topic, so one more than the page is enough to know whether there are more.
+        // An admin sees every topic, so reading one extra topic shows whether another page follows.
         let step = if caller.is_admin() { limit + 1 } else { MAX_PAGE };
         let (mut after, mut topics) = (after.map(str::to_owned), Vec::new());
         loop {
@@ -226,8 +227,7 @@ impl Broker {
                 return Ok(entry.topic.clone());
             }
             match self.change_topic(entry.topic.clone(), change).await {
-                // Another version came in between, but the client did not say which one its schema is based on. Try
-                // again.
+                // Another version was added meanwhile, but the client gave no base version. Try again.
                 Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
                     if edit.schema_base_version.is_none() => {}
                 outcome => return outcome,
@@ -287,7 +287,7 @@ impl Broker {
             let topic = catalog.meta().update_topic(&topic.name, topic.id, change).await?;
             let mut entry = catalog.adopt(topic.clone(), topic.version).await?;
             if entry.queue().is_err() {
-                // If this takes longer, it is repeated later.
+                // After a timeout, this is retried later.
                 let looked = timeout(FILES_WAIT, broker.without_unused_codecs(Arc::clone(&entry))).await;
                 entry = looked.unwrap_or(entry);
             }
@@ -309,9 +309,9 @@ impl Broker {
         .await
     }
 
-    /// Deletes `topic`, but never a later topic of the same name. From then on the topic cannot be found, its parent
-    /// does not have it as a child, and its own children are topics of their own that keep their messages. Its leases
-    /// and files are removed next. What a crash leaves of them is never served again.
+    /// Deletes `topic`, but never a later topic of the same name. From then on the topic cannot be found and is
+    /// detached from its parent. Its children become independent topics and keep their messages. Its leases and files
+    /// are removed next. Anything that a crash leaves behind is never served again.
     ///
     /// # Errors
     /// `NoTopic`; a failure of the metastore, which leaves the topic as it was; `FilesRemain` if the topic is deleted
@@ -326,12 +326,12 @@ impl Broker {
             broker.0.groups.forget_topic(id);
             broker.0.checkers.forget(id.get());
             tracing::info!(topic = %name, %id, "topic deleted");
-            // A client that deletes a topic to free space finds it free, unless there are very many files or the disk
+            // Wait, so that the space is free when the call returns, unless there are very many files or the disk
             // hangs.
             match timeout(FILES_WAIT, tokio::spawn(broker.delete_files(name, id))).await {
                 Ok(Ok(outcome)) => outcome,
-                // The removal takes longer. The creation of a new topic of that name waits for the move, and reports
-                // its failure.
+                // The removal is still running. Creating a new topic of that name waits for the move and reports its
+                // failure.
                 _ => Ok(()),
             }
         })

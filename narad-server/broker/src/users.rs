@@ -1,4 +1,4 @@
-//! Users: authenticates them, and creates, lists, changes and deletes them for callers who may do that.
+//! Authenticates users, and creates, lists, changes and deletes them for authorized callers.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -36,7 +36,7 @@ impl Broker {
         Ok(self.0.authenticator.verify(name, password).await?.map(Caller::user))
     }
 
-    /// Returns the caller with its current rights. `None` if it could not log in any more.
+    /// Returns the caller with its current rights, or `None` if its login is no longer valid.
     ///
     /// # Errors
     /// A failure of the metastore.
@@ -49,7 +49,7 @@ impl Broker {
         self.0.access
     }
 
-    /// Returns the caller for a client that gives no password, which may do everything. `None` if security is on: the
+    /// Returns the caller for a client without a password. That caller may do everything. `None` if security is on: the
     /// client must [authenticate](Self::authenticate).
     pub fn guest(&self) -> Option<Caller> {
         (self.0.access != Access::Users).then(Caller::anybody)
@@ -60,8 +60,9 @@ impl Broker {
         self.0.authenticator.hashes()
     }
 
-    /// Creates the root user if it does not exist, with `password` or a generated one. Returns a generated password. It
-    /// is also in a [file](Self::password_file), which is durable before the user is: a crash never loses the password.
+    /// Creates the root user if it does not exist, with `password` or a generated one. Returns the password if it was
+    /// generated. It is then also synced to a [file](Self::password_file) before the user is stored, so a crash never
+    /// loses it.
     ///
     /// # Errors
     /// `Invalid` for a password that is empty or too long; a failure of the disk or the metastore.
@@ -139,7 +140,7 @@ impl Broker {
         self.existing(name).await
     }
 
-    /// Replaces the grants of a user. The new ones count from its next request on.
+    /// Replaces the grants of a user. They apply from the user's next request.
     ///
     /// # Errors
     /// `Forbidden` unless `caller` is an admin. Also for the caller's own grants, for those of root, and for `admin`
@@ -167,8 +168,8 @@ impl Broker {
         .await
     }
 
-    /// Sets a new password for a user. It counts from the user's next request on. A caller that is no admin can change
-    /// only its own password, and has to give `current`. So does a caller that logged in with a token of the same user.
+    /// Sets a new password for a user. It applies from the user's next request. A non-admin caller can change only its
+    /// own password, and has to give `current`. So does a caller that logged in with a token of the same user.
     ///
     /// # Errors
     /// `Forbidden` for another user's password unless `caller` is an admin, for root's unless `caller` is root, and if
@@ -283,8 +284,8 @@ fn may_give(caller: &Caller, grants: &[Grant]) -> Result<(), BrokerError> {
     Ok(())
 }
 
-/// Refuses a new password or token for `user` to a caller with a token that may have leaked: it would be another way to
-/// log in as the caller itself or as an admin.
+/// Stops a caller that logged in with a token from creating a password or token for itself or for an admin. The token
+/// may have leaked, and must not yield another way to log in.
 pub(super) fn check_may_let_in(caller: &Caller, user: &User) -> Result<(), BrokerError> {
     let is_admin = user.root || has_admin(&user.grants);
     if caller.has_token() && (is_admin || caller.is(&user.name)) {

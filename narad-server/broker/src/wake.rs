@@ -1,5 +1,5 @@
-//! Passes on the notifications of logs. The queues and the fan-out get them at once. The notifier of the configuration
-//! gets them on a thread of the engine, so that a slow notifier holds up nothing.
+//! Forwards the logs' notifications. The queues and the fan-out get them at once. The configured notifier gets them on
+//! an engine thread, so that a slow notifier blocks nothing.
 
 use std::{any::Any, sync::Arc};
 

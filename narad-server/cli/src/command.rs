@@ -66,8 +66,7 @@ pub fn run(
     }
 }
 
-/// Makes a topic of a directory below `topics/` of the broker that `target` names, with the settings that are noted
-/// there.
+/// Adopts a directory below `topics/` as a topic, with the settings saved in it. `target` selects the broker.
 ///
 /// # Errors
 /// The reason why the broker refused.
@@ -76,7 +75,7 @@ pub fn adopt(target: &Target, directory: &str, out: &mut Output) -> Result<Outco
     block_on(topic::adopt(directory, &client, out))
 }
 
-/// Returns the address of the broker that `target` names, if it answers that it has a topic with this name.
+/// Returns the address of the `target` broker if it reports a topic with this name.
 pub fn broker_with_topic(target: &Target, name: &str) -> Option<String> {
     let client = target.client().ok()?;
     block_on(async { Ok(client.topic(name, None).await?) }).is_ok().then(|| client.name())

@@ -1,4 +1,4 @@
-//! The file of contexts: named brokers, each with the user to log in as. Only its owner may read it, because it holds
+//! The contexts file: named brokers, each with the user to log in as. Only its owner may read it, because it holds
 //! passwords.
 //!
 //! A save replaces the file completely or not at all: the new file is written under another name, synced and renamed.

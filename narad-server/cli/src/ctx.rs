@@ -14,7 +14,7 @@ use crate::{
     target::{PASSWORD_VARIABLE, Target},
 };
 
-/// The actions on contexts.
+/// The subcommands of `narad ctx`.
 #[derive(Debug, Subcommand)]
 pub enum CtxCommand {
     /// Save a broker under a name, with its --server and --user

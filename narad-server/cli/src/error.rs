@@ -51,7 +51,7 @@ pub enum CliError {
         source: io::Error,
     },
 
-    /// The file of contexts cannot be used.
+    /// The contexts file cannot be used.
     #[error("{}: {reason}", path.display())]
     Contexts {
         /// The file.
@@ -64,7 +64,7 @@ pub enum CliError {
     #[error("{0}")]
     Usage(String),
 
-    /// The process could not get what every command needs, such as threads.
+    /// The process could not get basic resources, such as threads.
     #[error("cannot start: {0}")]
     Start(io::Error),
 
@@ -92,7 +92,8 @@ pub enum CliError {
 }
 
 impl CliError {
-    /// Returns the exit status: 2 for invalid arguments, and for a directory or bucket that could not be examined, otherwise 1.
+    /// Returns the exit status: 2 for invalid arguments or a directory or bucket that could not be examined, otherwise
+    /// 1.
     pub fn exit_status(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Bucket { .. } | Self::CannotInspect { .. } => 2,

@@ -1,4 +1,4 @@
-//! `narad topic groups` and `narad topic redrive`: consumer groups, and the way back for dead letters.
+//! `narad topic groups` and `narad topic redrive`: lists consumer groups, and moves dead letters back.
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -15,7 +15,7 @@ use crate::{
 /// How many messages to move with one request.
 const STEP: u64 = 100;
 
-/// The actions on consumer groups and dead letters.
+/// The subcommands for consumer groups and dead letters.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List a topic's consumer groups, and how far behind they are
@@ -59,7 +59,7 @@ async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), Cl
         .map(|group| {
             let start = match &group.start {
                 Value::String(word) => word.clone(),
-                // Milliseconds; the text has seconds.
+                // The value is in milliseconds, but is shown to the second.
                 time => time.as_u64().map_or_else(|| time.to_string(), |ms| time_text(&(ms / 1000).into())),
             };
             let lag = group.lag_messages.map_or_else(|| "-".to_owned(), |lag| lag.to_string());

@@ -15,7 +15,7 @@ use crate::{
     output::{Output, table},
 };
 
-/// The actions on a topic's children.
+/// The subcommands for a topic's children.
 #[derive(Debug, Subcommand)]
 pub enum LinkCommand {
     /// Copy every message of a topic to another one, from now on

@@ -71,7 +71,7 @@ pub struct PubArgs {
     /// Consumers get the message at this time, such as 2026-01-31T09:00:00Z
     #[arg(long, value_name = "TIME", value_parser = date, conflicts_with = "deliver_after")]
     deliver_at: Option<u64>,
-    /// Store the message once, although the command is repeated with the same key within 10 minutes
+    /// Store the message only once, even if the command is repeated with the same key within 10 minutes
     #[arg(long, value_name = "K", conflicts_with = "lines")]
     idempotency_key: Option<String>,
     /// Give up when the broker was busy or silent for this long, such as 10s; a request gets at least 5s. Without it, a

@@ -1,4 +1,4 @@
-//! The quotas of topics and users: as options, and as text.
+//! Command-line options for the quotas of topics and users, and their display.
 
 use clap::Args;
 use narad_core::units::size::{self, WithUnits};
@@ -8,27 +8,27 @@ use serde_json::{Map, Value};
 /// The quotas that both topics and users have. 0 removes one.
 #[derive(Debug, Default, Args, Serialize)]
 pub(crate) struct Quotas {
-    /// Most bytes a second, such as 10MiB; 0 for no limit
+    /// Maximum bytes per second, such as 10MiB; 0 for no limit
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_bytes_per_second: Option<u64>,
-    /// Most messages a second; 0 for no limit
+    /// Maximum messages per second; 0 for no limit
     #[arg(long, value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_messages_per_second: Option<u64>,
-    /// Most bytes stored, such as 10GiB; 0 for no limit
+    /// Maximum bytes stored, such as 10GiB; 0 for no limit
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_bytes: Option<u64>,
 }
 
-/// The limits of a user. The rates hold for all topics together, and the bytes stored for the topics that it owns.
+/// The limits of a user. The rates apply to all topics together, and the storage limit to the topics that it owns.
 #[derive(Debug, Default, Args, Serialize)]
 pub(crate) struct UserLimits {
     #[command(flatten)]
     #[serde(flatten)]
     quotas: Quotas,
-    /// Most topics that the user owns; 0 for no limit
+    /// Maximum number of topics that the user owns; 0 for no limit
     #[arg(long, value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_topics: Option<u64>,
@@ -38,7 +38,7 @@ fn bytes(text: &str) -> Result<u64, String> {
     size::parse(text).map_err(|error| error.to_string())
 }
 
-/// Describes the quotas in `fields`, an object of the broker; `None` if there are none.
+/// Describes the quotas in `fields`, an object from the broker's response. Returns `None` if there are none.
 pub(crate) fn text(fields: &Map<String, Value>) -> Option<String> {
     let number = |name: &str| fields.get(name)?.as_u64().filter(|number| *number > 0);
     let quotas = [

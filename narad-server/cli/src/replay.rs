@@ -110,7 +110,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reports that the broker left out the offsets from `first` up to `end`, exclusive. Asks it why.
+    /// Reports that the broker skipped the offsets from `first` up to `end`, exclusive. Asks the broker for the reason.
     async fn pass_over(&mut self, first: u64, end: u64) -> Result<(), CliError> {
         if first >= end {
             return Ok(());
@@ -125,7 +125,7 @@ impl Reader<'_> {
     }
 }
 
-/// Parses how long ago something was, or when it was in RFC 3339. Returns Unix milliseconds.
+/// Parses an age or an RFC 3339 time. Returns Unix milliseconds.
 pub(crate) fn unix_ms(text: &str) -> Result<u64, String> {
     let time = match (humantime::parse_rfc3339(text), duration::parse(text)) {
         (Ok(time), _) => time,

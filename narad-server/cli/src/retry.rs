@@ -17,7 +17,7 @@ use crate::client::ClientError;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
-/// A server that asks for more than this does not expect that waiting helps: an operator has to act first.
+/// The longest `Retry-After` to wait for. A longer one means that an operator has to act first.
 const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// The shortest time between two reports of a retry. Many requests can wait for the same reason.
@@ -26,7 +26,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often and after which failures to retry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retry {
-    /// Most retries after the first attempt.
+    /// The maximum number of retries after the first attempt.
     pub(crate) limit: u32,
     /// True to retry if the server cannot be reached. Set this once the server has answered before.
     pub(crate) unreachable: bool,
@@ -78,7 +78,7 @@ impl Retry {
             return None;
         }
         let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
-        // A quota has room again after any pause, so the user's `--wait` decides.
+        // A quota recovers with time, so only the user's `--wait` limits the pause.
         let is_worth_it = self.within.is_some() && error.status() == Some(StatusCode::TOO_MANY_REQUESTS);
         Some(error.retry_after().unwrap_or(backoff))
             .filter(|pause| is_worth_it || *pause <= LONGEST_RETRY_AFTER)

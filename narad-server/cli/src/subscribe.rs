@@ -29,9 +29,9 @@ use crate::{
 const LONGEST_POLL: Duration = Duration::from_secs(10);
 /// How long to pause after a poll that came back empty too early, for example while the broker shuts down.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long an ack is tried even with a shorter `--wait`. Without it, the messages would come again.
+/// The minimum time to keep trying an ack, even with a shorter `--wait`. Unacked messages would be redelivered.
 const TIME_TO_ACK: Duration = Duration::from_secs(10);
-/// Most messages in one consume call or batch ack.
+/// The maximum number of messages in one consume call or batch ack.
 const LARGEST_BATCH: u64 = 100;
 const NO_CONTENT: u16 = 204;
 
@@ -143,7 +143,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     Ok(Outcome::of(receipts_gone == 0))
 }
 
-/// Parses where a group begins. Returns it as the broker takes it.
+/// Parses a group's start position into the form that the broker accepts.
 fn start(text: &str) -> Result<String, String> {
     if matches!(text, "earliest" | "latest") || text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(text.to_owned());
@@ -151,7 +151,7 @@ fn start(text: &str) -> Result<String, String> {
     unix_ms(text).map(|time| time.to_string())
 }
 
-/// Creates the group, and says where it begins if the user did not.
+/// Creates the group. Tells the user where a new group starts if `--start` was not given.
 async fn create(client: &Client, topic: &str, group: &Group, out: &Output) -> Result<(), ClientError> {
     let Some(name) = &group.name else { return Ok(()) };
     match client.create_group(topic, name, group.start.as_deref()).await {
@@ -162,7 +162,7 @@ async fn create(client: &Client, topic: &str, group: &Group, out: &Output) -> Re
             out.remark(format_args!("group {name} has begun elsewhere, so --start changes nothing"));
         }
         Err(error) if error.is_lost() => return Err(error),
-        // After another failure, the first consume says why.
+        // For any other failure, the first consume reports the reason.
         _ => {}
     }
     Ok(())

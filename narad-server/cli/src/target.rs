@@ -49,7 +49,7 @@ pub struct Target {
     pub(super) client_cert: Option<PathBuf>,
 }
 
-/// Parses a path. An empty variable counts as none, so unlike clap's own parser, this one accepts it.
+/// Parses a path. Unlike clap's own parser, it accepts an empty value, because an empty variable counts as unset.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }
@@ -76,7 +76,7 @@ impl Target {
         Ok(Client::new(address, &self.tls(context))?)
     }
 
-    /// Returns the files for TLS: the given ones, or those of the context.
+    /// Returns the TLS files from the arguments, or else from the context.
     pub(super) fn tls(&self, context: Option<&Context>) -> TlsFiles {
         let or = |given: &Option<PathBuf>, kept: Option<&PathBuf>| {
             given.as_ref().filter(|path| !path.as_os_str().is_empty()).or(kept).cloned()

@@ -10,7 +10,7 @@ use crate::{
     topic::{millis, time_text},
 };
 
-/// The actions on tokens.
+/// The subcommands of `narad user token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
     /// Create a token for a user and print it; it cannot be shown again
@@ -34,7 +34,7 @@ pub enum TokenCommand {
 pub struct AddArgs {
     /// The user that the token logs in as
     user: String,
-    /// How long the token is valid, such as 90d; for ever without this
+    /// How long the token is valid, such as 90d; by default it never expires
     #[arg(long, value_name = "TIME", value_parser = millis)]
     expires: Option<u64>,
     /// What the token is for

@@ -17,7 +17,7 @@ use crate::{
     schema::{self, SchemaArgs, SchemaFile},
 };
 
-/// The actions on topics.
+/// The subcommands of `narad topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic
@@ -149,11 +149,11 @@ struct Settings {
     #[arg(long, value_name = "CODEC", value_parser = plugin)]
     #[serde(skip_serializing_if = "Option::is_none")]
     codec: Option<Value>,
-    /// Most messages of a partition that consumers may hold at once
+    /// Maximum number of messages per partition that consumers may hold at once
     #[arg(long = "max-in-flight", value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_in_flight_per_partition: Option<u32>,
-    /// Most messages of a partition that may be acked ahead of its oldest unsettled one
+    /// Maximum number of messages per partition that may be acked ahead of the oldest unsettled one
     #[arg(long = "max-acked-ahead", value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_acked_ahead_per_partition: Option<u32>,
@@ -161,7 +161,7 @@ struct Settings {
     #[arg(long, value_name = "WHERE", value_parser = ["shared", "local"])]
     #[serde(skip_serializing_if = "Option::is_none")]
     durability: Option<String>,
-    /// The topic that gets messages which consumers reject or fail to process; an empty name takes it away
+    /// The topic that gets messages which consumers reject or fail to process; an empty name removes the setting
     #[arg(long, value_name = "TOPIC")]
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter: Option<String>,
@@ -239,7 +239,7 @@ pub(super) async fn run(
     Ok(Outcome::Complete)
 }
 
-/// Makes a topic of a restored directory.
+/// Adopts a restored directory as a topic.
 pub(super) async fn adopt(directory: &str, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
     show(&client.adopt(directory, &json!({})).await?, "adopted", out)?;
     Ok(Outcome::Complete)
@@ -358,7 +358,7 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
         .map(|stats| {
             [
                 stats.index.to_string(),
-                // The broker tells either all of this or nothing.
+                // The broker reports all of these values or none.
                 known(stats.high_watermark.map(|_| stats.segments)),
                 known(stats.oldest_offset),
                 known(stats.next_offset),

@@ -18,7 +18,7 @@ use crate::{
 /// The variable with the password of the user to create or change.
 const NEW_PASSWORD_VARIABLE: &str = "NARAD_NEW_PASSWORD";
 
-/// The actions on users.
+/// The subcommands of `narad user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// Create a user; its password is in --password-file or NARAD_NEW_PASSWORD, or typed

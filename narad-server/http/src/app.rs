@@ -1,4 +1,4 @@
-//! The API: its routes, and what every handler can reach.
+//! `App`: the state that all handlers share, and the routes built from it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -33,7 +33,7 @@ pub(crate) const PRODUCE_BATCH: &str = "/v1/topics/{topic}/produce/batch";
 pub(crate) const ACK: &str = "/v1/topics/{topic}/ack";
 pub(crate) const METRICS: &str = "/metrics";
 
-/// What every handler can reach. Cheap to clone.
+/// The state that all handlers share. Cheap to clone.
 #[derive(Clone)]
 pub struct App(pub(crate) Arc<AppInner>);
 
@@ -61,7 +61,7 @@ impl App {
         Self::counting(broker, settings, requests, Stopper::default().stop())
     }
 
-    /// Creates an API that counts in `requests`. Once `stop` begins, `/healthz` answers 503.
+    /// Creates an API that records request metrics in `requests`. Once `stop` begins, `/healthz` answers 503.
     pub(crate) fn counting(broker: Broker, settings: Http, requests: Arc<RequestCounts>, stop: Stop) -> Self {
         let body_memory = BodyMemory::new(settings.max_body_memory_bytes);
         let (decoders, openapi) = (Decoders::new(body_memory.clone()), OnceLock::new());
@@ -77,8 +77,8 @@ impl App {
         self.routes_beside(Router::new())
     }
 
-    /// Like [`routes`](Self::routes), and also serves `others` at paths that are not the broker's. Their callers pass
-    /// the same checks.
+    /// Like [`routes`](Self::routes), and also serves `others` at paths that the broker does not use. The same checks
+    /// apply to those requests.
     pub fn routes_beside(self, others: Router) -> Routes {
         let beside_api = if self.0.settings.console { console::routes() } else { Router::new() };
         let routes = openapi::routes(&self)

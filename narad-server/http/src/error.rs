@@ -1,4 +1,4 @@
-//! Errors as responses. Only here does an error of the broker get its status.
+//! Converts errors to HTTP responses. This is the only place that maps broker errors to statuses.
 
 use axum::{
     Json,
@@ -13,7 +13,7 @@ use serde::Serialize;
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Error")]
 pub(crate) struct ErrorObject {
-    /// What is wrong, and with what.
+    /// What went wrong, and what it concerns.
     error: String,
 }
 
@@ -94,12 +94,12 @@ pub(crate) async fn not_found(uri: Uri) -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, format!("there is no {}", uri.path()))
 }
 
-/// Answers 405 for a method that the route does not take.
+/// Answers 405 for a method that the route does not support.
 pub(crate) async fn method_not_allowed(method: Method, uri: Uri) -> ApiError {
     ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("{} does not take {method}", uri.path()))
 }
 
-/// Answers 405 on the route that leases, for every method except GET. That includes HEAD.
+/// Answers 405 on the consume route for every method except GET, including HEAD.
 pub(crate) async fn get_alone(method: Method, uri: Uri) -> Response {
     let mut response = method_not_allowed(method, uri).await.into_response();
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET"));

@@ -1,4 +1,4 @@
-//! `/v1` as a front end, and its metrics on an address of their own.
+//! The HTTP front ends: the `/v1` API, and an optional separate listener for metrics.
 
 use std::{fmt, sync::Arc};
 
@@ -10,12 +10,12 @@ use narad_broker::{
 
 use crate::{App, Routes, Tls, TlsError, gate::counting::RequestCounts, listen, settings::Http};
 
-/// The most open connections of [`Metrics`].
+/// The connection limit of [`Metrics`].
 const METRICS_CONNECTIONS: u32 = 64;
 
 type MakeRoutes = Box<dyn FnOnce(Broker) -> Router + Send>;
 
-/// The HTTP API: the routes of `/v1`, and routes of your own beside them.
+/// The HTTP API: the routes of `/v1`, plus any custom routes.
 pub struct Api {
     settings: Http,
     tls: Option<Arc<Tls>>,
@@ -42,7 +42,7 @@ impl Api {
     /// Creates the API with these settings.
     ///
     /// # Errors
-    /// The files for TLS cannot be used.
+    /// The TLS files cannot be used.
     pub fn new(settings: Http) -> Result<Self, TlsError> {
         let tls = Tls::load(&settings)?;
         Ok(Self { settings, tls, requests: Arc::default(), beside: Vec::new() })
@@ -120,7 +120,7 @@ async fn serve(listener: Listener, routes: Routes, settings: Http, tls: Option<A
         let tls = tls.clone();
         async move {
             let Some(tls) = tls else { return listen::serve(stream, peer, routes, settings, stop).await };
-            // In a box, so that connections without TLS do not need the memory.
+            // Boxed, so that connections without TLS do not pay for the memory.
             let secured = Box::pin(async move {
                 let late = stop.has_begun();
                 let accepted = tokio::select! {

@@ -1,4 +1,4 @@
-//! The routes of `/v1`, and the statuses of errors. The broker does what the requests ask for.
+//! The broker's HTTP API: the `/v1` routes and the mapping of errors to statuses. Handlers delegate to the broker.
 
 mod app;
 mod error;

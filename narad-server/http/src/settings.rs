@@ -1,4 +1,4 @@
-//! The section `http` of a configuration.
+//! The `http` section of the configuration.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The spans of requests. Their names follow OpenTelemetry's conventions for HTTP.
+//! Creates tracing spans for requests. Their names follow OpenTelemetry's conventions for HTTP.
 
 use axum::http::{HeaderMap, header::HOST};
 use narad_produce_log::spans;

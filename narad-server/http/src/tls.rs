@@ -24,10 +24,10 @@ use crate::settings::Http;
 /// A connection with TLS.
 pub type TlsStream = tokio_rustls::server::TlsStream<TcpStream>;
 
-/// How often to look for new files, at most.
+/// The minimum interval between checks for changed files.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A file of the configuration cannot be used for TLS.
+/// A configured TLS file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{setting}: {}: {reason}", path.display())]
 pub struct TlsError {
@@ -39,14 +39,14 @@ pub struct TlsError {
     pub reason: String,
 }
 
-/// The certificate of the listeners, and what they ask of clients.
+/// The listeners' certificate, and their requirements for client certificates.
 pub struct Tls {
     files: Files,
     current: RwLock<Current>,
     looked: Arc<Mutex<Instant>>,
 }
 
-/// The files that the configuration names.
+/// The configured TLS files.
 #[derive(Debug)]
 struct Files {
     cert: PathBuf,
@@ -54,7 +54,7 @@ struct Files {
     client_ca: Option<PathBuf>,
 }
 
-/// What was in the files.
+/// The contents of the TLS files.
 #[derive(PartialEq, Eq)]
 struct Contents {
     cert: Vec<u8>,
@@ -74,10 +74,10 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files that `http` names. `None` if it names none. Blocking.
+    /// Loads the configured TLS files. Returns `None` if TLS is not configured. Blocks.
     ///
     /// # Errors
-    /// A file is missing, or its content does not fit.
+    /// A file is missing, or its content is invalid.
     pub fn load(http: &Http) -> Result<Option<Arc<Self>>, TlsError> {
         let (cert, key) = match (&http.tls_cert_file, &http.tls_key_file) {
             (None, None) => return Ok(None),
@@ -96,11 +96,11 @@ impl Tls {
         Ok(Some(Arc::new(Self { files, current, looked: Arc::new(Mutex::new(Instant::now())) })))
     }
 
-    /// Makes the handshake of a connection.
+    /// Performs the TLS handshake on a connection.
     ///
     /// # Errors
-    /// The client speaks no TLS, does not trust the certificate, shows none that is needed, or takes longer than
-    /// `limit`.
+    /// The client does not use TLS, does not trust the certificate, lacks a required client certificate, or takes
+    /// longer than `limit`.
     pub async fn accept(self: &Arc<Self>, mut stream: TcpStream, limit: Duration) -> io::Result<TlsStream> {
         let accept = async {
             let mut first = [0];
@@ -115,9 +115,9 @@ impl Tls {
         tokio::time::timeout(limit, accept).await?
     }
 
-    /// Reads the files again if the last look was a while ago. If they cannot be used, the old ones stay in use.
+    /// Reloads the files if a check is due. If the new files cannot be used, the old ones stay in use.
     async fn look(self: &Arc<Self>) {
-        // Another connection may be looking already.
+        // Another connection may already be checking.
         let Ok(mut looked) = Arc::clone(&self.looked).try_lock_owned() else { return };
         if looked.elapsed() < LOOK {
             return;
@@ -188,14 +188,14 @@ impl Files {
     }
 }
 
-/// Answers a request without TLS. Otherwise its client would only see that the connection ends.
+/// Answers a plain HTTP request with an error. Otherwise the client would only see the connection close.
 async fn refuse_plain(stream: &mut TcpStream) -> io::Error {
     const BODY: &str = r#"{"error":"this address speaks HTTPS: begin the URL with https://"}"#;
     let answer = format!(
         "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{BODY}",
         BODY.len()
     );
-    // With unread bytes, the end of the connection could overtake the answer.
+    // Read the request first. Closing with unread bytes resets the connection and can discard the response.
     _ = stream.read(&mut [0; 4096]).await;
     match stream.write_all(answer.as_bytes()).await {
         Ok(()) => io::Error::other("a request without TLS"),
@@ -227,7 +227,7 @@ mod tests {
         (http.tls_cert_file, http.tls_key_file) = (Some(cert.clone()), Some(key));
         let tls = Tls::load(&http).unwrap().unwrap();
 
-        // A read of a pipe hangs until a writer comes.
+        // Reading a pipe blocks until a writer opens it.
         fs::remove_file(&cert).unwrap();
         mkfifoat(CWD, &cert, Mode::RWXU).unwrap();
         advance(LOOK).await;

@@ -101,7 +101,7 @@ impl RedbMetaStore {
         self.writing_once(Arc::new(work)).await
     }
 
-    /// Like [`writing`](Self::writing), for changes that free space. On a full disk, they use the reserve.
+    /// Like [`writing`](Self::writing), for changes that free space. On a full disk, they use the reserved space.
     pub(super) async fn making_room<T: Send + 'static>(
         &self,
         work: impl Fn(&WriteTransaction, u64) -> Result<T, Failure> + Send + Sync + 'static,

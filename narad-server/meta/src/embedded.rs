@@ -188,7 +188,7 @@ impl MetaStore for RedbMetaStore {
             let mut topics = transaction.open_table(TOPICS)?;
             let mut topic = match expect_topic(&topics, &name, id) {
                 Ok(topic) => topic,
-                // An attempt that failed at its last sync because the disk was full was made after all.
+                // An earlier attempt took effect, although its last sync failed on a full disk.
                 Err(Failure::Refused(MetaError::NotFound { .. })) if was_there.load(Ordering::Acquire) => {
                     return Ok(());
                 }

@@ -48,7 +48,7 @@ pub enum MetaError {
         /// The current version; 0 if there is none.
         current: u32,
     },
-    /// The topic has the most groups that a topic can have.
+    /// The topic already has the maximum number of groups.
     #[error("topic {topic} has {MAX_GROUPS} consumer groups, and cannot have more")]
     TooManyGroups {
         /// The topic.

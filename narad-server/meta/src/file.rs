@@ -18,7 +18,7 @@ use crate::{
 };
 
 const FILE_NAME: &str = "meta.redb";
-/// An unfinished file. It is created again from the start.
+/// The name of the file while it is being created. A leftover one is recreated from scratch.
 const UNFINISHED_NAME: &str = "meta.redb.new";
 
 /// Returns the path of the metastore's file in `dir`.
@@ -97,9 +97,9 @@ fn create(disk: &dyn Disk, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Begins a write transaction whose commit syncs twice: first its data, then the mark that makes it count. With a
-/// single sync, redb could not distinguish a commit torn by a crash from one damaged later, and would silently fall
-/// back to the previous one. Data lost by a failed sync could also look durable after a reopen.
+/// Begins a write transaction with a two-phase commit: it syncs the data, then the commit marker. With a single sync,
+/// redb could not distinguish a commit torn by a crash from one damaged later, and would silently fall back to the
+/// previous one. Data lost by a failed sync could also look durable after a reopen.
 pub(super) fn begin_write(database: &Database) -> Result<WriteTransaction, Failure> {
     let mut transaction = database.begin_write()?;
     transaction.set_two_phase_commit(true);

@@ -15,9 +15,9 @@ use crate::{
     tables::{GROUPS, TOPICS, open_if_there},
 };
 
-/// The most groups of one topic.
+/// The maximum number of groups per topic.
 pub(crate) const MAX_GROUPS: usize = 1000;
-/// The most characters of a group's name.
+/// The maximum length of a group's name, in characters.
 const MAX_NAME: usize = 64;
 
 /// The first message that a new group gets.
@@ -43,15 +43,15 @@ pub struct Group {
     pub name: Arc<str>,
     /// Distinguishes it from every earlier and later group. The store sets it if it is 0.
     pub id: u64,
-    /// Where it was to begin.
+    /// The requested start position.
     pub start: GroupStart,
-    /// Where it began, by partition. In partitions beyond the list it begins with the first message.
+    /// The start offset in each partition. In partitions beyond the list, the group starts at the first message.
     pub offsets: Arc<[Offset]>,
     /// When it was last used, in Unix milliseconds. Not exact.
     pub last_active_ms: i64,
 }
 
-/// Returns true for 1 to 64 of `A-Z a-z 0-9 . _ -`, but not `.` or `..`.
+/// Returns true if `text` is a valid group name: 1 to 64 of `A-Z a-z 0-9 . _ -`, but not `.` or `..`.
 pub fn is_group_name(text: &str) -> bool {
     is_name(text, MAX_NAME)
 }
@@ -145,7 +145,7 @@ pub(super) fn touch(transaction: &WriteTransaction, used: &[Group]) -> Result<()
     Ok(())
 }
 
-/// Returns false if the group was deleted, even if there is a later one of its name.
+/// Returns false if the group was deleted, even if a newer group has the same name.
 fn is_there(groups: &Table<'_, (&str, &str), &[u8]>, group: &Group) -> Result<bool, Failure> {
     let id = group.topic.to_string();
     let stored = groups.get((id.as_str(), &*group.name))?;

@@ -1,4 +1,4 @@
-//! What the metastore remembers of topics' partitions besides their settings; see
+//! Stores the history of each topic's partitions in the metastore; see
 //! [`TopicHistory`](narad_core::store::TopicHistory).
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct Learned {
     pub id: Incarnation,
     /// The facts, by partition.
     pub partitions: Vec<(PartitionId, PartitionHistory)>,
-    /// True if there is nothing to know of the other partitions. Only a complete report can start the history of a
+    /// True if the partitions that are not listed have no history. Only a complete report can start the history of a
     /// topic that has none.
     pub is_complete: bool,
 }

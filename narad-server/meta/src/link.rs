@@ -8,7 +8,7 @@ use narad_core::{format::Offset, identity::Incarnation, units::duration::shown};
 
 use crate::Topic;
 
-/// The most children of one topic.
+/// The maximum number of children per topic.
 pub const MAX_CHILDREN: usize = 108;
 /// The longest delay of a child: a year, in milliseconds.
 pub const MAX_DELAY_MS: u64 = 365 * 24 * 3_600_000;

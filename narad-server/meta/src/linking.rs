@@ -130,7 +130,7 @@ pub(super) fn pass_schema_on(
     Ok(())
 }
 
-/// Notes in the children that they get records of this version.
+/// Records in each child topic that it receives records of this version.
 pub(super) fn pass_record_version_on(
     topics: &mut Topics<'_>,
     topic: &Topic,

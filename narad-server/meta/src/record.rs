@@ -27,14 +27,14 @@ struct Stored {
     #[serde(default, skip_serializing_if = "is_zero")]
     record_version: u32,
     created_at_ms: i64,
-    /// Missing in records from before there were users.
+    /// Missing in records that predate users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     children: Vec<StoredLink>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     parent: Option<StoredLink>,
-    /// Missing in records from before histories were kept.
+    /// Missing in records that predate histories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     history: Option<Vec<StoredHistory>>,
     version: u64,
@@ -49,7 +49,7 @@ struct StoredHistory {
     limit: Option<u64>,
 }
 
-/// For serde, which hands out a reference.
+/// Returns true for zero. Takes a reference because serde passes one.
 pub(crate) fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }

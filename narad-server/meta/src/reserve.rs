@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 /// The size of the reserve in bytes: many times what one change takes.
 const BYTES: u64 = 1 << 20;
-/// How many bytes to free at a time. On a full disk, others use up the freed space at once, and the next change needs
-/// some too.
+/// How many bytes to free at a time. On a full disk, other writers use up the freed space at once, and the next change
+/// needs some too.
 const STEP: u64 = 1 << 17;
 
 /// A file that only occupies space. It is a best effort: without it, changes fail on a full disk like any other. It is
@@ -50,7 +50,7 @@ impl Reserve {
         kept > 0 && self.shrink_to(kept.saturating_sub(STEP)).is_ok()
     }
 
-    /// Returns the size of the reserve. Anything else at its path counts as nothing.
+    /// Returns the size of the reserve, or 0 if its path holds anything else.
     fn kept(&self) -> u64 {
         match self.disk.metadata(&self.path) {
             Ok(found) if found.kind == FileKind::File && found.len <= BYTES => found.len,

@@ -4,7 +4,7 @@ use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Val
 
 use crate::failure::Failure;
 
-/// Opens a table, or returns `None` if the file is from before the table existed.
+/// Opens a table, or returns `None` if the file predates the table.
 pub(super) fn open_if_there<K: Key + 'static, V: Value + 'static>(
     transaction: &ReadTransaction,
     table: TableDefinition<'_, K, V>,

@@ -24,7 +24,7 @@ impl Token {
         Self { hash, description, created_at_ms, expires_at_ms: None }
     }
 
-    /// Returns the name of the token among those of its user: the first 12 digits of its hash.
+    /// Returns the id of the token among its user's tokens: the first 12 digits of its hash.
     pub fn id(&self) -> &str {
         Self::id_of(&self.hash)
     }
@@ -43,7 +43,7 @@ impl Token {
 /// A change to the tokens of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenChange {
-    /// Adds a token, and removes those that have expired when it is made.
+    /// Adds a token, and removes the tokens that had expired by its creation time.
     Add(Token),
     /// Removes the token with this id, if there is one.
     Remove(String),

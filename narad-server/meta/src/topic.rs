@@ -59,16 +59,17 @@ impl Topic {
     }
 }
 
-/// A change to a topic. What is `None` stays as it is.
+/// A change to a topic. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicChange {
-    /// The new settings. A number of partitions below the current one is ignored, so that two concurrent requests cannot
-    /// shrink a topic.
+    /// The new settings. A number of partitions below the current one is ignored, so that two concurrent requests
+    /// cannot shrink a topic.
     pub settings: GivenSettings,
-    /// The codec of topics that have none of their own. Needed with a new codec: the older frames of such a topic may be
-    /// written with it.
+    /// The codec of topics that have none of their own. Required with a new codec, because such a topic's older frames
+    /// may use it.
     pub default_codec: Option<Value>,
-    /// The newest version of the topic's records, before the first one is written. Its children get such records too.
+    /// Raises the topic's record version. Set it before the first such record is written. It also applies to the
+    /// children.
     pub record_version: Option<u32>,
     /// Former codecs to forget.
     pub unused_codecs: Option<UnusedCodecs>,
@@ -81,7 +82,7 @@ pub struct TopicChange {
 pub struct UnusedCodecs {
     /// Their names.
     pub names: Vec<String>,
-    /// The topic's version when its frames were looked at. If the topic has changed since, nothing is forgotten.
+    /// The topic's version when its frames were scanned. If the topic has changed since, no codec is removed.
     pub looked_at: u64,
 }
 
@@ -137,9 +138,9 @@ impl From<GivenSettings> for TopicChange {
     }
 }
 
-/// Adds the codec `before` to the former ones, now that new frames get `codec`.
+/// Adds `before` to the former codecs when the topic switches to `codec`.
 fn remember(formers: &mut Vec<Value>, before: Option<&Value>, codec: &Value) {
-    // A codec can read what it has written with another configuration.
+    // Compare names only: a codec can read frames that it wrote with another configuration.
     let (to, from) = (plugin_name(codec), before.and_then(plugin_name));
     formers.retain(|former| ![to, from].contains(&plugin_name(former)));
     formers.extend(before.filter(|_| to != from).cloned());

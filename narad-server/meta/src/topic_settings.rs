@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::{UpTo, record::is_zero};
 
-/// The most partitions that any configuration can allow.
+/// The upper bound on partitions per topic, in any configuration.
 pub const MAX_PARTITIONS: u32 = 1000;
 /// The shortest retention, except 0 (forever): an hour, in milliseconds.
 pub const MIN_RETENTION_MS: u64 = 3_600_000;
@@ -23,10 +23,10 @@ pub const MAX_TOPIC_MS: u64 = 10 * 365 * 24 * 3_600_000;
 /// The highest cap on the leases of a partition, and on its messages acked out of order.
 pub const MAX_CAP: u32 = 1_000_000;
 
-/// The highest limit of bytes, messages or topics. JSON numbers up to it are exact in every client.
+/// The upper bound on a quota of bytes, messages or topics. JSON numbers up to it are exact in every client.
 pub const MAX_QUOTA: u64 = 1 << 53;
 
-/// The highest limit of deliveries.
+/// The upper bound on `max_deliveries`.
 const MAX_DELIVERIES: u64 = 1000;
 
 type Cap = UpTo<{ MAX_CAP as u64 }>;
@@ -61,10 +61,10 @@ pub struct TopicSettings {
     pub codec: Option<Value>,
     /// How long a lease lasts, in milliseconds. Fixed when the topic is created.
     pub visibility_timeout_ms: u64,
-    /// The most leases of one partition at one time.
+    /// The maximum number of concurrent leases per partition.
     pub max_in_flight_per_partition: u32,
-    /// The most messages of one partition acked out of order. Beyond this, the partition delivers only the message that
-    /// holds the frontier back.
+    /// The maximum number of messages per partition that are acked out of order. Beyond this, the partition delivers
+    /// only the message that holds the frontier back.
     pub max_acked_ahead_per_partition: u32,
     /// Missing if the broker had no bucket when the topic was created. With a bucket, the topic then counts as `shared`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,16 +72,17 @@ pub struct TopicSettings {
     /// The topic that gets messages after `max_deliveries`, and those that consumers reject.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<Arc<str>>,
-    /// How often a message is delivered to a group before it goes to the dead-letter topic. Missing without a limit.
+    /// How often a message is delivered to a group before it goes to the dead-letter topic. Missing if there is no
+    /// limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_deliveries: u32,
     /// True if a group gets one message of a key at a time, in order. Fixed when the topic is created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ordered: bool,
-    /// The most bytes that the topic accepts in a second. Missing without a limit.
+    /// The maximum bytes per second that the topic accepts. Missing if there is no limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_bytes_per_second: u64,
-    /// The most messages that the topic accepts in a second. Missing without a limit.
+    /// The maximum messages per second that the topic accepts. Missing if there is no limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_messages_per_second: u64,
     /// The most bytes that all partitions together store. Beyond it, the topic accepts no messages. Missing without a limit.
@@ -133,17 +134,17 @@ pub struct GivenSettings {
     pub max_acked_ahead_per_partition: Option<Cap>,
     /// Where the messages are kept. A topic can move to the bucket, and not back.
     pub durability: Option<Durability>,
-    /// The topic that gets messages after `max_deliveries`, and those that consumers reject. An empty name takes it away, and
-    /// the limit with it.
+    /// The topic that gets messages after `max_deliveries`, and those that consumers reject. An empty name removes both
+    /// this setting and `max_deliveries`.
     #[schemars(with = "Option<String>")]
     pub dead_letter: Option<Arc<str>>,
     /// How often a message is delivered to a group before it goes to the dead-letter topic. 0 means no limit.
     pub max_deliveries: Option<UpTo<MAX_DELIVERIES>>,
     /// True if a group gets one message of a key at a time, in order.
     pub ordered: Option<bool>,
-    /// The most bytes that the topic accepts in a second. 0 means no limit.
+    /// The maximum bytes per second that the topic accepts. 0 means no limit.
     pub max_bytes_per_second: Option<Quota>,
-    /// The most messages that the topic accepts in a second. 0 means no limit.
+    /// The maximum messages per second that the topic accepts. 0 means no limit.
     pub max_messages_per_second: Option<Quota>,
     /// The most bytes that all partitions together store. Beyond it, the topic accepts no messages. 0 means no limit.
     pub max_bytes: Option<Quota>,
@@ -169,14 +170,14 @@ fn replace_zero<const MOST: u64>(given: &mut Option<UpTo<MOST>>, default: impl I
 }
 
 impl TopicSettings {
-    /// Returns true if a bucket does not keep the topic.
+    /// Returns true if the topic is stored only on the local disk, not in a bucket.
     pub fn is_local(&self) -> bool {
         self.durability == Some(Durability::Local)
     }
 
-    /// Takes over the settings that are given. `retention_ms` and `retention` replace each other.
+    /// Applies the settings in `given`. `retention_ms` and `retention` replace each other.
     pub fn set(&mut self, given: GivenSettings) {
-        // Without `..`, so that the compiler asks for each new setting.
+        // No `..`, so that a new setting causes a compile error here.
         let GivenSettings {
             partitions,
             retention_ms,

@@ -1,4 +1,4 @@
-//! Whole numbers in JSON bodies. An error names the limits, not the Rust type that holds the number.
+//! Bounded integers for JSON bodies. An error names the limits, not the Rust type that holds the number.
 
 use std::{borrow::Cow, fmt};
 

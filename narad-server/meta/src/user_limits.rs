@@ -48,9 +48,9 @@ impl UserLimits {
         *self == Self::default()
     }
 
-    /// Takes over the limits that are given.
+    /// Applies the limits in `given`.
     pub fn set(&mut self, given: GivenUserLimits) {
-        // Without `..`, so that the compiler asks for each new limit.
+        // No `..`, so that a new limit causes a compile error here.
         let GivenUserLimits { max_bytes_per_second, max_messages_per_second, max_topics, max_bytes } = given;
         for (limit, given) in [
             (&mut self.max_bytes_per_second, max_bytes_per_second),

@@ -16,7 +16,7 @@ struct Stored {
     /// Missing in old records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tokens: Vec<Token>,
-    /// Missing in records from before there were limits, and without limits. Programs that do not know them ignore them.
+    /// Missing if the user has no limits or the record predates them. Older programs ignore the field.
     #[serde(default, skip_serializing_if = "UserLimits::is_empty")]
     limits: UserLimits,
     created_at_ms: i64,

@@ -46,7 +46,7 @@ pub(super) fn update(
 ) -> Result<User, Failure> {
     let mut users = transaction.open_table(USERS)?;
     let mut user = expect(&users, name)?;
-    // An earlier attempt that failed at its last sync because the disk was full may have been made after all.
+    // An earlier attempt may have taken effect, although its last sync failed on a full disk.
     let is_as_expected = |expected: &PasswordHash| {
         user.password == *expected || change.password.as_ref() == Some(&user.password)
     };

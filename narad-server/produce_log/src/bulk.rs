@@ -29,8 +29,8 @@ use crate::{
 
 /// Smaller requests go through the produce log, where they share an fsync.
 const LEAST_BYTES: usize = 64 << 10;
-/// Larger requests go through the produce log, and the dispatcher splits them. As one frame, they would take that much
-/// memory at every read and while they wait.
+/// Larger requests go through the produce log, and the dispatcher splits them. As a single frame, they would use their
+/// full size in memory at every read and while they wait.
 const MOST_BYTES: usize = 2 << 20;
 /// How long a request waits for a slot. Also how long a commit may take, not counting the time to write its bytes.
 const PATIENCE: Duration = Duration::from_millis(50);

@@ -14,11 +14,11 @@ use tokio::{
 
 use crate::{backlog::Backlog, checkpoint::CheckpointFile, commit_notes::CommitNotes};
 
-/// The least time between two writes while messages wait. A killed process repeats what was dispatched since the last
-/// write.
+/// The minimum interval between two writes while messages wait. After a kill, the messages dispatched since the last
+/// write are dispatched again.
 const REST: Duration = Duration::from_millis(3);
 
-/// Keeps the checkpoint on disk up to date with a channel.
+/// Writes the checkpoints that it receives on a channel to disk.
 #[derive(Debug)]
 pub(crate) struct CheckpointTask {
     pub(crate) runtime: Runtime,
@@ -67,8 +67,8 @@ impl CheckpointTask {
         }
     }
 
-    /// Waits for the next checkpoint to write: at once if no messages wait, or else the latest at `rests_until`.
-    /// Returns false if it was the last.
+    /// Waits for the next checkpoint to write. While messages wait, it delays until `rests_until` and takes the latest
+    /// one. Returns false if this is the final checkpoint.
     async fn moved(&self, advanced: &mut watch::Receiver<Offset>, rests_until: Instant) -> bool {
         let mut open = advanced.changed().await.is_ok();
         while open && self.backlog.len(self.produce_log.high_watermark()) > 0 {

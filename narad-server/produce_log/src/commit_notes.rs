@@ -1,9 +1,10 @@
-//! The files `committed-0` and `committed-1`: the partition offsets of messages after the checkpoint.
+//! Commit notes keep a restart from dispatching messages twice. The files `committed-0` and `committed-1` record the
+//! partition offsets of the messages after the checkpoint.
 //!
-//! After a crash, the next start reads them and finds out which of these messages are in their partitions. It does not
-//! dispatch them again. This needs a disk whose files survive a crash as they were at one moment, such as one with a
-//! replica. On other disks a power loss could keep a note and lose its withdrawal, and then a message. There the file
-//! `committed-boot` says in which run of the machine the notes were written, and those of another run are deleted.
+//! After a crash, the next start reads the notes and skips the messages that are already in their partitions. This
+//! needs a disk that restores all files to the same moment after a crash, such as one with a replica. On other disks, a
+//! power loss could keep a note but lose its removal, which would lose a message. On those disks, the file
+//! `committed-boot` holds the boot id under which the notes were written, and notes from another boot are deleted.
 //!
 //! Each line is a [`Note`] in JSON. A note that cannot be read or written costs duplicates, never a message. New notes
 //! go to one file until it is full and the checkpoint has passed all notes of the other one, which is then emptied.
@@ -36,7 +37,7 @@ use crate::{
 
 const FILES: [&str; 2] = ["committed-0", "committed-1"];
 const BOOT: &str = "committed-boot";
-/// Longer than any name of a run.
+/// Longer than any boot id.
 const BOOT_LEN: usize = 128;
 /// A file of this size is full.
 const FULL: u64 = 64 << 10;
@@ -47,7 +48,7 @@ const PARALLEL: usize = 16;
 /// How long a start waits for the partitions. They have to be opened anyway before it can dispatch.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Messages that are committed to a partition together. The file has only the values, in this order.
+/// Describes messages that are committed to a partition together. The file holds only the field values, in this order.
 #[derive(Debug)]
 struct Note {
     topic: Arc<str>,
@@ -55,7 +56,7 @@ struct Note {
     partition: PartitionId,
     /// The offset of the first message in the partition.
     at: u64,
-    /// The offsets of the messages in the produce log, as runs: the first one and how many follow each other.
+    /// The offsets of the messages in the produce log, as runs: the first offset and the length.
     from: Vec<(u64, u64)>,
 }
 
@@ -83,12 +84,12 @@ impl Note {
         self.from.iter().map(|(_, count)| count).sum()
     }
 
-    /// Returns the offset behind the last message in the produce log.
+    /// Returns the produce log offset that follows the note's last message.
     fn end(&self) -> u64 {
         self.from.last().map_or(0, |(first, count)| first + count)
     }
 
-    /// Returns true if the messages are in their partition, and false if that cannot be found out before `deadline`.
+    /// Returns true if the messages are in their partition. Returns false if that is not confirmed before `deadline`.
     async fn is_in_partition(&self, partitions: &dyn Partitions, deadline: Instant) -> bool {
         let found = partitions.partition(&self.topic, self.id, self.partition);
         match timeout_at(deadline, found).await {
@@ -103,7 +104,7 @@ impl Note {
     }
 }
 
-/// Where a line is.
+/// The location of a line in one of the files.
 #[derive(Debug, Clone, Copy)]
 struct Line {
     page: usize,
@@ -117,7 +118,7 @@ struct Page {
     path: PathBuf,
     file: Option<Box<dyn File>>,
     len: u64,
-    /// All notes are of messages before this offset of the produce log.
+    /// All notes in the file refer to messages below this produce log offset.
     end: u64,
     /// True if a note is wrong and could not be removed. The file must be emptied.
     is_spoiled: bool,
@@ -142,7 +143,7 @@ pub(crate) struct CommitNotes {
 }
 
 impl CommitNotes {
-    /// Reads the notes in `dir`, if they are from the run `boot` of the machine. The produce log ends at `end`.
+    /// Reads the notes in `dir`, if they were written under the boot id `boot`. The produce log ends at `end`.
     ///
     /// # Errors
     /// A file can neither be read nor removed. Its notes could become wrong.
@@ -175,7 +176,7 @@ impl CommitNotes {
         if removed { disk.sync_dir(dir) } else { Ok(()) }
     }
 
-    /// Finds out which notes of the earlier process are true. Call this before anything is committed to a partition.
+    /// Verifies the previous process's notes against the partitions. Call this before any commit to a partition.
     pub(crate) async fn check(self: &Arc<Self>, partitions: &dyn Partitions, runtime: &Runtime) {
         let (notes, deadline) = (std::mem::take(&mut self.pages.lock().unchecked), Instant::now() + PATIENCE);
         let checked = stream::iter(notes).map(|(line, note)| async move {
@@ -214,7 +215,7 @@ impl CommitNotes {
         pages.empty_spoiled();
     }
 
-    /// Notes the place of these records in the partition `route`.
+    /// Returns an observer that notes where these records are committed in the partition `route`.
     pub(crate) fn of_records(self: &Arc<Self>, route: &Route, records: &[Pending]) -> Arc<NotedCommit> {
         let Route { topic, id, partition } = route;
         let mut note =
@@ -226,15 +227,15 @@ impl CommitNotes {
         })
     }
 
-    /// Notes the place of a message if the produce log takes it too: see [`Origin`].
+    /// Returns an observer that notes where a message is committed, if it also goes to the produce log: see [`Origin`].
     pub(crate) fn of_message(self: &Arc<Self>, message: &Staged) -> Arc<NotedCommit> {
         let route = Route { topic: Arc::clone(&message.topic), id: message.id, partition: message.partition };
         self.of_records(&route, &[])
     }
 }
 
-/// Deletes the notes in `dir` unless they are from the run `boot` of the machine. Without a name, they must be from a
-/// disk that restores all files to one moment.
+/// Deletes the notes in `dir` unless they were written under the boot id `boot`. If `boot` is `None`, they must come
+/// from a disk that restores all files to the same moment.
 fn delete_others(disk: &dyn Disk, dir: &Path, boot: Option<&str>) -> io::Result<()> {
     let path = dir.join(BOOT);
     let known = match disk.read_small(&path, BOOT_LEN) {
@@ -265,7 +266,7 @@ fn delete_others(disk: &dyn Disk, dir: &Path, boot: Option<&str>) -> io::Result<
     Ok(())
 }
 
-/// Notes the place of a commit while it runs.
+/// Observes a commit to a partition and writes its note. Removes the note if the commit fails.
 #[derive(Debug)]
 pub(crate) struct NotedCommit {
     commit_notes: Arc<CommitNotes>,
@@ -279,7 +280,7 @@ struct State {
     line: Option<Line>,
 }
 
-/// Observes the commit of the same message to the produce log, which tells where the message comes from.
+/// Observes the same message's commit to the produce log, and adds its produce log offset to the note.
 #[derive(Debug)]
 pub(crate) struct Origin(pub(crate) Arc<NotedCommit>);
 

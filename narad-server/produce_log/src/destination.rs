@@ -1,7 +1,8 @@
-//! The key field of a produce log record: the message's destination, then its own key. The payload, the headers and
-//! the create time of the record are those of the message. If the topic encrypts, the payload field holds all of the
-//! message as a detached record of the topic (`narad-core/src/store/detached.rs`), and the key field ends with the
-//! destination.
+//! Encodes and decodes the key field of a produce log record: the message's destination, then its own key.
+//!
+//! The record's payload, headers and create time are those of the message. If the topic encrypts, the payload field
+//! holds the whole message as a detached record of the topic (`narad-core/src/store/detached.rs`), and the key field
+//! ends with the destination.
 //!
 //! | offset | size | field | |
 //! | --- | --- | --- | --- |
@@ -84,7 +85,7 @@ impl Routes {
     }
 }
 
-/// Returns how many bytes key, payload and headers of the message's produce log record take, before encryption.
+/// Returns the size in bytes of the key, payload and headers of the message's produce log record, before encryption.
 pub(crate) fn stored_len(message: &Staged) -> usize {
     FIXED_LEN + message.topic.len() + message.parts().size()
 }

@@ -422,7 +422,7 @@ impl Dispatcher {
         let (before, gone) = (lane.held(), matches!(end, End::Gone));
         lane.set_read_at(matches!(end, End::Unread(_)).then(|| later(now, self.context.options.retry)));
         lane.set_locked(matches!(end, End::Locked(_)));
-        // Messages that cannot be decoded say nothing about another partition that was to take them.
+        // A decoding failure is not the fault of the substitute partition.
         let target = if matches!(end, End::Locked(_)) { Arc::clone(&route) } else { target };
         let (topic, partition) = (&*target.topic, target.partition);
         match end {

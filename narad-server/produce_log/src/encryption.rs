@@ -27,8 +27,8 @@ struct Decoded {
     lacks: Option<Error>,
 }
 
-/// Returns the records to commit, and how the job ends if that commit succeeds. The other records are reported. Without
-/// encrypted records, it does nothing.
+/// Decodes encrypted records. Returns the records to commit, and how the job ends if that commit succeeds. The other
+/// records go to `report`. Does nothing if no record is encrypted.
 pub(crate) async fn decode(
     partitions: &dyn Partitions,
     route: &Route,

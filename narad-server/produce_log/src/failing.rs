@@ -33,7 +33,7 @@ struct Failure {
     since: Instant,
     /// When to retry. The last failure was one `retry` interval earlier.
     probe_at: Instant,
-    /// True once it was logged that its messages go elsewhere.
+    /// True once the rerouting of its messages has been logged.
     said: bool,
 }
 
@@ -84,7 +84,7 @@ impl Failing {
         self.0.get(route).map(|failure| failure.probe_at)
     }
 
-    /// Returns from when on the partition's messages may go elsewhere; `None` if it does not fail.
+    /// Returns when the partition's messages may start to be rerouted; `None` if it is not failing.
     pub(crate) fn reroute_at(&self, route: &Route, options: &ProduceLogOptions) -> Option<Instant> {
         self.0.get(route).map(|failure| later(failure.since, options.reroute_after))
     }

@@ -209,8 +209,8 @@ impl ProduceLog {
         self.inner.backlog.len(self.inner.produce_log.high_watermark())
     }
 
-    /// Returns true if no acknowledged message of the topic waits for its partition. May return false for a moment
-    /// longer.
+    /// Returns true if no acknowledged message of the topic waits for its partition. May still return false briefly
+    /// after the last one arrives.
     pub fn is_clear_of(&self, id: Incarnation) -> bool {
         self.inner.unfinished.is_clear_of(id, self.inner.backlog.done())
     }
@@ -322,7 +322,7 @@ impl Inner {
             && self.backlog.len(self.produce_log.high_watermark()) == 0
     }
 
-    /// Returns true if messages may skip the produce log at all: it and all partitions work.
+    /// Returns true if the produce log and all partitions work. Only then may messages skip the produce log.
     fn is_sound(&self) -> bool {
         self.options.direct && self.health.failure().is_none() && self.backlog.failing().is_empty()
     }
@@ -333,7 +333,7 @@ impl Inner {
         self.is_sound() && self.unfinished.is_clear(message.id, message.partition, self.backlog.done())
     }
 
-    /// Waits until there is room for so many bytes in the produce log.
+    /// Waits until the produce log has room for `bytes` bytes.
     async fn room_for(&self, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, ProduceLogError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.options.pending_bytes);
         let permit = self.pending.acquire_many(permits).await.map_err(|_| ProduceLogError::Closed)?;

@@ -48,7 +48,7 @@ pub(crate) enum End {
     Locked(Error),
 }
 
-/// What the dispatcher and its jobs work with.
+/// State shared by the dispatcher and its jobs.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) produce_log: Log,
@@ -86,8 +86,7 @@ pub(crate) async fn run(context: Context, route: &Route, work: Work) -> Report {
         };
         let target = Target { partitions, route, commit_notes: commit_notes.as_ref() };
         target.commit(records, &mut report).instrument(span.clone()).await;
-        // Link the traces after the commit, because a producer may be slower to note its trace than the dispatcher to
-        // commit.
+        // Link the traces after the commit, because the dispatcher may commit before a producer has noted its trace.
         for cause in trace_contexts.of(&offsets) {
             spans::link(&span, cause);
         }

@@ -190,8 +190,8 @@ impl Lane {
         !self.in_flight.is_empty()
     }
 
-    /// Returns true if a waiting message may go to another partition while this one fails. Not so if the first message
-    /// cannot be decoded, because another partition does not change that.
+    /// Returns true if a waiting message may be rerouted while this partition fails. Returns false if the first message
+    /// cannot be decoded, because rerouting would not help.
     pub(crate) fn may_go_elsewhere(&self) -> bool {
         !self.locked && !self.offsets.free.is_empty()
     }
@@ -211,8 +211,8 @@ impl Lane {
         self.read_at = at;
     }
 
-    /// Returns until when a lane with a working partition should wait; `None` if it can start. Small batches linger
-    /// while `is_busy` is true.
+    /// Returns the earliest start time for a lane whose partition works; `None` if it can start now. Small batches
+    /// linger while `is_busy` is true.
     pub(crate) fn not_before(
         &self,
         is_busy: bool,

@@ -15,17 +15,16 @@ pub struct ProduceLogOptions {
     /// True if a lone message on an idle broker, and a request with 64 KiB to 2 MiB of payload for one partition, are
     /// committed to the partition without the produce log.
     pub direct: bool,
-    /// How long a direct commit may take until the produce log takes the message as well.
+    /// How long a direct commit may take before the message also goes to the produce log.
     pub direct_patience: Duration,
-    /// How long direct commits of lone messages stop after a partition took longer than that. On a disk whose fsyncs
-    /// are all that slow, every message would otherwise wait in vain.
+    /// How long direct commits of lone messages pause after one exceeds `direct_patience`. On a disk whose fsyncs are
+    /// all that slow, every message would otherwise wait in vain.
     pub direct_rest: Duration,
-    /// True to write down where each message is committed, so that a restart does not dispatch it again. Needs a
-    /// disk that restores all files to one moment, such as one with a replica. Other disks do so only while the machine
-    /// runs: set
-    /// `boot` for them.
+    /// True to record where each message is committed, so that a restart does not dispatch it again. Needs a disk that
+    /// restores all files to the same moment after a crash, such as one with a replica. Other disks guarantee that only
+    /// until the machine reboots: set `boot` for them.
     pub note_commits: bool,
-    /// Names this run of the machine. What was written down in another run does not count.
+    /// The machine's boot id. Commit notes from another boot are ignored.
     pub boot: Option<Arc<str>>,
     /// Most bytes of messages that wait for the produce log's fsync at one time.
     pub pending_bytes: u32,

@@ -10,7 +10,7 @@ pub fn of_key(key: &[u8], partitions: u32) -> PartitionId {
     PartitionId(hash.checked_rem(partitions).unwrap_or(0))
 }
 
-/// Returns a hash of a key that tells keys apart within a partition: 64-bit FNV-1a. Details on disk have it, so it must
+/// Returns a hash that distinguishes keys within a partition: 64-bit FNV-1a. Saved queue state contains it, so it must
 /// never change.
 pub fn hash(key: &[u8]) -> u64 {
     let step = |hash: u64, &byte: &u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);

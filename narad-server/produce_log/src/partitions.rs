@@ -1,4 +1,4 @@
-//! Where topics and their partitions are. The produce log and the fan-out ask here before each commit.
+//! Looks up topics and their partitions. The produce log and the fan-out do this before each commit.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use narad_core::{
     store::TopicSpec,
 };
 
-/// The most lookups for one use of a log. On a busy machine, an idle log can be closed between lookup and use.
+/// The maximum number of lookups per use of a log. On a busy machine, an idle log can be closed between lookup and use.
 const LOOKUPS: usize = 8;
 
 /// Finds topics and opens their partitions.
 #[async_trait]
 pub trait Partitions: Send + Sync + 'static {
-    /// The topic `name` in its life `id`, with its current settings.
+    /// Returns the incarnation `id` of the topic `name`, with its current settings.
     async fn topic(&self, name: &str, id: Incarnation) -> Lookup<Arc<TopicSpec>>;
 
     /// The log of a partition, open and ready for a commit.
@@ -29,15 +29,15 @@ pub trait Partitions: Send + Sync + 'static {
         None
     }
 
-    /// How many partitions the topic has, or 0 while that is not known. Waits for nothing. It only decides which
-    /// partition stands in for one that fails.
+    /// Returns the topic's number of partitions, or 0 while it is unknown. Never waits. Used only to choose a
+    /// substitute for a failing partition.
     fn count(&self, topic: &str, id: Incarnation) -> u32;
 }
 
-/// What a lookup found.
+/// The result of a lookup.
 #[derive(Debug, Clone)]
 pub enum Lookup<T> {
-    /// It is here.
+    /// The topic or partition was found.
     Here(T),
     /// The topic was deleted, or another one has its name. This is final: messages for it are dropped. So the metastore
     /// must have confirmed it.

@@ -1,5 +1,5 @@
-//! The schedule of the dispatcher's reads of the produce log: whether one runs, when the next may start, and how many
-//! records the last one brought.
+//! Schedules the dispatcher's reads of the produce log. Tracks whether one is running, when the next may start, and how
+//! many records the last one returned.
 //!
 //! Reads nothing itself.
 
@@ -37,7 +37,7 @@ impl Reads {
         self.runs = false;
     }
 
-    /// Notes that the read brought `records` records. A read within `soon` of the one before follows it.
+    /// Notes that the read returned `records` records. Reads within `soon` of each other count as successive.
     pub(crate) fn worked(&mut self, records: usize, now: Instant, soon: Duration) {
         self.follows = self.worked_at.is_some_and(|before| now.saturating_duration_since(before) <= soon);
         (self.fails, self.brought, self.worked_at) = (false, records, Some(now));

@@ -39,7 +39,7 @@ pub struct Staged {
 }
 
 impl Staged {
-    /// Returns true if the message needs a record that programs from before headers cannot read.
+    /// Returns true if the message needs a full record, which programs that predate headers cannot read.
     pub fn is_full(&self) -> bool {
         self.parts().is_full()
     }

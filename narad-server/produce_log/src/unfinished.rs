@@ -32,7 +32,7 @@ struct Ends {
 }
 
 impl Unfinished {
-    /// Starts with records below `end` that may belong to any partition.
+    /// Creates the tracker, assuming that the records below `end` may belong to any partition.
     pub(crate) fn new(end: Offset) -> Self {
         Self { ends: Mutex::new(Ends { others: end, by_partition: HashMap::new() }) }
     }

@@ -1,4 +1,4 @@
-//! The headers that the broker gives to messages. Their names begin with `narad-`.
+//! The headers that the broker adds to messages. Their names begin with `narad-`.
 
 use narad_core::format::Headers;
 

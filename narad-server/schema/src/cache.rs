@@ -1,4 +1,4 @@
-//! Keeps compiled schemas in bounded memory.
+//! Caches compiled schemas in bounded memory.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,7 +9,7 @@ use crate::Checker;
 /// The memory that compiled schemas may take, in bytes, roughly.
 const MAX_READY_BYTES: usize = 256 << 20;
 
-/// The compiled schemas that were used last, by the id of their topic.
+/// The most recently used compiled schemas, by topic id.
 #[derive(Debug, Default)]
 pub struct Checkers(Mutex<Kept>);
 
@@ -36,7 +36,7 @@ impl Kept {
 }
 
 impl Checkers {
-    /// Returns this version of a topic's schema, if it is kept.
+    /// Returns this version of a topic's schema, if it is cached.
     pub fn get(&self, id: u64, version: u32) -> Option<Arc<Checker>> {
         let mut kept = self.0.lock();
         kept.uses += 1;
@@ -46,7 +46,7 @@ impl Checkers {
         Some(Arc::clone(&ready.checker))
     }
 
-    /// Keeps a version of a topic's schema instead of an older one. Makes room if necessary.
+    /// Caches a version of a topic's schema, replacing an older one. Evicts other schemas if necessary.
     pub fn put(&self, id: u64, version: u32, checker: &Arc<Checker>) {
         let mut kept = self.0.lock();
         if kept.by_topic.get(&id).is_some_and(|ready| ready.version > version) {

@@ -1,9 +1,9 @@
-//! Estimates what it can cost to check a document against a schema, from the schema alone.
+//! Estimates the worst-case cost of validating a document, from the schema alone.
 //!
-//! References can make a small document expensive. Each `$ref` that is met twice doubles the work, and in a recursive
-//! schema it does so at every level. So a schema whose parts multiply too much is refused. If they multiply with each
-//! level of the document, documents may have fewer levels. What remains grows with the number of values in the
-//! document. So if a schema has long lists or many parts, documents may have fewer values.
+//! References can make a small document expensive. Each `$ref` that is visited twice doubles the work, and in a
+//! recursive schema it does so at every level. So a schema whose subschemas (parts) multiply too much is rejected. If
+//! they multiply with each level of the document, the depth limit for documents is lowered. The remaining cost grows
+//! with the number of values in the document. So a schema with long lists or many parts lowers the limit on values.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -15,16 +15,16 @@ use super::{
     walk::{Target, parts, resolve},
 };
 
-/// The most parts of a schema.
+/// The maximum number of subschemas in a schema.
 const MAX_PARTS: usize = 5000;
-/// The most parts that one document may meet, without recursion and with it. Each takes some tens of nanoseconds.
+/// The maximum subschema visits per document, without and with recursion. Each takes some tens of nanoseconds.
 const MAX_MET: u64 = 100_000;
 const MAX_MET_BY_RECURSION: u64 = 1_000_000;
-/// The fewest levels that a schema must allow. A schema that allows fewer is useless, and is refused.
+/// The minimum document depth that a schema must allow. A schema that allows less is useless, and is rejected.
 const MIN_DEPTH: usize = 4;
-/// The most parts and list entries that all values of one document may meet together. Each takes nanoseconds.
+/// The maximum visits of subschemas and list entries for all values of one document. Each takes nanoseconds.
 const MAX_MET_BY_ALL: u64 = 1 << 27;
-/// The memory that a part takes, in bytes, roughly.
+/// The approximate memory of a subschema, in bytes.
 const BYTES_OF_PART: usize = 1 << 10;
 
 /// What it costs to check documents against a schema.
@@ -36,10 +36,10 @@ pub(super) struct Cost {
     load: Load,
 }
 
-/// What one value of a document can meet.
+/// The worst-case work for one value of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Load {
-    /// Parts and list entries, including those that its children meet without recursion.
+    /// Subschemas and list entries visited, including those visited for its children without recursion.
     met: u64,
     /// By how much `met` grows with each further level.
     factor: u64,
@@ -49,7 +49,7 @@ impl Cost {
     /// Computes the cost of `root`.
     ///
     /// # Errors
-    /// The cost is too high, or a part refers only to itself, to something outside, or to nothing.
+    /// The cost is too high, or a subschema refers only to itself, to something outside, or to nothing.
     pub(super) fn of(root: &Value, draft: Draft) -> Result<Self, SchemaError> {
         let patterns = survey(root, draft, true)?;
         if patterns > MAX_PATTERNS {
@@ -67,7 +67,7 @@ impl Cost {
         self.depth
     }
 
-    /// Returns how many parts and list entries one value may meet.
+    /// Returns how many subschemas and list entries may be visited for one value.
     pub(super) fn met(&self) -> u64 {
         self.load.met
     }
@@ -116,10 +116,10 @@ fn survey(value: &Value, draft: Draft, is_root: bool) -> Result<usize, SchemaErr
     Ok(patterns)
 }
 
-/// The parts that a check can meet, and which part leads to which.
+/// The subschemas that validation can visit, and the edges between them.
 struct Graph<'a> {
     edges: Vec<Vec<(Target<'a>, usize)>>,
-    /// For each part: 1, plus the entries of its lists, because one value may be compared with each entry.
+    /// For each subschema: 1, plus the entries of its lists, because one value may be compared with each entry.
     own: Vec<u64>,
 }
 
@@ -157,8 +157,8 @@ impl<'a> Graph<'a> {
         Ok(Self { edges, own })
     }
 
-    /// Removes parts that lead to no remaining part, until there are no more of them. Calls `done` with each in that
-    /// order. Returns which parts remain: those that lead into a cycle.
+    /// Repeatedly removes subschemas with no edge to a remaining one, and calls `done` with each in that order. Returns
+    /// which subschemas remain: those that lead into a cycle.
     fn peel(&self, follows: impl Fn(Target<'a>) -> bool, mut done: impl FnMut(usize)) -> Vec<bool> {
         let mut waits_for = vec![0usize; self.edges.len()];
         let mut leads_here = vec![Vec::new(); self.edges.len()];
@@ -202,7 +202,7 @@ impl<'a> Graph<'a> {
         Ok(())
     }
 
-    /// Returns how deep a document may nest, and what its values meet.
+    /// Returns how deep a document may nest, and the work for its values.
     fn depth(&self) -> Result<(usize, Load), SchemaError> {
         let mut met = self.own.clone();
         let recursive = self.peel(
@@ -226,7 +226,7 @@ impl<'a> Graph<'a> {
                     match target {
                         Target::Itself if is_recursive(to) => sum.add(growth.get(to)),
                         _ if is_recursive(to) => sum.count(target),
-                        // Met without recursion, so everything that it leads to counts too.
+                        // Reached without recursion, so everything that it leads to counts too.
                         _ => sum.met = sum.met.saturating_add(weight(&met, to)),
                     }
                 }
@@ -257,7 +257,7 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Counts the entries in the lists of a part. One value may be compared with each of them.
+/// Counts the entries in the lists of a subschema. One value may be compared with each of them.
 fn listed(part: &Value) -> u64 {
     let entries = |value: &Value| value.as_array().map_or(0, Vec::len);
     let lists = ["enum", "required"].into_iter().filter_map(|keyword| part.get(keyword)).map(entries);
@@ -272,7 +272,7 @@ fn weight(met: &[u64], at: usize) -> u64 {
     met.get(at).copied().unwrap_or(u64::MAX)
 }
 
-/// How often recursive parts are met one level below a part.
+/// How often recursive subschemas are visited one level below a subschema.
 #[derive(Debug, Clone, Default)]
 struct Growth<'a> {
     met: u64,
@@ -294,8 +294,8 @@ impl<'a> Growth<'a> {
         }
     }
 
-    /// Returns how often one child of a value can meet them: through its own name or index, and through the rules for
-    /// all children.
+    /// Returns how often recursive subschemas can be visited for one child of a value: through its own name or index,
+    /// and through the rules for all children.
     fn factor(&self) -> u64 {
         let (mut by_name, mut by_number) = (0, 0);
         for (target, &count) in &self.by_target {

@@ -1,8 +1,8 @@
-//! JSON Schemas: which of them a topic may have, whether a new version is compatible with the current one, and whether
-//! a payload is valid.
+//! JSON Schema support: checks that a topic may use a schema, that a new version is compatible with the current one,
+//! and that a payload is valid.
 //!
-//! Pure computation, which knows neither topics nor HTTP. It never fetches anything, and never runs a regular
-//! expression that backtracks. It refuses schemas with which a document could keep a thread busy for long.
+//! This crate is pure computation and knows nothing about topics or HTTP. It never fetches anything, and never runs a
+//! regular expression that backtracks. It rejects schemas that would let a document keep a thread busy for long.
 
 mod cache;
 mod compat;

@@ -3,8 +3,8 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Returns how many objects and arrays lie within each other in `json`, at most. If the text is not JSON but begins
-/// with JSON, the result is high enough for that beginning.
+/// Returns the maximum nesting depth of objects and arrays in `json`. For invalid JSON, the result is at least the
+/// depth of its valid prefix.
 pub(super) fn depth(json: &[u8]) -> usize {
     let (mut depth, mut deepest, mut in_string, mut escaped) = (0usize, 0usize, false, false);
     for &byte in json {

@@ -7,7 +7,7 @@ use super::{Schema, SchemaError, cost::Cost, nesting::parse, quoted};
 
 /// The largest payload that may be checked on the async thread, in bytes.
 const SMALL: usize = 16 << 10;
-/// The most work for the async thread: the bytes of a payload times what one value may meet. It takes tens of
+/// The maximum work on the async thread: the payload's size in bytes times the visits per value. That takes tens of
 /// microseconds, less than handing the payload to another thread.
 const QUICK: u64 = 256 << 10;
 
@@ -28,7 +28,7 @@ impl Schema {
     /// Compiles the schema. This takes milliseconds if it is large: do not call it on an async thread.
     ///
     /// # Errors
-    /// None for a schema that this version of the program has accepted.
+    /// Never for a schema that this version of the program has accepted.
     pub fn checker(&self) -> Result<Checker, SchemaError> {
         Ok(Checker { validator: self.compiled()?, cost: self.cost, bytes: self.cost.bytes(self.text.len()) })
     }

@@ -11,11 +11,11 @@ use crate::{Incompatible, compat, cost::Cost, nesting::parse};
 pub const MAX_SCHEMA_BYTES: usize = 64 << 10;
 /// The deepest nesting of objects and arrays, in a schema and in a payload that is checked.
 pub const MAX_DEPTH: usize = 256;
-/// The most regular expressions in a schema.
+/// The maximum number of regular expressions in a schema.
 pub(crate) const MAX_PATTERNS: usize = 64;
 /// The largest compiled regular expression, and the largest cache of a running one, in bytes.
 pub(crate) const MAX_PATTERN_BYTES: usize = 256 << 10;
-/// The most characters that an error quotes of a text.
+/// The maximum length of a quotation in an error, in characters.
 const MAX_QUOTE: usize = 300;
 
 /// A schema that a topic may have.
@@ -27,7 +27,7 @@ pub struct Schema {
     pub(crate) cost: Cost,
 }
 
-/// Why a topic cannot have a schema.
+/// Why a schema was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SchemaError(String);
@@ -65,15 +65,15 @@ impl Schema {
         &self.text
     }
 
-    /// Returns true if both say the same, apart from white space and the order of fields.
+    /// Returns true if the two schemas are equal, ignoring white space and the order of fields.
     pub fn is_same(&self, other: &Self) -> bool {
         self.value == other.value
     }
 
-    /// Checks that this schema takes every document that `current` takes. `docs/http-api.md` states the rule.
+    /// Checks that this schema accepts every document that `current` accepts. `docs/http-api.md` states the rule.
     ///
     /// # Errors
-    /// The first place in this schema that takes less, or might take less.
+    /// The first place where this schema is, or might be, stricter.
     pub fn check_successor_of(&self, current: &Self) -> Result<(), Incompatible> {
         compat::check(current, self)
     }
@@ -109,7 +109,7 @@ pub(crate) fn compile(value: &Value, draft: Draft) -> Result<Validator, SchemaEr
     })
 }
 
-/// Shortens `text` if it is long, as a text from a client can be.
+/// Truncates `text` for quoting in an error. Text from a client can be long.
 pub(crate) fn quoted(text: &str) -> String {
     match text.char_indices().nth(MAX_QUOTE) {
         Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),

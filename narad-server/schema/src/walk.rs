@@ -1,4 +1,4 @@
-//! Finds the parts of a schema, and tells whether they apply to the value itself or to something in it.
+//! Finds the subschemas (parts) of a schema, and tells whether each applies to the value itself or to something in it.
 
 use jsonschema::Draft;
 use percent_encoding::percent_decode_str;

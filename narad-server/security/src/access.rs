@@ -1,4 +1,4 @@
-//! Which callers may use the broker.
+//! The access modes, which decide which callers may use the broker.
 
 /// Which callers may use the broker.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,5 +1,5 @@
-//! The audit log: each change with its caller, address and outcome. It never has passwords, tokens or the options of
-//! plugins, which can be secret.
+//! The audit log: records each change with its caller, address and outcome. It never contains passwords, tokens or
+//! plugin options, which can be secret.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,8 @@ use serde_json::{Map, Value, json};
 
 use crate::Caller;
 
-/// The most bytes of a name, an error, or the details of a refused change. Clients can send texts of any length.
+/// The maximum length of a name, an error, or the details of a refused change, in bytes. Clients can send text of any
+/// length.
 const MAX_TEXT: usize = 512;
 
 /// A change that a caller asks for.
@@ -21,7 +22,7 @@ pub struct Change {
     details: Map<String, Value>,
 }
 
-/// A change and its outcome, as the audit topic gets them.
+/// A change and its outcome, as written to the audit topic.
 #[derive(Serialize)]
 struct Line<'a> {
     time: i64,
@@ -55,7 +56,7 @@ impl Change {
         self
     }
 
-    /// Adds the settings of a topic. Of plugins, it adds only the names.
+    /// Adds the settings of a topic. For plugins, it adds only the names.
     #[must_use]
     pub fn with_settings(self, settings: &GivenSettings) -> Self {
         let name = |plugin: &Value| plugin.get("name").unwrap_or(plugin).as_str().into();

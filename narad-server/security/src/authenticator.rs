@@ -1,7 +1,7 @@
 //! Checks passwords and API tokens. Only the first request of a client costs a hash.
 //!
-//! Keeps a little state for each existing user, and none for other names. Of a correct password it keeps only a digest,
-//! made with a key of this process.
+//! Keeps a little state for each existing user, and none for other names. A correct password is cached only as a
+//! digest, made with a per-process key.
 
 use std::{sync::Arc, time::Duration};
 
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Inner {
     }
 }
 
-/// What is kept of an existing user.
+/// The cached state of an existing user.
 struct Known {
     user: Arc<User>,
     /// The version of the metadata at which the record was last known to be current.
@@ -109,8 +109,8 @@ impl Authenticator {
     /// the same answer.
     ///
     /// # Errors
-    /// `Throttled` after too many wrong passwords: then even the right one is refused, unless it was accepted in the last
-    /// minutes. `Busy`; a failure of the metastore.
+    /// `Throttled` after too many wrong passwords: then even the right one is refused, unless it was accepted in the
+    /// last minutes. `Busy`; a failure of the metastore.
     pub async fn verify(&self, name: &str, password: &Secret) -> Result<Option<Arc<User>>, AuthError> {
         let Some(user) = self.find(name).await? else {
             self.0.hasher.verify_unknown_user(password.clone()).await?;
@@ -154,8 +154,8 @@ impl Authenticator {
         Ok(self.find(name).await?.and_then(|current| caller.with_current(current)))
     }
 
-    /// Remembers the new password of a user as correct; `user` is the new record. So clients with the new password get
-    /// in, even if others use up the tries with the old one or with guesses.
+    /// Caches a user's new password as correct; `user` is the new record. Clients with the new password can then log
+    /// in, even if others trigger the throttle with the old password or with guesses.
     pub fn changed(&self, user: &User, password: &Secret) {
         let (digest, now) = (self.digest(&user.name, password), self.0.clock.monotonic());
         let make = || Known::new(user.clone(), user.version);
@@ -214,7 +214,7 @@ impl Authenticator {
 
     /// Returns the current record of `name`. Reads the metastore only if something has changed there.
     async fn find(&self, name: &str) -> Result<Option<Arc<User>>, AuthError> {
-        // Before the read: a change in between then makes the next call read again.
+        // Get the version before the record, so that a change in between makes the next call read again.
         let version = *self.0.version.borrow();
         if let Some(known) = self.0.known.get(name)
             && known.current_at == version

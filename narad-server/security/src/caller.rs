@@ -30,8 +30,8 @@ impl Caller {
         Self { user: Some(user), token: Some(hash) }
     }
 
-    /// Returns true if the caller logged in with an API token. A token may leak, so the caller cannot use it to make
-    /// new ways to log in as the same user.
+    /// Returns true if the caller logged in with an API token. A token may leak, so the caller cannot use it to create
+    /// new credentials for the same user.
     pub fn has_token(&self) -> bool {
         self.token.is_some()
     }

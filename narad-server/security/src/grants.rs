@@ -1,8 +1,8 @@
-//! Grants: which of them are valid, and which topics a pattern matches.
+//! Validates grants and matches their patterns against topic names.
 
 use narad_meta::{Action, Grant};
 
-/// The most patterns of one user.
+/// The maximum number of patterns per user.
 const MAX_PATTERNS: usize = 1000;
 /// The longest pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 255;
@@ -10,7 +10,7 @@ const MAX_PATTERN_BYTES: usize = 255;
 /// Why a user cannot have these grants.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GrantError {
-    /// A grant for another action than `admin` has no pattern.
+    /// A grant other than `admin` has no pattern.
     #[error("{0} needs at least one pattern")]
     NoPatterns(&'static str),
     /// A pattern cannot match the name of any topic.

@@ -17,9 +17,9 @@ use tokio::sync::Semaphore;
 
 use crate::AuthError;
 
-/// The most hashes that are computed at once. Each takes 19 MiB of memory and a core.
+/// The maximum number of hashes computed at once. Each takes 19 MiB of memory and a core.
 const AT_ONCE: usize = 4;
-/// The most hashes that wait for their turn: a second or two of work. Without this limit, a flood of guesses would make
+/// The maximum number of queued hashes: a second or two of work. Without this limit, a flood of guesses would make
 /// every client wait.
 const WAITING: usize = 128;
 /// The hash that is checked for a user who does not exist. No password is known for it, and the check takes as long as
@@ -33,7 +33,8 @@ pub(crate) struct Hasher {
     slots: Arc<Semaphore>,
     waiting: AtomicUsize,
     hashes: AtomicU64,
-    /// The memory of earlier checks. The system's allocator would keep more and more of it during a flood of guesses.
+    /// Buffers reused from earlier checks. Otherwise the allocator would retain ever more memory during a flood of
+    /// guesses.
     memories: Arc<Mutex<Vec<Memory>>>,
 }
 
@@ -109,7 +110,7 @@ impl Hasher {
     }
 }
 
-/// A place among the hashes that wait for their turn.
+/// A place in the queue of waiting hashes.
 struct Place<'a>(&'a AtomicUsize);
 
 impl<'a> Place<'a> {
@@ -129,7 +130,8 @@ fn matches(password: &Secret, phc: &str, memory: &mut Memory) -> bool {
     compute(password, phc, memory).is_some_and(|(computed, expected)| computed == expected)
 }
 
-/// Hashes `password` as the hash `phc` was made, and returns both. `None` if `phc` is no hash.
+/// Hashes `password` with the parameters and salt of `phc`, and returns both hashes. Returns `None` if `phc` is
+/// invalid.
 fn compute(password: &Secret, phc: &str, memory: &mut Memory) -> Option<(phc::Output, phc::Output)> {
     let hash = phc::PasswordHash::new(phc).ok()?;
     let (salt, expected) = (hash.salt?, hash.hash?);

@@ -1,7 +1,7 @@
-//! The caller of a request and its rights: passwords, API tokens, grants and quotas.
+//! Authentication, authorization and quotas: passwords, API tokens, grants and limits.
 //!
-//! Knows users and topics as the metastore has them, but no HTTP. No password is logged or shown, and none is hashed on
-//! an async thread. Only the generated password of the first user is kept, in a file of its own.
+//! This crate uses the metastore's users and topics, and knows nothing about HTTP. No password is logged or shown, and
+//! none is hashed on an async thread. Only the generated password of the first user is stored, in its own file.
 
 mod access;
 pub mod audit;

@@ -1,4 +1,4 @@
-//! The file with the generated password of the first user. Logs are read by more people and kept for longer.
+//! Stores the first user's generated password in a file, because logs are read by more people and kept for longer.
 
 use std::{
     io,
@@ -23,7 +23,7 @@ pub struct PasswordFile {
 }
 
 impl PasswordFile {
-    /// Names the file in the data directory `dir`.
+    /// Creates a handle for the file in the data directory `dir`.
     pub fn new(disk: &Arc<dyn Disk>, dir: &Path) -> Self {
         Self { disk: Arc::clone(disk), dir: dir.to_owned() }
     }

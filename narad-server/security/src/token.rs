@@ -18,13 +18,13 @@ pub fn generate_token(user: &str) -> (Secret, String) {
     (Secret::from(format!("{PREFIX}{secret}.{user}")), hash)
 }
 
-/// Returns the user that a token names, and the hash of its random part. `None` if the text is no token.
+/// Returns the user name in a token, and the hash of its random part. Returns `None` if the text is not a token.
 pub(crate) fn parse(token: &Secret) -> Option<(&str, String)> {
     let (secret, user) = token.expose_text()?.strip_prefix(PREFIX)?.split_once('.')?;
     Some((user, hash(secret)))
 }
 
-/// Returns the id of a token that a caller names by its id, or by the token itself. The id is no secret.
+/// Returns a token's id, given either the id or the token itself. The id is not secret.
 pub fn token_id(given: &str) -> String {
     let Some(token) = given.strip_prefix(PREFIX) else { return given.to_owned() };
     let secret = token.split_once('.').map_or(token, |(secret, _)| secret);

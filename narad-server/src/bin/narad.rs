@@ -1,4 +1,4 @@
-//! The command `narad`: see `narad_server::command`.
+//! The `narad` executable. See `narad_server::command`.
 
 use std::process::ExitCode;
 

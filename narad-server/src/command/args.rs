@@ -38,9 +38,9 @@ pub(super) enum Command {
     Serve(ServeArgs),
     #[command(flatten)]
     Client(narad_cli::Command),
-    /// Put a backup back, or one topic of it
+    /// Restore a backup, or one topic from it
     Restore(restore::RestoreArgs),
-    /// Ask about a running broker
+    /// Inspect a running broker
     #[command(subcommand)]
     Server(ServerCommand),
     /// Check an object store, or copy a data directory out of it
@@ -59,7 +59,7 @@ pub(super) enum Command {
     Man(man::ManArgs),
 }
 
-/// The actions on a broker as a whole.
+/// The subcommands of `narad server`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ServerCommand {
     /// Run a broker, as `narad serve` does
@@ -163,7 +163,7 @@ mod tests {
             "narad bench t --batch 1000 --messages 100000 --key k",
             "narad server report --names",
             "narad server ready",
-            // Forms that scripts for other clients of this API use.
+            // Scripts written for other clients of this API use these forms.
             "narad server start --dev --port 7942 --data-dir d",
             "narad topics ls -s broker:1 -u ann",
             "narad topic add t --visibility 30s",

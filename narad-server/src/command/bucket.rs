@@ -15,13 +15,13 @@ use tokio::{runtime::Handle, task::block_in_place};
 
 use super::new_directory::fill_new_directory;
 
-/// Bytes that are copied at once.
+/// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
 
-/// The actions on object stores.
+/// The subcommands of `narad bucket`.
 #[derive(Debug, Subcommand)]
 pub(super) enum BucketCommand {
-    /// Check that a bucket keeps the conditions on which `serve --bucket` relies
+    /// Check that a bucket gives the guarantees that `serve --bucket` relies on
     #[command(
         after_help = "Writes a few small objects and deletes them. Exit status: 0 if the bucket is fit, 1 if it \
         ignores a condition, 2 if there was no answer."
@@ -75,8 +75,8 @@ fn check(url: &str, out: &mut Output) -> Result<Outcome, CliError> {
     Ok(Outcome::Complete)
 }
 
-/// Opens the data directory in a bucket for reading. `url` can also name a part of it. The files appear below the URL,
-/// as if it were a path. Must be called where a tokio runtime lets it block.
+/// Opens the data directory in a bucket, or a part of it, for reading. File paths begin with `url`. Must be called in a
+/// tokio context that allows blocking.
 pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
     let cannot_inspect = |reason: String| CliError::CannotInspect { dir: url.into(), reason };
     let (store, path) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
@@ -136,7 +136,7 @@ struct Download {
 }
 
 impl Download {
-    /// Copies a topic. Until it is complete, its directory has another name.
+    /// Copies a topic. Its directory has a temporary name until the copy is complete.
     fn topic(&mut self, from: &Path, to: &Path) -> Result<(), CliError> {
         let error = cannot_write(to);
         if OsDisk.metadata(to).is_ok() {
@@ -149,7 +149,7 @@ impl Download {
         OsDisk.rename(&incomplete, to).and_then(|()| OsDisk.sync_dir(folder)).map_err(error)
     }
 
-    /// Copies what is in a directory, and syncs it.
+    /// Copies the contents of a directory and syncs them.
     fn content(&mut self, from: &Path, to: &Path) -> Result<(), CliError> {
         for entry in self.bucket.list(from).map_err(cannot_read(from))? {
             let (from, to) = (from.join(&entry.name), to.join(&entry.name));

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::ServeArgs;
 use crate::config::{self, ConfigErrors, Overrides, Settings};
 
-/// The actions on the configuration.
+/// The subcommands of `narad config`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
     /// List all errors in the settings; without any, `serve` would start with the same arguments

@@ -1,4 +1,4 @@
-//! Fills a new data directory. Until it is complete, no broker serves it.
+//! Fills a new data directory, and keeps brokers from serving it until it is complete.
 
 use std::{io, path::Path};
 
@@ -7,8 +7,8 @@ use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk};
 
 use crate::serve::COPY_OF_BUCKET;
 
-/// Lets `fill` copy files to the directory, which must be empty or missing. If it fails, the directory stays as it is
-/// then, and has the file that keeps a broker from serving it.
+/// Calls `fill` to copy files into `dir`, which must be empty or missing. If `fill` fails, the partial copy stays, with
+/// a marker file that keeps a broker from serving it.
 pub(super) fn fill_new_directory<T>(
     dir: &Path,
     fill: impl FnOnce() -> Result<T, CliError>,

@@ -5,7 +5,7 @@ use narad_cli::{CliError, Outcome, Output, table};
 use narad_core::plugin::{PluginInfo, Registry};
 use serde_json::{Value, json};
 
-/// The actions on plugins.
+/// The subcommands of `narad plugin`.
 #[derive(Debug, Subcommand)]
 pub(super) enum PluginCommand {
     /// List the plugins with the crate that each comes from, its codec number and the keys of its configuration

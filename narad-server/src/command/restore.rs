@@ -1,4 +1,4 @@
-//! `narad restore`: puts a backup back, as a whole or one topic of it.
+//! `narad restore`: restores a whole backup, or one topic from it.
 
 use std::{
     fs, io,
@@ -186,7 +186,7 @@ impl OneTopic<'_> {
         restored
     }
 
-    /// Prepares the topic in a data directory of its own, and then moves it to its place.
+    /// Prepares the topic in a scratch data directory, then moves it into place.
     async fn restore_in(
         &self,
         scratch: &Path,
@@ -248,8 +248,8 @@ fn settings(data_dir: &Path, config: Option<PathBuf>, builder: &Builder) -> Resu
     read.map(|settings| (&settings.config).into()).map_err(|errors| CliError::Other(errors.into()))
 }
 
-/// Gives `path` and everything in it to the owner of `dir`, if this process may do that. Otherwise a broker with a user
-/// of its own could not read what root restores.
+/// Recursively changes the owner of `path` to the owner of `dir`, if this process is allowed to. Otherwise a broker
+/// that runs as its own user could not read what root restores.
 fn give_to_owner_of(dir: &Path, path: &Path) -> io::Result<()> {
     let (owner, own) = (fs::metadata(dir)?, fs::symlink_metadata(path)?);
     if (owner.uid(), owner.gid()) == (own.uid(), own.gid()) {

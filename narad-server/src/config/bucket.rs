@@ -1,4 +1,4 @@
-//! The section `bucket`.
+//! The `bucket` section of the configuration.
 
 use narad_core::units::duration::WithUnits;
 use schemars::JsonSchema;

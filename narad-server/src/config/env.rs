@@ -1,4 +1,4 @@
-//! The layer of environment variables: maps `NARAD_` variables to settings, and finds unknown ones.
+//! Maps `NARAD_` environment variables to settings, and finds unknown ones.
 
 use figment::value::Value;
 

@@ -1,4 +1,4 @@
-//! The layer of the configuration file, TOML or JSON by its extension.
+//! Reads the configuration file, as TOML or JSON depending on its extension.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Combines the layers: defaults, the file, the environment, the command line.
+//! Merges the configuration layers: defaults, the file, the environment, the command line.
 
 use std::path::PathBuf;
 
@@ -11,8 +11,8 @@ use super::{
     typed, validate,
 };
 
-/// This variable often applies to all programs of a machine, so it does not prevent the start. But a build without OTLP
-/// warns about it.
+/// This variable is often set for a whole machine, so it never prevents startup. A build without OTLP only warns about
+/// it.
 const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// Problems with the configured plugins: for each, the key and the reason.
@@ -73,7 +73,7 @@ pub fn read(
     config.admin_password = admin_password;
     let source = |key: &str| match told.get(key) {
         Some((_, from)) => from.clone(),
-        // Secrets are in no layer.
+        // Secrets are not stored in any layer.
         None if key == env::ADMIN_PASSWORD => Source::Environment(key.to_owned()),
         None => Source::Default,
     };

@@ -1,4 +1,4 @@
-//! The settings that the command line gives.
+//! Settings given on the command line.
 
 use std::path::PathBuf;
 

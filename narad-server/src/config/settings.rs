@@ -1,4 +1,4 @@
-//! The settings in force, and the origin of each.
+//! The effective settings, and where each value comes from.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub struct Settings {
     pub(super) secrets: Vec<&'static str>,
 }
 
-/// One setting in force.
+/// One effective setting.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Setting {
@@ -36,7 +36,7 @@ pub struct Setting {
 }
 
 impl Settings {
-    /// Returns all settings by key, then the secrets that are set.
+    /// Returns all settings sorted by key, followed by the secrets that are set.
     pub fn in_force(&self) -> Vec<Setting> {
         // The tree holds only text, numbers and plugin objects, so this cannot fail.
         let tree = serde_json::to_value(&self.config).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Checks that no JSON object contains a key twice. Parsers silently use the last one, so the broker would not run with
-//! the settings that the author sees.
+//! Rejects JSON objects with duplicate keys. Parsers silently use the last one, so the broker could run with settings
+//! that the author did not intend.
 
 use std::{collections::HashSet, fmt};
 

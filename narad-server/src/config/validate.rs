@@ -33,7 +33,7 @@ pub(super) fn check(
     check.within("fanout.max_batch_records", config.fanout.max_batch_records, 1, 65_536);
     check.within("fanout.max_batch_bytes", config.fanout.max_batch_bytes, 1024, 64 << 20);
     check.within("fanout.linger_ms", config.fanout.linger_ms, 0, 1000);
-    // The active broker shows every other second that it lives.
+    // The active broker sends a heartbeat every two seconds.
     check.require(
         config.bucket.takeover_after >= WithUnits::seconds(6),
         "bucket.takeover_after",
@@ -131,10 +131,10 @@ fn http(http: &Http, dev: bool, check: &mut Check<'_>) {
             });
         }
     }
-    // With less, an ordinary browser request does not fit, and hyper accepts no lower limit.
+    // A lower limit would not fit an ordinary browser request, and hyper does not accept one.
     check.within("http.max_header_bytes", http.max_header_bytes, 8192, 16 << 20);
     check.within("http.max_connections", http.max_connections, 1, 1 << 20);
-    // Half of it has room for the largest batch as it is sent, and after it is decoded.
+    // Half of the minimum holds the largest batch, both as sent and decoded.
     check.within("http.max_body_memory_bytes", http.max_body_memory_bytes, 64 << 20, 1 << 40);
 }
 

@@ -20,7 +20,7 @@ pub enum BucketError {
     /// The URL or a variable of the environment is not valid.
     #[error(transparent)]
     Url(object_store::Error),
-    /// The store does not do what the broker relies on, or does not answer.
+    /// The store lacks a guarantee that the broker relies on, or does not respond.
     #[error(transparent)]
     Unfit(#[from] narad_bucket::Unfit),
     /// There are no credentials for the store.
@@ -33,9 +33,9 @@ pub enum BucketError {
     TakeOver(#[from] narad_bucket::Error),
 }
 
-/// Without credentials, the library for object stores asks this address, where a machine in the cloud gets them.
+/// The cloud metadata endpoint. The object store library asks it for credentials if none are configured.
 const CLOUD_METADATA: &str = "169.254.169.254";
-/// How often to ask a bucket that does not answer.
+/// The retry interval while the bucket does not respond.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Repeats `work` until the bucket answers.
@@ -55,7 +55,7 @@ async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(
         if cause.to_string().contains(CLOUD_METADATA) {
             return Err(BucketError::Credentials);
         }
-        // The others are refusals, which do not pass by themselves.
+        // All other errors are permanent refusals, so a retry would not help.
         if !matches!(cause, object_store::Error::Generic { .. }) {
             return Err(error);
         }
@@ -64,7 +64,7 @@ async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(
     }
 }
 
-/// Opens a folder for a backup, or one with a backup, by its URL. Must be called within a tokio runtime.
+/// Opens the backup folder at `url`, for writing or reading. Must be called within a tokio runtime.
 pub(crate) fn backup_folder(url: &str) -> Result<BackupDir, String> {
     let (store, prefix) = narad_bucket::open(url).map_err(|error| error.to_string())?;
     let disk = Arc::new(BackupFolder::new(store, prefix));
@@ -76,8 +76,8 @@ pub(crate) fn backup_folder(url: &str) -> Result<BackupDir, String> {
 pub(super) struct Bucket(Arc<BucketDisk>);
 
 impl Bucket {
-    /// Waits until no other broker uses the bucket of the configuration, and takes it over. `None` if there is no
-    /// bucket.
+    /// Waits until no other broker uses the configured bucket, then takes it over. Returns `None` if no bucket is
+    /// configured.
     pub(super) async fn open(config: &Config, bound: &mut Bound) -> Result<Option<Self>, ServeError> {
         let Some(url) = &config.bucket.url else { return Ok(None) };
         let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
@@ -86,7 +86,7 @@ impl Bucket {
         tracing::info!(url, "opening the bucket");
         patiently(|| async {
             check_new_bucket(&*store, &prefix).await?;
-            // A standby that could never take over would be found out when it is needed.
+            // Check now, or a standby that cannot take over would go unnoticed until it is needed.
             Ok(BucketDisk::check(&local, &*store, &prefix).await?)
         })
         .await?;
@@ -122,7 +122,7 @@ impl Bucket {
         Ok(Some(Self(Arc::new(disk))))
     }
 
-    /// Adds the series of the bucket to those of the broker.
+    /// Adds the bucket's metrics to the broker's.
     pub(super) fn add_series(&self, broker: &Broker) {
         let disk = Arc::downgrade(&self.0);
         broker.add_series(move |out| {
@@ -146,7 +146,7 @@ impl Bucket {
         self.0.log().replaced().await;
     }
 
-    /// Gives the bucket up, after all files are closed.
+    /// Releases the bucket. Call it after all files are closed.
     pub(super) async fn close(&self, grace: Duration) {
         match timeout(grace, self.0.close()).await {
             Ok(Ok(())) => {}

@@ -15,7 +15,7 @@ use crate::{
 
 type MakeRoutes = Box<dyn FnOnce(Broker) -> Router + Send>;
 
-/// Configures a broker with its plugins, with routes beside `/v1`, and with protocols beside HTTP.
+/// Configures a broker with plugins, routes in addition to `/v1`, and protocols in addition to HTTP.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -86,10 +86,10 @@ impl Builder {
     /// Adds routes to the broker's own. If the broker has the same path, its route is used. The broker also answers
     /// requests for unknown paths. Further calls add more routes.
     ///
-    /// Requests are checked as those of the broker's routes are: credentials, hosts, origins, limits of size and time.
-    /// A handler takes the caller's [`Session`](narad_broker::Session) as an `Extension`, and calls the broker through
-    /// it. It can answer with [`ApiError`](narad_http::ApiError), which gives the broker's errors the status that they
-    /// have under `/v1`. Requests are counted, timed and traced by the path that `make` has given the route.
+    /// Requests pass the same checks as on the broker's routes: credentials, hosts, origins, size and time limits. A
+    /// handler takes the caller's [`Session`](narad_broker::Session) as an `Extension`, and calls the broker through
+    /// it. It can return an [`ApiError`](narad_http::ApiError), which maps the broker's errors to the same statuses as
+    /// `/v1`. Requests are counted, timed and traced under the route's path in `make`.
     ///
     /// # Panics
     /// The start panics, as axum does, if two of these routes have the same path.
@@ -99,8 +99,8 @@ impl Builder {
         self
     }
 
-    /// Adds a protocol that clients can speak beside HTTP. It gets an address of its own, and starts and stops with the
-    /// server: see [`narad_broker::front_end`].
+    /// Adds a front end for a protocol other than HTTP. It gets its own address, and starts and stops with the server:
+    /// see [`narad_broker::front_end`].
     #[must_use]
     pub fn front_end(mut self, front_end: impl FrontEnd) -> Self {
         self.front_ends.push(AnyFrontEnd::new(front_end));

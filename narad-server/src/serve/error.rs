@@ -1,4 +1,4 @@
-//! Why a server could not start or had to stop.
+//! Errors from starting and stopping a server.
 
 use std::{io, path::PathBuf};
 
@@ -29,7 +29,7 @@ pub enum ServeError {
     /// Two front ends have the same name.
     #[error("there are two front ends with the name {0}")]
     SameName(String),
-    /// The files for TLS cannot be used.
+    /// The TLS files cannot be used.
     #[error(transparent)]
     Tls(#[from] narad_http::TlsError),
     /// A front end cannot listen on its address.
@@ -49,7 +49,7 @@ pub enum ServeError {
     /// Another broker has taken the bucket over, and this program could not be started again.
     #[error("another broker has taken the bucket over, and this one cannot start again: {0}")]
     StartOver(#[source] io::Error),
-    /// Something could not be closed. All acknowledged messages are on disk nevertheless.
+    /// Something could not be closed. All acknowledged messages are still on disk.
     #[error("could not close everything: {0}")]
     Close(#[source] BrokerError),
 }

@@ -1,4 +1,4 @@
-//! The front ends of a server: bound, then listening, then serving.
+//! Takes a server's front ends through their stages: bound, listening, serving.
 
 use std::{collections::HashSet, fmt, net::SocketAddr, pin::Pin};
 
@@ -72,7 +72,7 @@ impl fmt::Debug for AnyFrontEnd {
 }
 
 impl Bound {
-    /// Binds the addresses of the API, of its metrics and of the others. With `dev`, only loopback is allowed.
+    /// Binds the addresses of the API, the metrics and the other front ends. With `dev`, only loopback is allowed.
     pub(super) async fn all(api: Api, others: Vec<AnyFrontEnd>, dev: bool) -> Result<Self, ServeError> {
         let mut names = HashSet::from(["http", "metrics"]);
         if let Some(second) = others.iter().find(|front_end| !names.insert(&front_end.name)) {
@@ -105,7 +105,7 @@ impl Bound {
         self.tls.clone()
     }
 
-    /// Listens on the address of the API before there is a broker, and returns a handle for that.
+    /// Starts to listen on the API's address before the broker is open, and returns the listener.
     #[cfg(feature = "bucket")]
     pub(super) fn listen_early(&mut self) -> Result<tokio::net::TcpListener, ServeError> {
         let (api, socket) = self.front_ends.remove(0);
@@ -146,7 +146,7 @@ impl Listening {
 }
 
 impl Running {
-    /// Waits until the front end has ended, or ends it at `deadline`.
+    /// Waits for the front end to stop, and aborts it at `deadline`.
     pub(super) async fn end(mut self, deadline: Instant) {
         match timeout_at(deadline, &mut self.task).await {
             Ok(Ok(())) => {}

@@ -1,4 +1,4 @@
-//! The process's limit of open files.
+//! Raises the process's open-file limit, and caps connections to fit it.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -14,9 +14,9 @@ pub(super) fn raise_descriptors() {
     }
 }
 
-/// Returns how many connections a front end accepts. It gets the number that it `asked` for, unless all front ends
-/// together ask for more than half of the files that the process may open. Then each gets its share of that half. So
-/// clients never take the files that logs need. A lower number is logged.
+/// Returns the connection limit of a front end. This is `asked`, unless all front ends together ask for more than half
+/// of the open-file limit. Then each gets its share of that half, so that clients never use up the descriptors that
+/// logs need. A reduced limit is logged.
 pub(super) fn connections(front_end: &str, asked: u32, asked_by_all: u64) -> u32 {
     let files = getrlimit(Resource::Nofile).current;
     let granted = granted(asked, asked_by_all, files);

@@ -22,7 +22,7 @@ pub(crate) fn backup_folder(_: &str) -> Result<BackupDir, String> {
     Err("this program was built without the feature `bucket`".to_owned())
 }
 
-/// The bucket of a running server. There is none.
+/// A placeholder for the bucket of a running server. It cannot be constructed.
 #[derive(Debug, Clone)]
 pub(super) struct Bucket(Infallible);
 

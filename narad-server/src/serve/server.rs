@@ -1,4 +1,4 @@
-//! A server from start to shutdown.
+//! `Server`: starts a broker with its front ends, and shuts them down.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -21,13 +21,13 @@ use super::{
 };
 use crate::{config::Config, stock_plugins::default_plugins};
 
-/// Most threads for file I/O, which start on demand. This is three times the number of parallel commits to partitions.
-/// If the disk blocks all of these commits, some threads remain for the produce log and for reads, even with many
-/// partitions in one topic.
+/// The maximum number of file I/O threads, which start on demand. This is three times the number of parallel commits to
+/// partitions. If the disk blocks all of these commits, some threads remain for the produce log and for reads, even
+/// with many partitions in one topic.
 const IO_WORKERS: usize = 48;
 /// Marks a data directory that can lack files: a copy of a bucket, or an incomplete download.
 pub(crate) const COPY_OF_BUCKET: &str = "BUCKET";
-/// With a bucket, a commit waits longer, and more of them must be under way at the same time.
+/// Commits take longer with a bucket, so more of them must run concurrently.
 const BUCKET_WORKERS: usize = 192;
 /// Memory for decoded frames. It holds recent frames on their way from the produce log to partitions and on to
 /// consumers that keep up. Older frames are in the operating system's cache.
@@ -155,8 +155,8 @@ impl Server {
         self.front_ends().find(|(name, _)| *name == "metrics").map(|(_, addr)| addr)
     }
 
-    /// Returns the name of each front end with its address. The first is the API. Then come the metrics, if they have
-    /// an address of their own, and those that the [`Builder`](super::Builder) was given, in that order.
+    /// Returns the name and address of each front end. The API comes first, then the metrics if they have their own
+    /// address, then the front ends added to the [`Builder`](super::Builder), in the order they were added.
     pub fn front_ends(&self) -> impl Iterator<Item = (&str, SocketAddr)> {
         self.front_ends.iter().map(|front_end| (&*front_end.name, front_end.addr))
     }
@@ -167,7 +167,7 @@ impl Server {
         self.generated_password.as_ref()
     }
 
-    /// Waits until another broker has taken the bucket over. Without a bucket, this never ends.
+    /// Waits until another broker has taken the bucket over. Never returns if there is no bucket.
     pub async fn replaced(&self) {
         match &self.bucket {
             Some(bucket) => bucket.replaced().await,
@@ -191,7 +191,7 @@ impl Server {
     /// If the time is too short, this is logged, and the next start does the rest.
     ///
     /// # Errors
-    /// Something could not be closed. All acknowledged messages are on disk nevertheless.
+    /// Something could not be closed. All acknowledged messages are still on disk.
     pub async fn shutdown(self) -> Result<(), ServeError> {
         let end = Instant::now() + self.grace;
         // A client that never finishes its request must not prevent a clean shutdown for the others.

@@ -1,4 +1,4 @@
-//! Tells the service manager, such as systemd, how the server is doing.
+//! Reports the server's status to a service manager such as systemd.
 //!
 //! Does nothing unless the manager has set `NOTIFY_SOCKET`, and `WATCHDOG_USEC` for the watchdog.
 
@@ -48,8 +48,8 @@ pub(super) fn serves() {
     tell(vec![NotifyState::Ready, NotifyState::Status("serving")]);
 }
 
-/// Reports that the server waits for another one that uses the bucket. For the manager the start ends here, because the
-/// wait can last for days.
+/// Reports that the server is a standby for another one that uses the bucket. The manager then counts startup as
+/// complete, because the wait can last for days.
 #[cfg(feature = "bucket")]
 pub(super) fn stands_by() {
     tell(vec![NotifyState::Ready, NotifyState::Status("standby: another broker uses the bucket")]);

@@ -1,4 +1,4 @@
-//! Answers requests while the broker starts, or waits for another one that has the bucket.
+//! Answers HTTP requests while the broker starts, or waits as a standby for the bucket.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ type Active = Arc<Mutex<Option<String>>>;
 /// Serves `/healthz`, `/readyz` and `/metrics`, and refuses everything else. Stops when it is dropped.
 #[derive(Debug)]
 pub(super) struct Standby {
-    /// The other broker.
+    /// The active broker.
     active: Active,
     task: JoinHandle<()>,
 }
@@ -46,7 +46,7 @@ impl Standby {
         Self { active, task }
     }
 
-    /// Names the broker that this one waits for.
+    /// Sets the name of the active broker that this one waits for.
     pub(super) fn set_active(&self, active: &str) {
         *self.active.lock() = Some(active.to_owned());
     }
@@ -58,11 +58,11 @@ impl Drop for Standby {
     }
 }
 
-/// A listener whose clients speak TLS.
+/// A TLS listener.
 struct Secured {
     addr: io::Result<SocketAddr>,
     ready: mpsc::Receiver<(TlsStream, SocketAddr)>,
-    /// Accepts connections, and makes their handshakes beside each other.
+    /// Accepts connections and runs their handshakes concurrently.
     _accepting: JoinSet<()>,
 }
 

@@ -6,14 +6,14 @@ use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
 use crate::{authorities, certificates, private_key};
 
-/// Whose certificates a client trusts.
+/// The certificate authorities that a client trusts.
 #[derive(Debug, Clone, Copy)]
 pub enum Trust<'a> {
     /// No authority is trusted. For connections without TLS.
     NoAuthority,
-    /// Those of the system's authorities.
+    /// The system's authorities.
     System,
-    /// Those of the authorities in this file.
+    /// The authorities in this file.
     File(&'a Path),
 }
 

@@ -31,7 +31,7 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     })
 }
 
-/// Returns the certificates in `pem` as authorities.
+/// Returns the certificates in `pem` as trusted roots.
 ///
 /// # Errors
 /// Says what is wrong.

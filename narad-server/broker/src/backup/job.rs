@@ -1,4 +1,4 @@
-//! The backups that this broker was asked for: one runs at a time, on a thread of its own.
+//! Runs the broker's backups, one at a time, each on its own thread.
 
 use std::{
     collections::VecDeque,
@@ -21,10 +21,10 @@ use parking_lot::Mutex;
 
 use crate::{Broker, BrokerError};
 
-/// How often to try to take a snapshot.
+/// The maximum number of attempts to take a snapshot.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(200);
-/// Reports of earlier backups that are kept.
+/// How many reports of earlier backups are kept.
 const KEPT: usize = 20;
 
 /// Opens the target of a backup in an object store by its URL. Fails with the reason.
@@ -38,7 +38,7 @@ impl fmt::Debug for OpenTarget {
     }
 }
 
-/// The backups since the broker has started.
+/// The backups since the broker started.
 #[derive(Debug, Default)]
 pub(crate) struct Backups {
     open: OnceLock<OpenTarget>,
@@ -107,8 +107,7 @@ impl Broker {
         _ = self.0.backups.open.set(OpenTarget(Box::new(open)));
     }
 
-    /// Begins a backup to a directory of this machine or to an object store. It has each message that was accepted
-    /// before this call.
+    /// Starts a backup to a local directory or an object store. It includes every message accepted before this call.
     ///
     /// # Errors
     /// `Invalid` for a target that cannot be used; `BackupRuns`. Later errors are in the report.
@@ -145,11 +144,10 @@ impl Broker {
         }
         let report = job.report(job.begun);
         let (broker, running, runtime) = (self.clone(), Arc::clone(&job), tokio::runtime::Handle::current());
-        // On a thread of its own: a target that hangs must not keep the process alive, nor take the place of other
-        // work.
+        // Use a dedicated thread: a hung target must not keep the process alive or block other work.
         let thread = std::thread::Builder::new().name("narad-backup".into()).spawn(move || {
             let _entered = runtime.enter();
-            // A backup that never ends would keep all later ones from beginning.
+            // Catch panics: a backup that never finishes would block all later ones.
             let result = catch_unwind(AssertUnwindSafe(|| broker.back_up(&running)))
                 .unwrap_or_else(|_| Err(io::Error::other("it panicked; the broker's log says where")))
                 .map_err(|error| error.to_string());
@@ -196,7 +194,7 @@ impl Broker {
                 Err(Error::Io { source, .. })
                     if source.kind() == io::ErrorKind::TimedOut && tries < TRIES =>
                 {
-                    // Changes that waited for the last try go first.
+                    // Let the changes that waited for the last attempt run first.
                     std::thread::sleep(PAUSE);
                     tries += 1;
                 }
@@ -222,7 +220,7 @@ impl Broker {
         self.0.backups.jobs.lock().iter().map(|job| job.report(now)).collect()
     }
 
-    /// Ends a running backup soon.
+    /// Asks a running backup to stop.
     pub(crate) fn cancel_backups(&self) {
         for job in &*self.0.backups.jobs.lock() {
             job.progress.is_cancelled.store(true, Relaxed);

@@ -1,4 +1,4 @@
-//! Backups of this broker while it runs, and what a restore of one topic needs. narad-backup has the files of a backup.
+//! Online backups of the broker, and support for restoring a single topic. narad-backup handles the backup files.
 
 mod job;
 mod separate;

@@ -1,4 +1,4 @@
-//! Takes one topic out of a data directory, for another broker.
+//! Extracts one topic from a data directory, so that another broker can adopt it.
 //!
 //! Some of its messages may still be only in the produce log. A broker that knows no other topic moves them to their
 //! partitions.
@@ -19,15 +19,15 @@ const LOOK: Duration = Duration::from_millis(10);
 /// How many topics are read from the metastore at a time.
 const PAGE: usize = 1000;
 
-/// Makes the directory of the topic `name` complete, so that [adopting](crate::Session::adopt_topic) it brings back its
-/// messages, the positions of its consumers, their groups and its settings.
+/// Prepares the directory of the topic `name` for [adoption](crate::Session::adopt_topic), which then restores its
+/// messages, consumer positions, consumer groups and settings.
 ///
-/// The data directory in `settings` must have `meta`, the produce logs and `topics/<name>`, and no other topic. It is
-/// of no use afterwards, except for that directory.
+/// The data directory in `settings` must contain `meta`, the produce logs and `topics/<name>`, and no other topic.
+/// Afterwards, only the topic's directory is usable.
 ///
 /// # Errors
-/// `NoTopic`; `Waiting` if messages do not reach their partitions, for example because an encryption key is missing; any error of
-/// [`Broker::open`].
+/// `NoTopic`; `Waiting` if messages do not reach their partitions, for example because an encryption key is missing;
+/// any error of [`Broker::open`].
 pub async fn separate_topic(
     registry: Registry,
     mut settings: BrokerSettings,
@@ -58,8 +58,7 @@ pub async fn separate_topic(
     blocking(write).await?.map_err(|error| narad_core::Error::io("write", data_dir, error).into())
 }
 
-/// Deletes all other topics from the metadata, and returns what they say of this one. Retention then deletes none of
-/// its messages.
+/// Deletes all other topics from the metadata and returns the record of this one. Also sets its retention to `forever`.
 async fn keep_only(meta: &RedbMetaStore, name: &str) -> Result<TopicRecord, BrokerError> {
     let Some(topic) = meta.topic(name).await? else { return Err(BrokerError::NoTopic(name.to_owned())) };
     let schema = meta.schema(topic.id, topic.schema_version).await?;

@@ -1,4 +1,4 @@
-//! An address to listen on, as people write it: `HOST:PORT`, or `:PORT` for every interface.
+//! Parses a listen address: `HOST:PORT`, or `:PORT` for every interface.
 
 use std::{
     borrow::Cow,

@@ -1,4 +1,4 @@
-//! The trait of front ends.
+//! The trait that every front end implements.
 
 use super::{Address, Listener, Stop};
 use crate::Broker;
@@ -47,8 +47,8 @@ pub trait FrontEnd: Send + 'static {
     /// loopback.
     fn addr(&self) -> &Address;
 
-    /// The most open connections; further ones wait. All front ends together get at most half of the files that the
-    /// process may open, so the server may allow fewer.
+    /// The maximum number of open connections; further ones wait. All front ends together get at most half of the
+    /// process's file descriptors, so the server may allow fewer.
     fn max_connections(&self) -> u32 {
         1024
     }

@@ -29,10 +29,10 @@ impl Listener {
         Self { listener, broker, max_connections }
     }
 
-    /// Runs `serve` in a task for each connection. The argument beside the stream is the client's address.
+    /// Runs `serve` in a task for each connection, passing the stream and the client's address.
     ///
     /// When `stop` begins, `serve` should return as soon as no request is running: see [`Stop::begun`]. This function
-    /// waits for that until the deadline, and still accepts connections meanwhile. Then it cuts those that are left.
+    /// waits for that until the deadline, and still accepts connections meanwhile. Then it closes the remaining ones.
     pub async fn serve<F>(self, stop: &Stop, mut serve: impl FnMut(TcpStream, SocketAddr) -> F + Send)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -57,7 +57,8 @@ impl Listener {
         loop {
             match self.listener.accept().await {
                 Ok((stream, peer)) => {
-                    // Answers are small, and clients wait for each: delay costs more than packets.
+                    // Responses are small and clients wait for each, so latency matters more than the number of
+                    // packets.
                     let _ = stream.set_nodelay(true);
                     return (stream, peer);
                 }

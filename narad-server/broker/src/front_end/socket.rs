@@ -56,8 +56,8 @@ impl Socket {
         self.addr
     }
 
-    /// Starts to listen before there is a broker, and returns a second handle for it. Clients whose connections are not
-    /// accepted there wait for the broker.
+    /// Starts listening before the broker is open, and returns a second handle to the socket. Connections that are not
+    /// accepted through that handle wait for the broker.
     ///
     /// # Errors
     /// Another process has begun to listen on the address.

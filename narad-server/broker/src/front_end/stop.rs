@@ -6,7 +6,7 @@ use tokio::{sync::watch, time::Instant};
 #[derive(Debug, Clone)]
 pub struct Stop(watch::Receiver<Option<Instant>>);
 
-/// Begins the shutdown for every [`Stop`] that it made. If it is dropped before, they never begin.
+/// Signals the shutdown to every [`Stop`] that it created. If it is dropped first, they never see a shutdown.
 #[derive(Debug)]
 pub struct Stopper(watch::Sender<Option<Instant>>);
 

@@ -1,4 +1,4 @@
-//! The groups in memory, and what retention must know of them.
+//! Keeps the consumer groups in memory and reports their positions to retention.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use narad_core::{
 use narad_meta::Group;
 use narad_queue::leases::{self, QueueTopic, Queues};
 
-/// How long groups that are there at a start are kept at least.
+/// The minimum time for which groups that exist at startup are kept.
 const KEPT_AFTER_START: Duration = Duration::from_secs(3600);
 
 /// A group in memory.
@@ -38,7 +38,7 @@ pub(crate) struct KnownGroup {
     pub(super) stored_active_ms: AtomicI64,
 }
 
-/// A use of a group. The group counts as used until this is dropped.
+/// A guard that marks a group as in use until it is dropped.
 #[derive(Debug)]
 pub(crate) struct InUse<'a> {
     group: Arc<KnownGroup>,
@@ -107,7 +107,7 @@ impl KnownGroup {
 pub(crate) struct Groups(DashMap<Incarnation, BTreeMap<Arc<str>, Arc<KnownGroup>>>);
 
 impl Groups {
-    /// Takes over the groups that are there at a start.
+    /// Creates the set from the groups that exist at startup.
     pub(crate) fn new(groups: Vec<Group>, clock: &dyn Clock) -> Self {
         let known = Self::default();
         let kept_until = clock.monotonic().saturating_add(KEPT_AFTER_START);
@@ -132,7 +132,7 @@ impl Groups {
         self.0.get(&topic)?.get(name).cloned()
     }
 
-    /// Returns the groups of a topic, by name.
+    /// Returns the groups of a topic, sorted by name.
     pub(crate) fn of(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
         self.0.get(&topic).map(|groups| groups.values().cloned().collect()).unwrap_or_default()
     }
@@ -153,7 +153,7 @@ impl Groups {
     }
 }
 
-/// Tells retention how far the groups of a topic are, together with its children.
+/// Reports the positions of a topic's groups and children to retention.
 #[derive(Debug)]
 pub(crate) struct GroupFollowers {
     pub(crate) children: Arc<dyn Followers>,

@@ -1,7 +1,7 @@
 //! Checks requests against the quotas of topics and users.
 //!
-//! [`Session`](crate::Session) says whose quotas a request counts against. The copies that the broker makes by itself,
-//! for child topics and of dead letters, count against none: their messages were accepted before.
+//! [`Session`](crate::Session) decides whose quotas a request counts against. The broker's own copies, for child topics
+//! and dead letters, count against no quota: their messages were already accepted.
 
 mod produce;
 mod stored;

@@ -9,8 +9,8 @@ use super::Payer;
 use crate::{Broker, BrokerError, catalog::TopicEntry};
 
 impl Broker {
-    /// Counts messages that are about to be stored, or refuses all of them. Call it last, so that nothing counts that
-    /// is refused for another reason.
+    /// Counts messages against the quotas, or refuses all of them. Call it after all other checks, so that messages
+    /// refused for another reason are not counted.
     ///
     /// # Errors
     /// `Quota`.
@@ -26,7 +26,7 @@ impl Broker {
         if is_free && entry.topic.settings.max_bytes == 0 {
             return Ok(());
         }
-        // In a box, because most topics have no quotas, and would otherwise have larger futures.
+        // Boxed: most topics have no quotas, and their futures should stay small.
         Box::pin(self.count(entry, staged, caller.as_ref(), owner)).await.map_err(|exceeded| {
             entry.life.reject(exceeded.reason(), staged.len() as u64);
             exceeded.into()
@@ -58,7 +58,7 @@ impl Broker {
             storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
         }
 
-        // Check all quotas before any counts, and do not wait in between: waiting requests would all pass together.
+        // Check all quotas before charging any, with no await in between: waiting requests would all pass together.
         let (now, rates) = (clock.monotonic(), || entry.rates.iter().chain(caller));
         rates().try_for_each(|rates| rates.check(now))?;
         for (scope, storage, most) in &storages {

@@ -1,4 +1,4 @@
-//! What topics store.
+//! Measures the bytes that topics store, for storage quotas.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,13 +7,13 @@ use tokio::time::timeout;
 
 use crate::Broker;
 
-/// How long a measurement may take. If the disk hangs, what was known before counts.
+/// How long a measurement may take. If the disk hangs, the previous value is used.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a topic counts as full after a refusal. Producers are told to try again after one minute.
 const FULL_FOR: Duration = Duration::from_secs(120);
 
 impl Broker {
-    /// Describes each topic that has lately refused messages because of a limit of stored bytes.
+    /// Describes each topic that recently refused messages because of a storage quota.
     pub(crate) fn full_topics(&self) -> impl Iterator<Item = String> {
         let now = self.0.runtime.clock().monotonic();
         let mut topics = self.0.catalog.entries();
@@ -26,7 +26,7 @@ impl Broker {
     pub(super) async fn stored_by(&self, topics: Vec<Arc<TopicSpec>>) -> Option<u64> {
         let store = self.0.store.clone();
         let look = move || {
-            // A topic that cannot be looked at cannot take messages either.
+            // A topic that cannot be measured cannot accept messages either.
             let stored = topics.iter().map(|spec| store.stored_bytes(spec).unwrap_or_default());
             stored.fold(0, u64::saturating_add)
         };

@@ -19,12 +19,12 @@ const PAGE: usize = 1000;
 pub(crate) enum Payer {
     /// The broker. No quota applies, not even that of the topic.
     Broker,
-    /// The caller of a session, with its rates if it has some.
+    /// The caller of a session, with its rate limits if it has any.
     Caller(Option<Arc<RateLimits>>),
 }
 
 impl Broker {
-    /// Changes the limits of a user. The new ones count from its next request on.
+    /// Changes the limits of a user. They apply from the user's next request.
     ///
     /// # Errors
     /// `Forbidden` unless `caller` is an admin, and always for root; `Invalid` if nothing would change; `NoUser`.
@@ -52,7 +52,7 @@ impl Broker {
         .await
     }
 
-    /// Fails if the caller owns as many topics as it may. Call it while no other topic is created.
+    /// Fails if the caller already owns its maximum number of topics. No other topic may be created concurrently.
     ///
     /// # Errors
     /// `Quota`; a failure of the metastore.

@@ -1,4 +1,4 @@
-//! Records each change of a session in the audit log.
+//! Records each change that a session makes in the audit log.
 
 use super::Session;
 use crate::{BrokerError, Message, quotas::Payer, security::audit::Change, tasks::run_to_completion};
@@ -15,7 +15,7 @@ impl Session {
         T: Send + 'static,
         F: Future<Output = Result<T, BrokerError>> + Send + 'static,
     {
-        // In a box, because these futures are large.
+        // Boxed: these futures are large.
         let (session, run) = (self.clone(), Box::pin(run(self.clone())));
         run_to_completion(async move {
             let outcome = run.await;
@@ -25,7 +25,7 @@ impl Session {
         .await
     }
 
-    /// Records `checked` if it is a refusal, for the checks that a front end makes before it asks for a change.
+    /// Records `checked` if it is a refusal. Used for the checks that a front end makes before it requests a change.
     pub(super) async fn audit_refusal<T: Send + 'static>(
         &self,
         change: Change,

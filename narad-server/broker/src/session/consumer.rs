@@ -25,7 +25,7 @@ use crate::{
 pub struct Consumer<'a> {
     session: &'a Session,
     topic: &'a str,
-    /// The group, and where it begins if there is none yet. `None` for the default group.
+    /// The group, and its start position in case it must be created. `None` for the default group.
     group: Option<(&'a str, GroupStart)>,
     slot: OnceLock<Slot>,
 }
@@ -41,11 +41,11 @@ impl<'a> Consumer<'a> {
         Self { group: Some((name, start)), ..self }
     }
 
-    /// Creates a consumer group, unless it is there with the same start. Returns it, and whether it is new. It gets
-    /// each message whose producer is answered after this returns.
+    /// Creates a consumer group, unless it already exists with the same start. Returns it, and whether it is new. The
+    /// group receives every message that is acknowledged after this returns.
     ///
     /// # Errors
-    /// `Invalid` for the name; `GroupExists` if it is there with another start; `Meta` if the topic has too many groups.
+    /// `Invalid` for the name; `GroupExists` if it exists with another start; `Meta` if the topic has too many groups.
     pub async fn create_group(
         &self,
         name: &str,
@@ -54,7 +54,7 @@ impl<'a> Consumer<'a> {
         self.session.broker.ensure_group(self.topic, name, start).await
     }
 
-    /// Returns the named groups of the topic, by name.
+    /// Returns the named groups of the topic, sorted by name.
     ///
     /// # Errors
     /// `NoTopic`.
@@ -77,14 +77,14 @@ impl<'a> Consumer<'a> {
     /// Moves a leased message to the dead-letter topic at once. When this returns `Ok`, its copy is synced to disk.
     ///
     /// # Errors
-    /// `LeaseGone`; `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the lease stays; `Waiting` if the message is moved later;
-    /// `Invalid` for a reason of more than 1 KiB.
+    /// `LeaseGone`; `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the lease stays; `Waiting` if the
+    /// message is moved later; `Invalid` for a reason of more than 1 KiB.
     pub async fn reject(&self, receipt: Receipt, reason: Option<&str>) -> Result<(), BrokerError> {
         self.session.broker.reject(self.topic, self.group_name(), receipt, reason).await
     }
 
-    /// Moves messages that wait in the default group of this dead-letter topic back to the topics they came from, or to
-    /// the topic `to`. Returns how many it has moved, at most `max`. What cannot go back stays.
+    /// Moves messages that wait in the default group of this dead-letter topic back to their original topics, or to the
+    /// topic `to`. Returns how many were moved, at most `max`. Messages that cannot go back stay.
     ///
     /// # Errors
     /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`.
@@ -106,8 +106,8 @@ impl<'a> Consumer<'a> {
         self.group.map(|(name, _)| name)
     }
 
-    /// Leases the next messages. Waits for the first one as long as `request` says, and returns none if none came.
-    /// Dropping the future gives all leases back.
+    /// Leases the next messages. Waits for the first one as long as `request` allows, and returns no messages on a
+    /// timeout. Dropping the future gives all leases back.
     ///
     /// # Errors
     /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
@@ -140,7 +140,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Reads consecutive messages without leasing them. Leaves out those that were deleted or cannot be read. Waits for
-    /// the first one as long as `request` says, and returns none if none came.
+    /// the first one as long as `request` allows, and returns no messages on a timeout.
     ///
     /// # Errors
     /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
@@ -168,8 +168,8 @@ impl<'a> Consumer<'a> {
         self.session.broker.topic(self.topic).await
     }
 
-    /// Runs `read`, unless the caller has used up a quota, and counts what it returns. How much that is, is known only
-    /// afterwards. So a large answer passes, and the next request waits until it is paid back.
+    /// Runs `read` unless the caller has used up a quota, and counts the result against the quotas. The size is known
+    /// only afterwards, so a large response is allowed and the next request waits until the quota has recovered.
     async fn metered<T>(
         &self,
         read: impl Future<Output = Result<T, BrokerError>>,
@@ -189,7 +189,7 @@ impl<'a> Consumer<'a> {
     fn take_slot(&self) -> Result<(), BrokerError> {
         if self.slot.get().is_none() {
             let slot = self.session.broker.0.consumes.take(self.session.identity())?;
-            // Another call may have set one meanwhile; then this one is given back.
+            // Another call may have set a slot meanwhile; this one is then released.
             drop(self.slot.set(slot));
         }
         Ok(())

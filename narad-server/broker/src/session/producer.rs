@@ -20,8 +20,8 @@ impl<'a> Producer<'a> {
         Self { broker, topic, request: None, payer, _slot: slot }
     }
 
-    /// Makes the next produce store nothing if the same request was accepted in the last 10 minutes. It then has the
-    /// answer of the first one.
+    /// Makes the next produce idempotent. If the same request was accepted in the last 10 minutes, the produce stores
+    /// nothing and returns the original result.
     #[must_use]
     pub fn idempotent(self, request: IdempotencyKey) -> Self {
         Self { request: Some(request), ..self }

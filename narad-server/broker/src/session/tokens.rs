@@ -1,4 +1,4 @@
-//! API tokens.
+//! The session's calls to create, list and delete API tokens.
 
 use narad_core::units::secret::Secret;
 use narad_meta::Token;
@@ -33,7 +33,7 @@ impl Session {
         self.broker.tokens(&self.caller, name).await
     }
 
-    /// Deletes an API token, given by its id or as it is. Its next request is refused.
+    /// Deletes an API token, given by its id or as the full token. The next request that uses it is refused.
     ///
     /// # Errors
     /// As [`tokens`](Self::tokens); `NoToken`.

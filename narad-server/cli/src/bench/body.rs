@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::RngExt;
 use serde_json::Value;
 
-/// The most messages that a broker accepts in a batch.
+/// The maximum number of messages that a broker accepts in a batch.
 pub(super) const MAX_BATCH_MESSAGES: i64 = 1000;
 /// The longest batch body that a broker accepts, in bytes.
 const LONGEST: usize = 16 << 20;
@@ -76,7 +76,7 @@ impl Batch {
     }
 }
 
-/// Returns where a batch of `messages` messages ends, if each takes `each` bytes.
+/// Returns the end position of a batch of `messages` messages of `each` bytes.
 fn end_of(messages: u64, each: usize) -> usize {
     HEAD.len() + length(messages) * (each + BETWEEN.len()) - BETWEEN.len()
 }

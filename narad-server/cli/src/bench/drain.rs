@@ -17,7 +17,7 @@ const NO_CONTENT: u16 = 204;
 /// The number of consecutive failures after which a connection gives up.
 const PATIENCE: u32 = 10;
 
-/// Consumes until the topic is empty. Returns when the last message was acked.
+/// Consumes until the topic is empty. Returns the time of the last ack.
 pub(super) async fn connection(
     client: &Client,
     topic: &str,

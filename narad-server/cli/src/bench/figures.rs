@@ -88,7 +88,7 @@ impl Figures {
     /// Creates empty measurements.
     ///
     /// # Errors
-    /// Only if the histogram's bounds are invalid, which they are not.
+    /// Never in practice: the histogram's bounds are valid.
     pub(super) fn new() -> Result<Self, CliError> {
         let latencies = Histogram::new_with_bounds(1, micros(LONGEST), 3)
             .map_err(|error| CliError::Start(std::io::Error::other(error)))?;

@@ -76,7 +76,7 @@ async fn produce_all(
     Ok((figures.errors() == 0, interrupted))
 }
 
-/// Returns whether everything worked.
+/// Returns true if everything worked.
 async fn drain_all(args: &BenchArgs, client: &Client, out: &mut Output) -> Result<bool, CliError> {
     let (figures, stop, started) = (Mutex::new(Figures::new()?), AtomicBool::new(false), Instant::now());
     let connections: FuturesUnordered<_> =

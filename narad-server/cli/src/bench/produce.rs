@@ -97,7 +97,7 @@ impl Load<'_> {
         Some(left.min(most))
     }
 
-    /// Sends one request with so many messages.
+    /// Sends one request with `messages` messages.
     async fn produce(&self, message: &Bytes, messages: u64) -> Result<(), ClientError> {
         match &self.batch {
             Some(batch) => self.client.produce_batch(&self.target.topic, messages, batch.of(messages)).await,

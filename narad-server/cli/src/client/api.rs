@@ -1,4 +1,4 @@
-//! `Client`: sends requests to a broker, and has the routes for topics.
+//! `Client`: sends requests to a broker. Also holds the requests for topics.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::{
 pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:7942";
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time that a request gets even with a shorter `--wait`. A healthy broker can need it when it is busy.
+/// The minimum timeout of a request, even with a shorter `--wait`. A healthy but busy broker can take this long.
 const SHORTEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Result<T> = std::result::Result<T, ClientError>;
@@ -122,13 +122,13 @@ impl Client {
         self.json(request.query(&present(("group", group)))).await
     }
 
-    /// Changes the fields of a topic that `change` has.
+    /// Changes the topic fields that are set in `change`.
     pub(crate) async fn edit_topic(&self, name: &str, change: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::PATCH, &["topics", name])?.json(change);
         self.json(request).await
     }
 
-    /// Gives up the messages of partitions whose files are missing.
+    /// Accepts the loss of the messages in partitions whose files are missing.
     pub(crate) async fn accept_loss(&self, name: &str) -> Result<Topic> {
         self.json(self.request(Method::POST, &["topics", name, "accept-loss"])?).await
     }
@@ -148,7 +148,7 @@ impl Client {
         self.json(self.request(Method::GET, &["topics", topic, "groups"])?).await
     }
 
-    /// Creates a consumer group that begins at `start`. Returns false if it is there already.
+    /// Creates a consumer group that begins at `start`. Returns false if it already exists.
     pub(crate) async fn create_group(&self, topic: &str, name: &str, start: Option<&str>) -> Result<bool> {
         let start = start.map(|start| start.parse::<u64>().map_or_else(|_| start.into(), Value::from));
         let request = self.request(Method::PUT, &["topics", topic, "groups", name])?;

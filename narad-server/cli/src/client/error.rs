@@ -1,4 +1,4 @@
-//! Why a request to a broker failed, grouped by what the caller can do next.
+//! Errors of requests to a broker, grouped by what the caller can do next.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub enum ClientError {
         reason: String,
     },
 
-    /// A file for TLS cannot be used.
+    /// A TLS file cannot be used.
     #[error("{0}")]
     Tls(String),
 
@@ -42,7 +42,7 @@ pub enum ClientError {
     TlsHandshake {
         /// The server.
         server: String,
-        /// Its alert.
+        /// The server's TLS alert.
         reason: String,
     },
 
@@ -86,7 +86,7 @@ pub enum ClientError {
         retry_after: Option<Duration>,
     },
 
-    /// The answer does not fit this API.
+    /// The response does not match this API.
     #[error("cannot understand the answer of {server} to {request}: {reason}; is it a narad broker?")]
     InvalidResponse {
         /// The server.

@@ -1,4 +1,4 @@
-//! Sends requests over HTTP and HTTPS. Connects directly: no proxy variable of the environment counts.
+//! Sends requests over HTTP and HTTPS. Connects directly and ignores proxy environment variables.
 
 use std::{fmt::Display, time::Duration};
 
@@ -38,7 +38,7 @@ pub(super) fn connections(tls: ClientConfig) -> Connections {
     legacy::Client::builder(TokioExecutor::new()).build(connector)
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The request cannot be sent to any server.

@@ -27,7 +27,7 @@ pub(crate) struct Target {
     pub(crate) deliver_after: Option<Duration>,
     /// When consumers get the message, in Unix milliseconds.
     pub(crate) deliver_at: Option<u64>,
-    /// Makes the broker store the message once, although the request is sent again.
+    /// Makes the broker store the message only once, even if the request is repeated.
     pub(crate) idempotency_key: Option<String>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Target {
 pub(crate) struct Group {
     /// Its name; `None` for the default group.
     pub(crate) name: Option<String>,
-    /// Where it begins if there is none yet.
+    /// The start position, if the group must be created.
     pub(crate) start: Option<String>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Poll {
     pub(crate) wait: Duration,
     /// Consume only from this partition.
     pub(crate) partition: Option<u32>,
-    /// Most messages to return, 1 to 100.
+    /// The maximum number of messages to return, 1 to 100.
     pub(crate) max: usize,
 }
 

@@ -87,13 +87,13 @@ pub(crate) struct PartitionStats {
     /// The offset of the next record.
     #[serde(default)]
     pub(crate) next_offset: Option<u64>,
-    /// The end of what can be read, exclusive.
+    /// The end of the readable offsets, exclusive.
     #[serde(default)]
     pub(crate) high_watermark: Option<u64>,
     /// The oldest offset that is not acked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) consumer_offset: Option<u64>,
-    /// The number of messages from there to the high watermark.
+    /// The number of messages from `consumer_offset` to the high watermark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lag_messages: Option<u64>,
     /// The size of all segment files in bytes.
@@ -161,7 +161,7 @@ pub(crate) struct Groups {
 pub(crate) struct Group {
     /// Its name.
     pub(crate) name: String,
-    /// Where it was to begin: a word, or a time in Unix milliseconds.
+    /// The requested start position: a keyword, or a time in Unix milliseconds.
     pub(crate) start: Value,
     /// The number of messages from the oldest that is not acked to the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -218,9 +218,9 @@ pub(crate) struct User {
 /// An API token.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Token {
-    /// Names the token among those of its user.
+    /// Identifies the token among its user's tokens.
     pub(crate) id: String,
-    /// The token itself. Only the answer to its creation has it.
+    /// The token itself. It is returned only when the token is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
     /// What the token is for.

@@ -33,7 +33,7 @@ impl Client {
         self.json(self.request(Method::POST, &["backups"])?.json(&json!({ "to": to }))).await
     }
 
-    /// Says how far a backup is.
+    /// Returns the progress of a backup.
     pub(crate) async fn backup(&self, id: &str) -> Result<Backup> {
         self.json(self.request(Method::GET, &["backups", id])?).await
     }

@@ -1,14 +1,14 @@
-//! The files for addresses with `https://`.
+//! Loads the client's TLS files for `https://` addresses.
 
 use std::path::PathBuf;
 
 use narad_tls::Trust;
 use rustls::ClientConfig;
 
-/// The files for TLS. Both are optional.
+/// The client's TLS files. Both are optional.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TlsFiles {
-    /// Certificates of the authorities to trust, instead of those of the system.
+    /// The CA certificates to trust instead of the system's.
     pub(crate) ca: Option<PathBuf>,
     /// The certificate to show to the broker, and its key.
     pub(crate) client: Option<PathBuf>,

@@ -16,7 +16,7 @@ struct NewUser<'a> {
     username: &'a str,
     password: &'a str,
     grants: &'a [Grant],
-    /// Missing if it is empty: brokers from before there were limits refuse it.
+    /// Omitted if empty, because brokers that predate limits reject the field.
     #[serde(skip_serializing_if = "Map::is_empty")]
     limits: Map<String, Value>,
 }

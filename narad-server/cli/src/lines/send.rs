@@ -31,9 +31,9 @@ pub(super) const MAX_MESSAGE: usize = 1 << 20;
 pub(crate) struct Options {
     /// The number of requests in flight at once; at least 1.
     pub(crate) in_flight: usize,
-    /// Most retries of a line that a busy server refused.
+    /// The maximum number of retries of a line that a busy server refused.
     pub(crate) retries: u32,
-    /// How long to try a line again at most.
+    /// The time limit for retrying a line.
     pub(crate) wait: Option<Duration>,
 }
 

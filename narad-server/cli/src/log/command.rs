@@ -15,11 +15,11 @@ use crate::{
     terminal::block_on,
 };
 
-/// Opens the bucket of a URL for reading. The files appear below the URL, as if it were the path of a directory. It is called
-/// within a tokio runtime, where it may block.
+/// Opens the bucket at a URL for reading. File paths begin with the URL. It is called within a tokio runtime and may
+/// block.
 pub type OpenBucket = fn(&str) -> Result<Arc<dyn Disk>, CliError>;
 
-/// The actions on a log's files.
+/// The subcommands of `narad log`.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
     /// Print every record of a partition, one JSON object per line

@@ -54,19 +54,19 @@ pub struct DumpArgs {
 enum Line<'a> {
     Record {
         offset: u64,
-        /// Null if the record's key is.
+        /// Null if the record has no key.
         key: Option<String>,
         committed_at_ms: i64,
         #[serde(skip_serializing_if = "Option::is_none")]
         created_at_ms: Option<i64>,
         #[serde(skip_serializing_if = "Headers::is_empty")]
         headers: &'a Headers,
-        /// Null if the record's payload is.
+        /// Null if the record has no payload.
         payload_len: Option<usize>,
         payload_sha256: Option<String>,
         codec: Cow<'a, str>,
         segment: Cow<'a, str>,
-        /// Absent unless it was asked for, and null if the record's payload is.
+        /// Absent unless requested. Null if the record has no payload.
         #[serde(skip_serializing_if = "Option::is_none")]
         payload: Option<Option<String>>,
     },

@@ -60,8 +60,8 @@ impl WalkError {
     }
 }
 
-/// Identifies the log at `dir`: a partition according to its topic's marker, or else a log that stands alone. Frames
-/// may be bound to this identity.
+/// Identifies the log at `dir`: a partition according to its topic's marker, or else a standalone log. Frames may be
+/// bound to this identity.
 fn identity_of(disk: &dyn Disk, dir: &Path) -> LogIdentity {
     let partition = || {
         let number = dir.file_name()?.to_str()?.strip_prefix('p')?.parse().ok()?;

@@ -54,11 +54,11 @@ struct Findings {
     unknown_codec: u64,
     /// Intact frames whose offsets belong elsewhere. The broker never delivers them.
     misplaced_frames: u64,
-    /// Bytes that belong to no frame, although there were frames: between two frames or at the end of a file.
+    /// Bytes where frames used to be but none can be found: between two frames or at the end of a file.
     damaged_bytes: u64,
     /// Bytes after the last frame that an interrupted write left.
     torn_tail_bytes: u64,
-    /// Zeros at the end, which the broker writes ahead of future frames.
+    /// Zeros at the end, which the broker preallocates for future frames.
     prepared_bytes: u64,
     /// Why the partition could not be checked.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -12,7 +12,7 @@ use crate::{
     output::{Output, human_bytes, table},
 };
 
-/// The actions on a running broker.
+/// The subcommands for a running broker.
 #[derive(Debug, Subcommand)]
 pub enum ServerCommand {
     /// Print a one-page report about a running broker for an issue: health, topics, lag, sizes, disk, versions

@@ -10,7 +10,7 @@ use crate::{
     error::CliError,
 };
 
-/// The state of a part of the report: known, or why it is not.
+/// Says whether a part of the report is known, and if not, why.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Known {
@@ -60,7 +60,7 @@ pub(super) struct BucketFacts {
     pub(super) write_ms: f64,
     /// Bytes that the bucket does not have yet.
     pub(super) waiting_bytes: u64,
-    /// How long it has not answered; 0 if it does.
+    /// How long the bucket has been unresponsive; 0 if it responds.
     pub(super) away_seconds: u64,
 }
 
@@ -188,7 +188,7 @@ fn number(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?.trim().parse().ok()
 }
 
-/// Like [`number`], without what follows the point.
+/// Like [`number`], truncated to an integer.
 fn gauge(text: &str, name: &str) -> Option<u64> {
     number(text, name).map(|value| value as u64)
 }

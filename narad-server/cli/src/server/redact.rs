@@ -72,7 +72,7 @@ fn is_place(word: &str) -> bool {
     bare.starts_with('/') || bare.contains("://")
 }
 
-/// Returns the placeholder for a path, followed by the word's ending.
+/// Returns the placeholder for a path, keeping any trailing colons and white space of `word`.
 fn place(word: &str) -> String {
     let tail: String = word.chars().rev().take_while(|c| c.is_whitespace() || *c == ':').collect();
     format!("[path]{}", tail.chars().rev().collect::<String>())

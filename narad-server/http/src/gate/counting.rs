@@ -28,7 +28,7 @@ use crate::{App, METRICS, spans};
 /// The `route` label of a request that matches no route.
 const NO_ROUTE: &str = "none";
 
-/// The route that has answered, if it is not one of the broker's. The answer carries it in its extensions.
+/// A response extension that names the custom route that handled the request.
 #[derive(Clone)]
 struct Beside(MatchedPath);
 
@@ -41,7 +41,7 @@ pub(crate) struct RequestCounts {
 }
 
 impl RequestCounts {
-    /// Adds the series of requests to those of `broker`.
+    /// Adds the request metrics to those of `broker`.
     pub(crate) fn publish(self: &Arc<Self>, broker: &Broker) {
         let counts = Arc::clone(self);
         broker.add_series(move |out| counts.collect(out));
@@ -103,7 +103,7 @@ pub(crate) async fn count<B, A: Future<Output = Response>>(
     let (method, since) = (known(request.method()), Instant::now());
     let span = span(app, method, route, &request);
     let mut response = answer(request).instrument(span.clone()).await;
-    // If the route is not one of the broker's, only its own router knows which one has answered.
+    // For a custom route, only its own router knows which route matched.
     let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();
     let found = found.as_ref().map_or(NO_ROUTE, |Beside(matched)| matched.as_str());
     if route.is_none() {
@@ -116,7 +116,7 @@ pub(crate) async fn count<B, A: Future<Output = Response>>(
     response
 }
 
-/// Puts the route that has answered into the answer, for [`count`].
+/// Stores the matched route in the response, for [`count`].
 pub(crate) async fn say_route(matched: Option<MatchedPath>, request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     if let Some(matched) = matched {

@@ -1,5 +1,4 @@
-//! Keeps web pages from using a browser against the broker: pages of another origin, and pages whose host name was made
-//! to point at this machine.
+//! Blocks attacks through a browser: cross-origin requests, and DNS rebinding of a host name to this machine.
 
 use std::net::IpAddr;
 
@@ -51,7 +50,7 @@ fn is_foreign(headers: &HeaderMap, host: Option<&str>) -> bool {
     host.is_none_or(|host| plain(host) != plain(origin))
 }
 
-/// Returns true if every resolver takes `host` for this machine. `host` may have a port.
+/// Returns true if `host` always resolves to this machine. `host` may have a port.
 fn is_loopback(host: &str) -> bool {
     let name = match host.strip_prefix('[') {
         Some(rest) => match rest.split_once(']') {

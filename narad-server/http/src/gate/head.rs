@@ -1,5 +1,5 @@
-//! Limits the size of a request's head. hyper refuses a head that does not fit its buffer, but takes a larger one that
-//! arrives in one piece. The limit here is exact.
+//! Enforces the exact size limit of a request's head. hyper rejects a head that does not fit its buffer, but accepts a
+//! larger one that arrives in one piece.
 
 use axum::{extract::Request, http::StatusCode};
 

@@ -1,8 +1,8 @@
-//! Bounds the memory that the bodies of requests take together.
+//! Limits the total memory of request bodies.
 //!
-//! The first 64 KiB of a body are free, so small bodies never wait for large ones. The rest comes from a budget, as the
-//! bytes arrive: what a client only announces takes nothing. One caller gets at most half of the budget, so slow
-//! clients of one user do not stop those of others.
+//! The first 64 KiB of a body are not counted, so small bodies never wait for large ones. The rest is charged to a
+//! budget as the bytes arrive; the announced length reserves nothing. One caller gets at most half of the budget, so
+//! one user's slow clients do not block other users.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,14 +18,14 @@ use crate::ApiError;
 
 /// The part of each body that is not counted, in bytes.
 pub(crate) const FREE: usize = 64 << 10;
-/// How long a body waits for memory. Meanwhile nothing of it is read.
+/// How long a body waits for memory. Reading pauses meanwhile.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The unit in which memory is counted.
 const KIB: usize = 1 << 10;
-/// From this many callers on, those that hold nothing are forgotten.
+/// Once this many callers are tracked, those that hold no memory are removed.
 const MANY: usize = 1024;
 
-/// The budget of all bodies. Cheap to clone.
+/// The memory budget for all request bodies. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct BodyMemory(Arc<Inner>);
 
@@ -57,10 +57,10 @@ impl BodyMemory {
         Self(Arc::new(Inner { all, share, callers: DashMap::new() }))
     }
 
-    /// Makes `held` enough for a body of `bytes`. Waits for a moment if there is not enough memory.
+    /// Grows `held` to cover a body of `bytes`. Waits briefly if there is not enough memory.
     ///
     /// # Errors
-    /// 503 if there was not enough in time.
+    /// 503 if the wait times out.
     pub(crate) async fn grow(
         &self,
         held: &mut Held,
@@ -73,7 +73,8 @@ impl BodyMemory {
         }
         let (caller, all) = (self.caller(caller), Arc::clone(&self.0.all));
         let waiting = async {
-            // The caller's part first, so that a caller without memory left does not block others in the common queue.
+            // Acquire the caller's share first, so that a caller at its limit does not block others in the shared
+            // queue.
             let of_caller = caller.acquire_many_owned(more).await.ok()?;
             let of_all = all.acquire_many_owned(more).await.ok()?;
             Some(Permits { of_caller, of_all })
@@ -83,7 +84,7 @@ impl BodyMemory {
         Ok(())
     }
 
-    /// Returns memory for a body of `bytes` that is there already. Never waits.
+    /// Reserves memory for a body of `bytes` that is already in memory. Never waits.
     ///
     /// # Errors
     /// 503 if there is not enough.

@@ -1,4 +1,4 @@
-//! What every request passes before and after its handler: admission, limits and counting.
+//! The middleware around every handler: admission, limits and request metrics.
 
 pub(crate) mod admit;
 pub(crate) mod body;

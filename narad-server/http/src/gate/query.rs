@@ -1,4 +1,4 @@
-//! Refuses unknown parameters. A misspelt one would otherwise be lost unnoticed: a `key` costs the order of messages.
+//! Rejects unknown query parameters. A typo would otherwise go unnoticed: a misspelt `key` breaks message order.
 
 use axum::http::Method;
 
@@ -8,7 +8,7 @@ use crate::{
     requests::params::Query,
 };
 
-/// Probes and scrapers add parameters of their own to the routes outside of this.
+/// Only routes with this prefix are checked. Probes and scrapers add their own parameters to the others.
 const API: &str = "/v1/";
 
 /// Checks the names of the query's parameters. Names that begin with `_` belong to the client.

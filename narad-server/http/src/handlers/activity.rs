@@ -1,4 +1,4 @@
-//! `/v1/activity`: what the topics did in the last hour.
+//! `/v1/activity`: the activity of each topic in the last hour.
 
 use axum::{
     Extension, Json,
@@ -10,12 +10,13 @@ use serde::Serialize;
 
 use crate::{ApiError, requests::params::Query};
 
-/// What the topics did lately.
+/// The recent activity of all topics.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Activity<'a> {
     /// The broker's time, in Unix milliseconds.
     now: i64,
-    /// When the samples were taken, in Unix milliseconds. The broker takes one every 30 seconds and keeps those of an hour.
+    /// When the samples were taken, in Unix milliseconds. The broker takes one every 30 seconds and keeps them for an
+    /// hour.
     times: &'a [i64],
     /// The topics, by name.
     topics: Vec<ActivityOfTopic<'a>>,
@@ -33,10 +34,10 @@ struct ActivityOfTopic<'a> {
     /// that is not known now.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
-    /// Messages produced since the sample before.
+    /// Messages produced since the previous sample.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     produced: Vec<u64>,
-    /// Messages given to consumers since the sample before.
+    /// Messages given to consumers since the previous sample.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     consumed: Vec<u64>,
     /// `lag_messages` at each sample.

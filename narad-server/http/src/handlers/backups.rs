@@ -1,4 +1,4 @@
-//! `/v1/backups`: begins backups, and says how far they are.
+//! `/v1/backups`: starts backups and reports their progress.
 
 use axum::{
     Extension, Json,

@@ -1,4 +1,4 @@
-//! `/v1/directories`: lists directories without a topic, and makes topics of them.
+//! `/v1/directories`: lists directories that belong to no topic, and adopts them as topics.
 
 use axum::{
     Extension, Json,

@@ -82,7 +82,7 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Returns the group that a query names, and where it begins if there is none yet.
+/// Returns the group named in the query, and its start position in case it must be created.
 pub(crate) fn of_query(query: &Query) -> Result<Option<(&str, GroupStart)>, ApiError> {
     let start = match query.text("start")? {
         None | Some("latest") => GroupStart::Latest,

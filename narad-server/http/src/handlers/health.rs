@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz`, `/metrics`, and the members of the cluster: this node.
+//! `/healthz`, `/readyz`, `/metrics`, and the list of cluster members, which holds only this node.
 
 use axum::{
     Json,

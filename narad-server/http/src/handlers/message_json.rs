@@ -1,4 +1,4 @@
-//! The message object. A JSON payload is passed on byte for byte, so the object around it is written by hand.
+//! Encodes messages as JSON. The object is written by hand, so that a JSON payload is passed on byte for byte.
 
 use axum::{
     http::{StatusCode, header},
@@ -59,20 +59,20 @@ fn with_payload(head: &mut Schema) {
     }
 }
 
-/// The largest body of an answer, in bytes.
+/// The maximum size of a response body, in bytes.
 const MAX_BODY_BYTES: usize = 8 << 20;
 /// Room in a body for what follows the list of messages, in bytes.
 const REST_BYTES: usize = 64;
 
-/// The beginning of an answer with several messages.
+/// The first part of a response with several messages.
 pub(crate) struct List {
     /// The JSON up to the end of the list. The object around it is still open.
     pub(crate) body: Vec<u8>,
-    /// How many messages had room.
+    /// How many messages fit.
     pub(crate) taken: usize,
 }
 
-/// Makes a list of message objects, as many as fit in an answer. As JSON, a text can take six times its size.
+/// Builds a list of as many message objects as fit in a response. JSON escaping can make text six times larger.
 pub(crate) fn list(objects: impl IntoIterator<Item = Result<Vec<u8>, ApiError>>) -> Result<List, ApiError> {
     let (mut body, mut taken) = (b"{\"messages\":[".to_vec(), 0);
     for object in objects {
@@ -90,7 +90,7 @@ pub(crate) fn list(objects: impl IntoIterator<Item = Result<Vec<u8>, ApiError>>)
     Ok(List { body, taken })
 }
 
-/// Describes the answer of a consume: a message or a list of messages.
+/// Returns the schema of a consume response: a message or a list of messages.
 pub(crate) fn delivered(answers: &mut SchemaGenerator) -> Schema {
     let message = answers.subschema_for::<Head<'_>>();
     let list = schemars::json_schema!({
@@ -121,7 +121,7 @@ pub(crate) fn encode(
     })
 }
 
-/// Makes an answer of what [`encode`] returned.
+/// Wraps the result of [`encode`] in a response.
 pub(crate) fn response(body: Vec<u8>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }

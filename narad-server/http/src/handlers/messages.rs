@@ -1,4 +1,4 @@
-//! Produces one message, and consumes messages by lease.
+//! The handlers that produce one message and consume messages by lease.
 
 use std::time::Duration;
 
@@ -28,9 +28,9 @@ use crate::{
 };
 
 const WAIT_CLAMPED: HeaderName = HeaderName::from_static("x-narad-wait-clamped");
-/// The most messages of one consume.
+/// The maximum number of messages in one consume.
 const MAX_MESSAGES: u64 = 100;
-/// The most bytes of keys and payloads in one answer.
+/// The maximum total size of keys and payloads in one response, in bytes.
 pub(super) const MAX_CONSUME_BYTES: usize = 4 << 20;
 
 pub(crate) async fn produce(
@@ -56,7 +56,7 @@ pub(crate) async fn produce(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Returns when consumers may get a message. `None` if both ways to say it are used.
+/// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.
 pub(super) fn deliver(after: Option<Duration>, at: Option<i64>) -> Option<Option<DeliverTime>> {
     let is_clear = after.is_none() || at.is_none();
     is_clear.then(|| after.map(DeliverTime::After).or(at.map(DeliverTime::At)))
@@ -88,7 +88,7 @@ pub(crate) async fn consume(
     };
     let deliveries = tokio::select! {
         deliveries = consumer.consume(request) => deliveries?,
-        // The client sends no more, but it may still wait for the answer. It gets what is there now.
+        // The client has closed its side, but may still wait for the response. Return what is available now.
         () = link.left() => consumer.consume(Consume { wait: Duration::ZERO, ..request }).await?,
     };
     give_back_if_it_breaks(&link, &session, &topic, group, &deliveries);
@@ -101,7 +101,7 @@ pub(crate) async fn consume(
     Ok(response)
 }
 
-/// Adds the header with the longest wait, if that shortened the wait of the request.
+/// Adds a header with the wait limit, if the request's wait was clamped to it.
 pub(super) fn say_clamped(response: &mut Response, clamped: Option<Duration>) {
     if let Some(limit) = clamped
         && let Ok(value) = HeaderValue::try_from(WithUnits(limit).to_string())
@@ -110,7 +110,7 @@ pub(super) fn say_clamped(response: &mut Response, clamped: Option<Duration>) {
     }
 }
 
-/// Gives the messages back if it turns out that the client left before the answer came. The next client then gets them.
+/// Releases the messages for the next consumer if the client turns out to have left before the response arrived.
 fn give_back_if_it_breaks(
     link: &Link,
     session: &Session,

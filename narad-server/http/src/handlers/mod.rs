@@ -1,4 +1,4 @@
-//! One file for each group of routes.
+//! The request handlers, one file per group of routes.
 
 pub(crate) mod activity;
 pub(crate) mod backups;

@@ -1,4 +1,4 @@
-//! `/v1/topics/{topic}/redrive`: moves dead letters back.
+//! `/v1/topics/{topic}/redrive`: moves messages back out of a dead-letter topic.
 
 use axum::{Extension, Json};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ const MAX_MOVED: u64 = 1000;
 pub(crate) struct RedriveBody {
     /// The topic that gets them. Without it, each goes back to the topic and the group in which it died.
     to: Option<String>,
-    /// The most messages to move: 1000 if absent.
+    /// The maximum number of messages to move: 1000 if absent.
     #[schemars(range(min = 1))]
     max: Option<UpTo<MAX_MOVED>>,
 }

@@ -21,7 +21,7 @@ use crate::{
     requests::params::{NamePath, Query},
 };
 
-/// The most messages of one read.
+/// The maximum number of messages in one read.
 const MAX_RUN: u64 = 1000;
 
 /// Answers `consume?partition=&offset=`: with `max` a list, otherwise one message.
@@ -58,12 +58,12 @@ async fn read_run(
 ) -> Result<Response, ApiError> {
     let run = tokio::select! {
         run = consumer.read_run(request) => run?,
-        // The client sends no more, but it may still wait for the answer. It gets what is there now.
+        // The client has closed its side, but may still wait for the response. Return what is available now.
         () = link.left() => consumer.read_run(ReadRun { wait: Duration::ZERO, ..request }).await?,
     };
     let objects = run.records.iter().map(|one| message_json::encode(topic, request.partition, one, None));
     let List { mut body, taken } = message_json::list(objects)?;
-    // The next read begins with the first message that had no room.
+    // The next read begins with the first message that did not fit.
     let next = run.records.get(taken).map_or(run.next, |record| record.offset);
     body.extend_from_slice(format!(",\"next_offset\":{next}}}").as_bytes());
     Ok(message_json::response(body))
@@ -93,7 +93,7 @@ pub(crate) async fn offset_at(
     Ok(Json(FoundOffset { partition: partition.0, offset: offset.get(), timestamp_ms: committed_at_ms }))
 }
 
-/// Returns the partition, which the parameter `with` needs.
+/// Returns the partition in the query, which is required if the parameter `with` is given.
 fn partition(query: &Query, with: &str) -> Result<PartitionId, ApiError> {
     query.partition()?.ok_or_else(|| ApiError::bad_request(format!("partition: needed together with {with}")))
 }

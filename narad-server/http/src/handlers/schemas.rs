@@ -42,7 +42,7 @@ pub(crate) async fn versions(
     Ok(Json(Versions { topic: &topic.name, version: topic.schema_version, versions }).into_response())
 }
 
-/// Makes a stored schema a part of an answer.
+/// Wraps a stored schema as raw JSON for a response.
 pub(crate) fn raw(text: &str) -> Result<Box<RawValue>, ApiError> {
     RawValue::from_string(text.to_owned()).map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the stored schema cannot be read: {error}"))

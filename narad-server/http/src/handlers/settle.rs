@@ -19,7 +19,7 @@ use crate::{
     requests::params::{NamePath, Query, optional_json_body},
 };
 
-/// The most handles of one request.
+/// The maximum number of handles in one request.
 const MAX_HANDLES: usize = 100;
 
 #[derive(Deserialize, Default, JsonSchema)]

@@ -28,7 +28,7 @@ pub(crate) struct CreateBody {
     #[serde(default)]
     #[schemars(length(max = 200))]
     description: String,
-    /// How long the token is valid. For ever if this is absent.
+    /// How long the token is valid. If absent, it never expires.
     expires_in_ms: Option<UpTo<LONGEST>>,
 }
 
@@ -36,15 +36,15 @@ pub(crate) struct CreateBody {
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Token")]
 pub(crate) struct TokenObject<'a> {
-    /// Names the token among those of its user.
+    /// Identifies the token among its user's tokens.
     id: &'a str,
-    /// The token itself. Only the answer to its creation has it.
+    /// The token itself. It is returned only when the token is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<&'a str>,
     #[serde(skip_serializing_if = "str::is_empty")]
     description: &'a str,
     created_at_ms: i64,
-    /// Absent if the token is valid for ever.
+    /// Absent if the token never expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<i64>,
 }

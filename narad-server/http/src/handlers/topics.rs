@@ -141,7 +141,7 @@ fn text_of(schema: Box<RawValue>) -> String {
 }
 
 pub(crate) async fn list(Extension(session): Extension<Session>, query: Query) -> Result<Response, ApiError> {
-    // A limit above the broker's largest page gives that page, and the token leads to the next one.
+    // A limit above the broker's maximum page size is clamped. The token leads to the next page.
     let limit = query.number_from("limit", 1, u64::from(u32::MAX))?.unwrap_or(DEFAULT_PAGE);
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     // A token is the last name on the previous page. That topic may have been deleted.
@@ -163,7 +163,7 @@ pub(crate) struct TopicPage<'a> {
 #[schemars(rename = "Partition")]
 pub(crate) struct PartitionObject<'a> {
     index: u32,
-    /// Absent if the partition cannot be looked at.
+    /// Absent if the partition cannot be inspected.
     #[serde(flatten)]
     content: Option<ContentFields>,
     owner_node: &'a str,
@@ -221,7 +221,7 @@ impl<'a> PartitionObject<'a> {
 pub(crate) struct DescribedTopic<'a> {
     #[serde(flatten)]
     topic: TopicObject<'a>,
-    /// Present if older releases cannot read all messages, which is so after the first one with headers.
+    /// Present if older releases cannot read all messages. This is the case once a message has headers.
     #[serde(skip_serializing_if = "Option::is_none")]
     record_version: Option<u32>,
     schema_version: u32,
@@ -259,7 +259,7 @@ pub(crate) async fn describe(
 pub(crate) struct UpdateBody {
     #[serde(flatten, deserialize_with = "params::flattened")]
     settings: GivenSettings,
-    /// A JSON Schema that takes everything that the current one takes.
+    /// A JSON Schema that accepts every document that the current one accepts.
     #[schemars(with = "Value", extend("type" = ["object", "boolean", "null"]))]
     #[serde(default)]
     schema: Option<Box<RawValue>>,
@@ -267,7 +267,7 @@ pub(crate) struct UpdateBody {
     schema_base_version: Option<Ordinal>,
 }
 
-/// Corrects the schema for settings that have other rules once the topic exists.
+/// Adjusts the body's schema for settings whose rules differ once the topic exists.
 fn of_an_existing_topic(body: &mut Schema) {
     if let Some(Value::Object(partitions)) = body.pointer_mut("/properties/partitions") {
         partitions.insert("description".to_owned(), json!("The number can only grow."));

@@ -26,7 +26,7 @@ pub(crate) struct UserObject<'a> {
     root: bool,
     #[serde(skip_serializing_if = "<[Grant]>::is_empty")]
     grants: &'a [Grant],
-    /// Absent without limits.
+    /// Absent if the user has no limits.
     #[serde(skip_serializing_if = "UserLimits::is_empty")]
     limits: UserLimits,
     created_at_ms: i64,

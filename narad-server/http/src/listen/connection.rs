@@ -1,4 +1,4 @@
-//! Serves one connection: HTTP/1.1, with the limits and times of the configuration.
+//! Serves one HTTP/1.1 connection, with the configured limits and timeouts.
 
 use std::{
     convert::Infallible,
@@ -32,7 +32,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     let times = Times {
         head: http.read_header_timeout.0,
         idle: http.idle_timeout.0,
-        // A client that reads nothing of its answer for this long has gone.
+        // A client that reads none of its response for this long counts as gone.
         write: http.idle_timeout.0,
     };
     let link = Link::default();
@@ -49,9 +49,9 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     });
     let late = stop.has_begun();
     let mut builder = http1::Builder::new();
-    // `TimedIo` applies the time limits. hyper has one for the head only, and would close idle connections by it.
+    // `TimedIo` applies the timeouts. hyper has only a header timeout, which would also close idle connections.
     builder.header_read_timeout(None).max_buf_size(http.max_header_bytes as usize).keep_alive(!late);
-    // A client may close its side and still wait for the answer. `TimedIo` tells a consume that waits for messages.
+    // A client may close its side and still wait for the response. `TimedIo` reports this to a waiting consume.
     builder.half_close(true);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
@@ -66,7 +66,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     }
 }
 
-/// A body with a value that is dropped together with it, and then reports the end.
+/// A body with a guard that reports the body's end when both are dropped.
 struct Tracked<B, E> {
     body: B,
     _end: E,

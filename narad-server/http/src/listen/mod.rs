@@ -1,4 +1,4 @@
-//! Connections of HTTP clients, and their limits.
+//! Serves HTTP connections and enforces their limits.
 
 mod connection;
 mod timed_io;

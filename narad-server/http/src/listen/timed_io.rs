@@ -1,5 +1,5 @@
-//! A connection that gives up on a client that stops: in the middle of a head, between two requests, or while it reads
-//! its answer. The body of a request has its own time limit, where it is read.
+//! A connection that times out stalled clients: in the middle of a head, between two requests, or while they read a
+//! response. The code that reads a request's body applies a separate timeout.
 
 use std::{
     io::{self, IoSlice},
@@ -19,14 +19,14 @@ use tokio::{
 
 use crate::{Link, TlsStream};
 
-/// The most bytes that are read ahead while a request runs. Reading ahead shows that a client has left, even if it sent
-/// more requests before.
+/// The maximum number of bytes to read ahead while a request runs. Reading ahead detects that a client has left, even
+/// if it pipelined more requests first.
 const AHEAD: usize = 16 << 10;
-/// At the end of a connection: how long to wait for the client to close its side. That shows whether it took its last
-/// answer.
+/// How long a closing connection waits for the client to close its side, which shows whether it received the last
+/// response.
 const LINGER: Duration = Duration::from_millis(500);
-/// How long it takes at most until the connection shows that an answer came after the client had gone. This applies if
-/// the client has closed its side before.
+/// How long to wait for the connection to report that a response arrived after the client had gone. Applies if the
+/// client has already closed its side.
 const ECHO: Duration = Duration::from_millis(50);
 
 /// A stream that knows whether the other end has refused data.
@@ -52,18 +52,18 @@ impl Broken for TlsStream {
     }
 }
 
-/// How long a client may take.
+/// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Times {
     /// From the first byte of a head to its last. For the first head, from the start of the connection.
     pub(super) head: Duration,
     /// From the end of a request to the first byte of the next.
     pub(super) idle: Duration,
-    /// Until it takes more of an answer.
+    /// How long a write of the response may stall.
     pub(super) write: Duration,
 }
 
-/// What the connection is doing. The service reports when a request begins and ends. The rest follows from the bytes.
+/// The state of a connection. The service reports when a request begins and ends. Other changes follow from the I/O.
 #[derive(Debug)]
 pub(super) struct Activity {
     times: Times,
@@ -130,7 +130,8 @@ pub(super) struct TimedIo<S> {
     read: Pin<Box<Sleep>>,
     /// Runs while a write waits for the client.
     write: Option<Pin<Box<Sleep>>>,
-    /// True if hyper has waited for bytes since the last flush. It then notices by itself when the client leaves.
+    /// True if hyper has waited for bytes since the last flush. In that case hyper itself notices when the client
+    /// leaves.
     is_awaited: bool,
     /// The bytes that were read ahead.
     ahead: BytesMut,
@@ -189,7 +190,7 @@ impl<S> TimedIo<S> {
         poll
     }
 
-    /// Tells the link if the connection broke, because the client may not have got the last answer then.
+    /// Tells the link if the connection broke, because the client may then have missed the last response.
     fn noted<T>(&self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if let Poll::Ready(Err(_)) = poll {
             self.activity.link.broke();
@@ -208,8 +209,8 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
         self.noted(read)
     }
 
-    /// Reads what the client sends while hyper wants no bytes, to notice when it leaves. Ready with an error if the
-    /// connection breaks.
+    /// Reads ahead while hyper is not reading, to notice when the client leaves. Ready with an error if the connection
+    /// breaks.
     fn look_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         while !self.at_end && self.ahead.len() < AHEAD {
             let mut bytes = [0; 1024];
@@ -228,7 +229,7 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
 }
 
 impl<S: AsyncRead + Broken + Unpin> TimedIo<S> {
-    /// Ready once it is as clear as it can be whether the client has taken its last answer.
+    /// Ready once waiting longer would not show whether the client received its last response.
     fn poll_taken(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.activity.link.is_in_doubt() {
             if self.stream.is_broken() {
@@ -322,13 +323,13 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin> AsyncWrite for TimedIo<S> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_flush(cx);
         let flushed = std::task::ready!(self.timed_write(cx, poll));
-        // hyper flushes at the end of each of its turns, but reads only while it wants bytes. It does not read after an
-        // answer that it wrote at once, nor during a request if it has read the next one already. So the time after an
-        // answer begins here. This is also where a client is noticed that sent a second request and left.
+        // hyper flushes at the end of each poll, but reads only while it needs bytes. It does not read after a response
+        // that it wrote at once, nor during a request if it has already read the next one. So the idle timeout starts
+        // here. This is also where a client that pipelined a second request and left is detected.
         let is_awaited = std::mem::take(&mut self.is_awaited);
         let over = match self.activity.deadline() {
             Some(_) => self.poll_overdue(cx).map(|()| io::ErrorKind::TimedOut.into()),
-            // Whatever reads the body notices by itself if it ends early.
+            // The reader of the body notices an early end itself.
             None if is_awaited || self.activity.has_body() => Poll::Pending,
             None => self.look_ahead(cx),
         };

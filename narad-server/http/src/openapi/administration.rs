@@ -1,4 +1,4 @@
-//! The routes for users, for directories without a topic, and for those who watch the server.
+//! The routes for users, for directories without a topic, and for monitoring the server.
 
 use axum::routing::{delete, get, patch, post, put};
 use narad_meta::{GivenSettings, GivenUserLimits};

@@ -1,13 +1,13 @@
-//! The answers in the document: statuses, contents and headers.
+//! The responses in the OpenAPI document: statuses, contents and headers.
 
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-/// Error statuses that any request can get before it reaches a route. The body is cut off, late or too large, a browser
-/// sends it from another origin, or the head is too large.
+/// Error statuses that any request can get before it reaches a route. The causes: a truncated, late or oversized body,
+/// a cross-origin browser request, or an oversized head.
 pub(crate) const ANY: &[u16] = &[400, 403, 408, 413, 431];
-/// Error statuses that are added where credentials are needed. They are missing or wrong, too many were wrong, too many
-/// are checked at once, or the check fails.
+/// Additional error statuses of routes that need credentials. The causes: missing or wrong credentials, too many wrong
+/// attempts, too many concurrent checks, or a failure of the check.
 pub(crate) const WITH_CREDENTIALS: &[u16] = &[401, 429, 500, 503];
 
 /// An answer that is not an error.
@@ -17,12 +17,12 @@ pub(crate) struct Answer {
     pub(crate) content: Content,
     /// The headers that it may have, each with a description.
     pub(crate) headers: &'static [(&'static str, &'static str)],
-    /// What the client can do next with what the answer names.
+    /// The follow-up operations that use values from this response.
     pub(crate) links: &'static [Link],
 }
 
-/// An operation that the client can do next. Each parameter comes with the place of its value in the request or the
-/// answer.
+/// An OpenAPI link to a follow-up operation. Each parameter is paired with the location of its value in the request or
+/// the response.
 pub(crate) struct Link {
     pub(crate) operation: &'static str,
     pub(crate) parameters: &'static [(&'static str, &'static str)],

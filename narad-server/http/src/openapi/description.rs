@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{App, error::ErrorObject};
 
-/// What one method of a route does.
+/// Describes one method of a route.
 pub(crate) struct Operation {
     /// In lower case, as in the document.
     pub(super) method: &'static str,
@@ -148,7 +148,7 @@ impl Body {
             Self::OptionalJson(schema) => Some(json!({"required": false, "content": json(schema(requests))})),
             Self::Bytes(most) => {
                 let bytes = json!({"schema": {"type": "string", "minLength": 1, "maxLength": most}});
-                // Every content type is taken. It is not looked at.
+                // Every content type is accepted, because it is ignored.
                 Some(json!({"required": true, "content": {
                     "application/octet-stream": {"schema": {"type": "string", "format": "binary", "minLength": 1, "maxLength": most}},
                     "text/plain": bytes,

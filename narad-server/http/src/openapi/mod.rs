@@ -1,5 +1,5 @@
-//! `/v1/openapi.json`: describes what the API takes and answers. It is made from the table that the router is built
-//! from, and from the types that the handlers read and write.
+//! `/v1/openapi.json`: the OpenAPI document. It is generated from the same table as the router, and from the types that
+//! the handlers read and write.
 //!
 //! A route that is not in the table is not served. An answer that is not in the document is a defect.
 

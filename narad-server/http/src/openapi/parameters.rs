@@ -1,10 +1,10 @@
-//! The parameters of paths and queries in the document.
+//! The path and query parameters in the OpenAPI document.
 
 use serde_json::{Value, json};
 
 use crate::PATTERN_OF_NAMES;
 
-/// A parameter of the query. It is optional.
+/// An optional query parameter.
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
     pub(crate) says: &'static str,
@@ -14,7 +14,7 @@ pub(crate) struct Parameter {
 /// The type of a parameter.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
-    /// A whole number between the two, both included.
+    /// An integer between these inclusive bounds.
     Number(u64, u64),
     /// A duration, such as `1m30s`.
     Duration,

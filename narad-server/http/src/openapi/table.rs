@@ -1,4 +1,4 @@
-//! The routes, each with what it takes and answers. The router and the document are made from them.
+//! The route table, with each route's requests and responses. The router and the OpenAPI document are built from it.
 
 use axum::{
     http::Method,
@@ -15,7 +15,7 @@ use crate::{
     handlers::{batch, children, groups, message_json, messages, redrive, replay, schemas, settle, topics},
 };
 
-/// A route: a path with every method that it takes.
+/// A route: a path and the methods that it supports.
 pub(crate) struct Route {
     pub(crate) path: &'static str,
     pub(crate) handlers: fn() -> MethodRouter<App>,
@@ -33,9 +33,9 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Route> {
     ROUTES.iter().chain(super::administration::ROUTES)
 }
 
-/// Returns what `method` does at `path`, a path of this table.
+/// Returns the operation for `method` at `path`, which must be a path in this table.
 pub(crate) fn operation(path: &str, method: &Method) -> Option<&'static Operation> {
-    // What answers a GET answers a HEAD too.
+    // A GET handler also answers HEAD.
     let method = if method == Method::HEAD { &Method::GET } else { method };
     let route = all().find(|route| route.path == path)?;
     route.operations.iter().find(|operation| operation.method.eq_ignore_ascii_case(method.as_str()))

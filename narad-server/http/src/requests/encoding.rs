@@ -1,8 +1,8 @@
-//! Decodes bodies that were sent compressed.
+//! Decompresses request bodies.
 //!
-//! A body is decoded as a whole, off the async threads, and only a few at a time. The limit bounds the memory, whatever
-//! the body claims. A body that is malformed, cut off or followed by something else is refused as a whole. Several gzip
-//! members or zstd frames are one body.
+//! A body is decoded as a whole, off the async threads, and only a few at a time. The size limit bounds memory,
+//! whatever size the body declares. A body that is malformed, truncated or has trailing data is rejected. Several gzip
+//! members or zstd frames form one body.
 
 use std::{io::Read, sync::Arc};
 
@@ -18,7 +18,7 @@ use crate::{
     gate::memory::{BodyMemory, Held},
 };
 
-/// The most bodies that are read off the async threads at a time.
+/// The maximum number of bodies that are processed off the async threads at a time.
 const AT_ONCE: usize = 4;
 /// The largest plain body that is parsed on the async thread, in bytes.
 const SMALL: usize = 64 << 10;
@@ -54,7 +54,7 @@ impl Encoding {
         Ok(found)
     }
 
-    /// Decodes the body, which may then have at most `limit` bytes. Blocks until that is done.
+    /// Decodes the body to at most `limit` bytes. Blocks.
     fn undo(self, body: Bytes, limit: usize) -> Result<Bytes, ApiError> {
         match self {
             Self::Plain => Ok(body),
@@ -81,8 +81,8 @@ impl Decoders {
         Self { turns: Arc::new(Semaphore::new(AT_ONCE)), memory }
     }
 
-    /// Decodes a body of `caller`, which may then have at most `limit` bytes, and returns what `parse` makes of it.
-    /// Also returns the memory that this takes. Keep it until the request is answered.
+    /// Decodes a body from `caller` to at most `limit` bytes, and passes it to `parse`. Returns the result and its
+    /// memory reservation. Keep the reservation until the request is answered.
     ///
     /// # Errors
     /// The errors of `parse`; 400 if the body does not match its encoding, 413 if it is too large once it is decoded,
@@ -108,7 +108,7 @@ impl Decoders {
             // The memory of a plain body is held already.
             let held = match encoding {
                 Encoding::Plain => Held::default(),
-                // A wait would hold up the other bodies.
+                // Waiting for memory here would delay the other bodies.
                 Encoding::Zstd | Encoding::Gzip => memory.hold(decoded.len(), &caller)?,
             };
             Ok((parse(&decoded)?, held))

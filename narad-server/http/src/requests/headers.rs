@@ -1,4 +1,4 @@
-//! The headers of messages: from the headers of a request, and from JSON.
+//! Reads message headers from HTTP request headers and from JSON.
 
 use std::{borrow::Cow, fmt};
 
@@ -19,11 +19,11 @@ use crate::ApiError;
 pub(super) const PREFIX: &str = "narad-header-";
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
-/// A longer `traceparent` or `tracestate` is left out. The standard asks for 512 bytes of the latter.
+/// A longer `traceparent` or `tracestate` is dropped. The standard asks that 512 bytes of `tracestate` be supported.
 const MAX_TRACE_BYTES: usize = 512;
 const TOO_MANY: &str = "headers: a message has at most 64";
 
-/// Returns the message headers that a request has. HTTP keeps no case, so their names are in lower case.
+/// Returns the message headers in a request. Their names are in lower case, because HTTP does not preserve case.
 ///
 /// # Errors
 /// A name is empty.
@@ -56,7 +56,7 @@ pub(crate) fn trace_of(request: &HeaderMap) -> Headers {
 #[derive(Debug, Default)]
 pub(crate) struct JsonHeaders(Vec<(String, Vec<Value>)>);
 
-/// A value as JSON has it.
+/// A header value in JSON.
 #[derive(Debug)]
 enum Value {
     Null,
@@ -74,7 +74,7 @@ impl JsonHeaders {
     /// Returns the headers of the message.
     ///
     /// # Errors
-    /// A name or a list is empty, base64 cannot be decoded, or the broker does not take them.
+    /// A name or a list is empty, base64 cannot be decoded, or the broker does not accept the headers.
     pub(crate) fn read(self) -> Result<Headers, String> {
         let mut values = Vec::new();
         for (name, of_name) in &self.0 {
@@ -142,7 +142,7 @@ impl<'de> Deserialize<'de> for Values {
     }
 }
 
-/// Reads a value, and also a list of values if `several` is true. Takes no more of them than a message can have.
+/// Reads one value, or a list of values if `several` is true. Accepts no more values than a message can have.
 struct OneOrSeveral {
     several: bool,
 }

@@ -1,4 +1,4 @@
-//! The header `Idempotency-Key`.
+//! Reads the `Idempotency-Key` header.
 
 use axum::http::{HeaderMap, HeaderName, Uri};
 use narad_broker::IdempotencyKey;
@@ -21,7 +21,7 @@ pub(crate) fn idempotency_key(
     let key = std::str::from_utf8(key.as_bytes())
         .map_err(|_| ApiError::bad_request("Idempotency-Key: not UTF-8"))?;
     let mut headers: Vec<_> = request.iter().filter(|(name, _)| name.as_str().starts_with(PREFIX)).collect();
-    // The order of different names means nothing in HTTP. The sort keeps that of equal ones.
+    // In HTTP, only the order of headers with the same name matters. The stable sort preserves it.
     headers.sort_by_key(|(name, _)| name.as_str());
     let headers = headers.into_iter().flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
     let content = [uri.path().as_bytes(), uri.query().unwrap_or_default().as_bytes(), body];

@@ -1,7 +1,7 @@
-//! What a connection and its current request tell each other. The connection reports that the client sends no more. The
-//! handler says what to undo if it turns out that the client was gone before it got its answer.
+//! Signals between a connection and its current request. The connection reports that the client has stopped sending.
+//! The handler registers what to undo if the client turns out to have left before it got the response.
 //!
-//! Knows neither sockets nor leases.
+//! This module knows nothing about sockets or leases.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -9,8 +9,8 @@ use axum::{extract::FromRequestParts, http::request::Parts};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
-/// If a connection breaks within this time after an answer, the client has not got the answer. Later, it may be working
-/// with it.
+/// If a connection breaks within this time after a response, the response counts as lost. After that, the client may
+/// already be processing it.
 const DOUBT: Duration = Duration::from_secs(1);
 
 /// A connection, as its requests see it. Cheap to clone. The code that accepts the connection puts this into the
@@ -27,7 +27,7 @@ struct Shared {
 /// What the current or the last answer hands over to the client.
 struct Handed {
     undo: Box<dyn FnOnce() + Send>,
-    /// Until when it is in doubt whether the client has got it; `None` while the answer is being written.
+    /// Until when delivery of the response is in doubt; `None` while it is being written.
     until: Option<Instant>,
 }
 
@@ -38,24 +38,24 @@ impl std::fmt::Debug for Handed {
 }
 
 impl Link {
-    /// Reports that the client sends no more. It has gone, or it waits for its last answer. The connection does not
-    /// show which.
+    /// Reports that the client has stopped sending. It has either gone or is waiting for its last response. The
+    /// connection cannot tell which.
     pub fn client_left(&self) {
         self.0.left.send_replace(true);
     }
 
-    /// Waits until the client sends no more.
+    /// Waits until the client stops sending.
     pub(crate) async fn left(&self) {
         // The sender lives as long as `self`.
         let _ = self.0.left.subscribe().wait_for(|&left| left).await;
     }
 
-    /// Reports that the answer to the current request hands something over, which `undo` takes back.
+    /// Registers `undo`, which takes back what the current response hands over if the response is lost.
     pub(crate) fn hand_over(&self, undo: impl FnOnce() + Send + 'static) {
         *self.0.handed.lock() = Some(Handed { undo: Box::new(undo), until: None });
     }
 
-    /// Reports that a request began. So the client has got the answer before it.
+    /// Reports that a request began, which shows that the client received the previous response.
     pub fn request_began(&self) {
         self.0.handed.lock().take();
     }
@@ -67,12 +67,12 @@ impl Link {
         }
     }
 
-    /// Returns true if the last answer handed something over that the client may not have got.
+    /// Returns true if the last response handed something over that the client may not have received.
     pub fn is_in_doubt(&self) -> bool {
         self.0.handed.lock().as_ref().is_some_and(Handed::is_in_doubt)
     }
 
-    /// Reports that the connection broke. Takes back what is in doubt.
+    /// Reports that the connection broke. Undoes the last hand-over if it is still in doubt.
     pub fn broke(&self) {
         self.undo_if(Handed::is_in_doubt);
     }

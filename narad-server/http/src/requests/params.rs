@@ -18,10 +18,10 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use crate::ApiError;
 
-/// The number of a partition or of a version.
+/// A partition number or a version number.
 pub(crate) type Ordinal = UpTo<{ u32::MAX as u64 }>;
 
-/// The name in the path, decoded: of a topic, a user or a directory. It need not exist.
+/// The decoded name of a topic, user or directory in the path. It need not exist.
 pub(crate) struct NamePath(pub(crate) String);
 
 impl NamePath {
@@ -86,7 +86,7 @@ impl Query {
         Self(pairs(query).map(decoded).collect())
     }
 
-    /// Returns the names of the parameters. A malformed one is as it was sent.
+    /// Returns the parameter names. A malformed name is returned undecoded.
     pub(crate) fn names(&self) -> impl Iterator<Item = &[u8]> {
         self.0.iter().map(|pair| &*pair.name)
     }
@@ -191,7 +191,7 @@ pub(crate) fn optional_json_body<'a, T: Deserialize<'a> + Default>(body: &'a [u8
 /// Parses JSON text. `T` must refuse unknown fields. The error says what is wrong, and in which field.
 pub(crate) fn strict<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, String> {
     serde_json::from_slice(json).map_err(|error| {
-        // To find the field costs more than parsing, so it is done only after an error.
+        // Tracking the field's path costs more than parsing, so do it only after an error.
         let again = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(json));
         match again.map(|_: T| ()) {
             Err(located) if error.is_data() && located.path().iter().len() > 0 => {
@@ -209,8 +209,8 @@ pub(crate) fn flattened<'de, T: Deserialize<'de>, D: Deserializer<'de>>(fields: 
     serde_path_to_error::deserialize(fields).map_err(D::Error::custom)
 }
 
-/// Returns true if the text is a JSON object, provided that it is JSON at all. Without this check, serde would also
-/// fill a struct from an array, by position.
+/// Returns true if the text is a JSON object, assuming that it is valid JSON. Without this check, serde would also fill
+/// a struct from an array, by position.
 pub(crate) fn is_object(json: &[u8]) -> bool {
     json.trim_ascii_start().first() == Some(&b'{')
 }

@@ -1,5 +1,5 @@
-//! Tracks whether the fan-out knows every child of a topic. While it may not, none of the parent's messages count as
-//! settled.
+//! Tracks whether the fan-out knows every child of a topic. While a child may be unknown, none of the parent's messages
+//! count as settled.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! One pass of a cursor: read, hold back what is not due, commit to the child, write the cursor.
+//! One copy pass of a cursor: read the parent, hold back what is not due, commit to the child, save the cursor.
 //!
 //! The order matters: the cursor never passes a record that the child has not committed.
 
@@ -50,7 +50,7 @@ enum Stop {
     Failed { what: &'static str, error: Error },
 }
 
-/// Runs one pass. `progress` holds how far it came, whatever it returns.
+/// Runs one pass. Updates `progress` whatever the result.
 pub(super) async fn pass(
     shared: &Shared,
     active: &ActiveLink,
@@ -110,7 +110,7 @@ impl Copy<'_> {
             self.save(&parent, progress).await?;
             return Ok(due.map_or(Pass::Failed, Pass::Due));
         }
-        // Messages that are back from a dead-letter topic are for one group. The children had them.
+        // Skip messages redriven from a dead-letter topic: they are for one group, and the children already got them.
         let is_for_child = |record: &Record| {
             record.offset < reached && headers::own(&record.headers, headers::GROUP).is_none()
         };
@@ -153,8 +153,8 @@ impl Copy<'_> {
         }
     }
 
-    /// Returns the cursor's position, read from disk on first use. Returns `None` if the parent's files show that
-    /// nothing follows it.
+    /// Returns the cursor's position, read from disk on first use. Returns `None` if the parent's files show that there
+    /// is nothing to copy.
     async fn position(
         &self,
         parent: &Arc<TopicSpec>,
@@ -179,7 +179,7 @@ impl Copy<'_> {
         Ok(Some(next).filter(|&next| end != Some(next)))
     }
 
-    /// Reads from the cursor on, after moving the cursor within the log's bounds.
+    /// Clamps the cursor to the log's bounds and reads from there.
     async fn read(
         &self,
         parent: &TopicSpec,
@@ -268,7 +268,7 @@ impl Copy<'_> {
             groups.entry(partition).or_default().push(record);
         }
         groups.retain(|partition, _| !partial.done.contains(partition));
-        // All at once, so that the child's partitions sync side by side.
+        // Commit concurrently, so that the child's partitions sync in parallel.
         let commits = join_all(groups.into_iter().map(async |(partition, records)| {
             let commit = |log: Log| {
                 let mut batch =

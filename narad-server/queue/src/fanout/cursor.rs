@@ -15,16 +15,16 @@ pub(super) struct Cursor {
 /// What is active for a cursor: nothing, one timer, or one pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
-    /// Nothing. There was nothing to copy at the last look.
+    /// No timer and no pass. The last pass found nothing to copy.
     #[default]
     Idle,
     /// A timer is set.
     Waiting,
-    /// A pass runs. `again` is true if messages were announced since it looked.
+    /// A pass is running. `again` is true if messages were announced since it read the log.
     Running { again: bool },
 }
 
-/// How far a cursor has come.
+/// The progress of a cursor.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     /// Everything below this was copied; `None` until it is read from disk.
@@ -76,7 +76,7 @@ impl Cursor {
         begins
     }
 
-    /// Called when a pass is about to read the log; later announcements need another look.
+    /// Called when a pass is about to read the log. Later announcements require another read.
     pub(super) fn looks(&self) {
         *self.phase.lock() = Phase::Running { again: false };
     }

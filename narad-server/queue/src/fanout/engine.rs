@@ -68,7 +68,7 @@ impl Fanout {
         Self { shared }
     }
 
-    /// Returns what the store asks, before retention, for the positions of the children.
+    /// Returns the hook through which the store gets the children's positions before it applies retention.
     pub fn followers(&self) -> Arc<dyn Followers> {
         Arc::new(Children(Arc::downgrade(&self.shared)))
     }
@@ -112,7 +112,7 @@ impl Fanout {
             shared.signals.set_parents(known.by_parent.keys().copied().collect());
         }
         shared.certainty.set_known(true);
-        // Only now, because later commits are announced by the logs.
+        // Schedule the first passes last: from here on, the logs announce every commit.
         for active in to_look_at {
             for partition in (0..active.link().parent_partitions).map(PartitionId) {
                 shared.look_later(&active, partition);

@@ -1,4 +1,4 @@
-//! Tells the store how far a topic's children are, before retention deletes anything.
+//! Reports the positions of a topic's children to the store, before retention deletes anything.
 //!
 //! Answers from memory. A child counts as soon as its link is being made. While the position of a child is unknown,
 //! nothing counts as settled.
@@ -13,7 +13,7 @@ use narad_core::{
 
 use super::shared::Shared;
 
-/// The answer before the fan-out has started: the positions are unknown.
+/// A placeholder that reports all positions as unknown, used until the fan-out has started.
 #[derive(Debug, Clone, Copy)]
 pub struct NotKnownYet;
 

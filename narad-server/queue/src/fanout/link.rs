@@ -28,7 +28,8 @@ pub(super) struct ActiveLink {
     /// One permit for each pass that may run.
     pub(super) slots: Semaphore,
     ended: AtomicBool,
-    /// A pass holds this shared while it commits. An exclusive lock proves that no commit to the child is running.
+    /// A pass holds the read lock while it commits. Holding the write lock proves that no commit to the child is
+    /// running.
     commits: tokio::sync::RwLock<()>,
 }
 

@@ -12,7 +12,7 @@ use narad_core::{
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::Notify, time::Instant};
 
-/// How often to check the wall clock while a delayed message waits, because the clock may be set.
+/// How often to check the wall clock while a delayed message waits, because the clock may jump.
 const LOOK_AT_CLOCK: Duration = Duration::from_secs(1);
 
 /// Identifies a cursor: the link's epoch and the parent's partition.
@@ -51,13 +51,13 @@ impl Signals {
         *self.parents.write() = parents;
     }
 
-    /// Schedules a look at a cursor at the time `at`.
+    /// Schedules a pass for a cursor at the time `at`.
     pub(super) fn set_alarm(&self, at: Instant, key: Key) {
         self.waiting.lock().alarms.insert((at, key));
         self.wake.notify_one();
     }
 
-    /// Schedules a look at a cursor when the wall clock reaches `unix_ms`.
+    /// Schedules a pass for a cursor when the wall clock reaches `unix_ms`.
     pub(super) fn set_due(&self, unix_ms: i64, key: Key) {
         self.waiting.lock().due.insert((unix_ms, key));
         self.wake.notify_one();

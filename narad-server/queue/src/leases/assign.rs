@@ -1,4 +1,4 @@
-//! Gives the records of a topic's partitions to the consumers in line.
+//! Assigns the records of a topic's partitions to waiting consumers.
 //!
 //! Runs under the topic's lock and does no I/O.
 
@@ -15,11 +15,11 @@ use super::{
     waiters::Ticket,
 };
 
-/// The longest time between two looks at messages that wait for a time. The clock can be set meanwhile.
+/// The longest interval between two checks of delayed messages, because the clock may jump.
 const LOOK: Duration = Duration::from_secs(1);
 
 impl State {
-    /// Serves consumers in order until the first of every line can get nothing.
+    /// Serves consumers in order until no consumer at the head of a line can get a record.
     pub(super) fn assign(&mut self, shared: &Shared, now: Duration) {
         let mut exhausted: Vec<PartitionId> = Vec::new();
         loop {
@@ -36,7 +36,7 @@ impl State {
             match (grants.is_empty(), partition) {
                 (false, _) => self.waiters.serve(partition, ticket, grants),
                 (true, Some(partition)) => exhausted.push(partition),
-                // A consumer of any partition gets nothing, so no other consumer would.
+                // If a consumer that accepts any partition gets nothing, no other consumer would get anything.
                 (true, None) => return,
             }
         }
@@ -105,8 +105,8 @@ impl State {
         Some(Receipt { partition, offset, nonce })
     }
 
-    /// Makes the pump look at this queue when the next lease ends or the next message is due, if a consumer waits. With
-    /// a dead-letter topic, the end of a lease matters without consumers too.
+    /// Sets the pump's alarm for the next lease expiry or due message, if a consumer is waiting. With a dead-letter
+    /// topic, lease expiries set the alarm even without consumers.
     pub(super) fn arm(&mut self, id: QueueId, shared: &Shared, now: Duration) {
         self.alarm = self.alarm.filter(|&at| at > now);
         let has_waiters = !self.waiters.is_empty();

@@ -17,12 +17,12 @@ use super::{
     waiter::Waiter,
 };
 
-/// How long a consumer that does not wait for records still waits for partitions to open. After that it gets an empty
-/// answer, and the opens continue. A slow disk must not block a consumer that did not ask to wait.
+/// How long a non-waiting consume still waits for partitions to open. After that it returns no records, and the
+/// partitions keep opening. A slow disk must not block a consumer that did not ask to wait.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a consumer of several records waits for partitions to open before it gets what is available.
 const MOMENT: Duration = Duration::from_millis(50);
-/// How many records a consumer reads at a time while all of them have to wait.
+/// The maximum number of records that a consumer reads at a time while it finds none that can be delivered yet.
 const MOST_AHEAD: usize = 256;
 
 /// Leases the next records. See [`Queues::consume`](super::Queues::consume).
@@ -56,7 +56,7 @@ pub(super) async fn consume(
     loop {
         shared.assign(queue);
         if !opens.is_empty() {
-            // Open partitions serve the consumer at once. It waits for the others as long as it has got nothing.
+            // Open partitions serve the consumer at once. It waits for the others only while it has no records.
             let patience = now.checked_add(PATIENCE).unwrap_or(now);
             if let Some(error) = reader.waiter.wait_for_opens(&opens, patience).await
                 && !queue.with(|state| state.deleted || state.is_usable(request.partition))

@@ -1,4 +1,8 @@
 //! Moves messages to their dead-letter topic. The copy is committed first, then the message is settled.
+//!
+//! `PartitionQueue::put_back` in `partition/aside.rs` decides that a message was delivered too often; `set_limit` in
+//! the same file does so when the limit changes. The broker implements [`DeadLetters::copy`] in
+//! `broker/src/dead_letter_copies.rs`.
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
@@ -16,7 +20,7 @@ use super::{Group, QueueError, Receipt, shared::Shared, topic::TopicQueue};
 
 /// How many messages of one queue are copied at a time.
 const BATCH: usize = 64;
-/// How long to wait after the dead-letter topic did not take a message.
+/// How long to wait before retrying a failed copy to the dead-letter topic.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// A message that goes to the dead-letter topic.
@@ -32,15 +36,15 @@ pub struct DeadLetter {
     pub record: Record,
     /// How often it was delivered.
     pub deliveries: u32,
-    /// Why it goes there.
+    /// Why it is dead-lettered.
     pub reason: Arc<str>,
 }
 
 /// Copies messages to dead-letter topics.
 #[async_trait]
 pub trait DeadLetters: Debug + Send + Sync + 'static {
-    /// Copies a message. Returns true once the copy survives a crash. Returns false if the dead-letter topic does not
-    /// take it now: it is tried again.
+    /// Copies a message to its dead-letter topic. Returns true once the copy is durable. Returns false if the topic
+    /// cannot accept it now; the queue then retries.
     async fn copy(&self, letter: DeadLetter) -> bool;
 }
 
@@ -54,7 +58,7 @@ pub(super) struct Dead {
 }
 
 impl Shared {
-    /// Moves the dead messages of a queue, until there are no more. The queue runs this once at a time.
+    /// Moves the dead messages of a queue until none are left. At most one such task runs per queue.
     pub(super) fn move_dead(self: &Arc<Self>, queue: &Arc<TopicQueue>) {
         let (shared, queue) = (Arc::downgrade(self), Arc::clone(queue));
         tokio::spawn(async move {
@@ -73,7 +77,7 @@ impl Shared {
         });
     }
 
-    /// Moves one message. Returns false if it is still there.
+    /// Moves one message. Returns false if it remains in its queue.
     async fn move_one(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Dead) -> bool {
         let Dead { partition, offset, deliveries, reason } = dead;
         let find = |reopen| self.log(queue, partition, reopen);
@@ -98,7 +102,7 @@ impl Shared {
         copied
     }
 
-    /// Moves a leased message at once. The lease ends, whatever comes of it.
+    /// Moves a leased message at once. The lease ends even if the move fails.
     pub(super) async fn reject(
         self: &Arc<Self>,
         queue: &Arc<TopicQueue>,
@@ -117,7 +121,7 @@ impl Shared {
             .ok_or(QueueError::Gone)?;
         let dead = Dead { partition, offset, deliveries, reason };
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
-        // A task of its own: the message must not be forgotten if the caller leaves.
+        // Spawn a task, so that the move finishes even if the caller disconnects.
         let moved = tokio::spawn(async move {
             let moved = shared.move_one(&queue, dead).await;
             shared.assign(&queue);

@@ -9,7 +9,7 @@ use super::{Receipt, shared::Shared, topic::State};
 use crate::headers::{DELIVER_AT, GROUP, own};
 
 impl State {
-    /// Starts the lease of a record for `length`, and returns how often the record was delivered, this time included.
+    /// Starts the lease of a record for `length`, and returns how often the record was delivered, including this time.
     /// Returns `None` if it is not to be delivered now, or if retention has ended the lease.
     pub(super) fn deliver(
         &mut self,

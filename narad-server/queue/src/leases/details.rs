@@ -1,5 +1,4 @@
-//! What the store keeps of a partition's queues, beyond the position of the default group. One file has the state of
-//! all groups.
+//! Persists a partition's queue state beyond the default group's position. One file holds the state of all groups.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +20,7 @@ pub(super) struct PartitionDetails {
     topic: Incarnation,
     partition: PartitionId,
     shared: Weak<Shared>,
-    /// By group, as it was read or last written.
+    /// The state of each group, as it was read or last written.
     saved: Mutex<BTreeMap<u64, SavedQueue>>,
     /// The groups that have changed since.
     changed: Mutex<BTreeSet<u64>>,
@@ -59,7 +58,7 @@ impl ConsumerDetails for PartitionDetails {
             };
             changed.into_iter().filter_map(save).collect::<Vec<_>>()
         };
-        // The queues are locked before `saved` is.
+        // Lock order: the queues first, then `saved`.
         let states = self.shared.upgrade().map(save).unwrap_or_default();
         let mut saved = self.saved.lock();
         saved.extend(states);

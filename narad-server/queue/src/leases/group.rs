@@ -1,4 +1,4 @@
-//! Consumer groups.
+//! Identifies consumer groups and their queues.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use narad_core::{
 
 use super::QueueTopic;
 
-/// A consumer group of a topic. The default is the group of consumers that name none.
+/// A consumer group of a topic. Consumers that name no group belong to the default group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Group {
     /// Distinguishes this group from every earlier and later one of the topic; 0 for the default group.
@@ -21,7 +21,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// Returns true for the group of consumers that name none.
+    /// Returns true for the default group.
     pub fn is_default(&self) -> bool {
         self.id == 0
     }

@@ -15,7 +15,7 @@ use super::{
     topic::TopicQueue,
 };
 
-/// How long consumers go without a partition that failed to open before the next try.
+/// How long to wait before retrying a partition that failed to open.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Shared {
@@ -103,7 +103,8 @@ impl Shared {
             let (position, details) = self.runtime.run_blocking(&spec.name, read).await?;
             let saved = details.of(group.id).unwrap_or_else(|| {
                 let start = group.start(partition);
-                // A group that gets everything begins with the oldest message. What is older, it has not lost.
+                // A group that reads from the beginning starts at the oldest message. Older offsets do not count as
+                // lost.
                 let from_oldest = !group.is_default() && start == Offset::ZERO;
                 SavedQueue::from_start(if from_oldest { log.oldest_offset() } else { start })
             });

@@ -1,14 +1,14 @@
-//! An open that one or more consumers wait for.
+//! Lets consumers wait while a partition is opened.
 
 use narad_core::Error;
 use tokio::sync::watch;
 
-/// A running or finished open.
+/// A running or finished attempt to open a partition.
 #[derive(Debug, Clone)]
 pub(super) struct Opening(watch::Receiver<Option<Result<(), Error>>>);
 
 impl Opening {
-    /// Creates one that runs until the returned function receives the result or is dropped.
+    /// Starts an attempt. It ends when the returned function is called with the result, or is dropped.
     pub(super) fn begin() -> (impl FnOnce(Result<(), Error>) + Send, Self) {
         let (end, ending) = watch::channel(None);
         let tell = move |outcome| {

@@ -3,7 +3,7 @@
 //! It reads no record, clock or random number. Callers pass in times and nonces, and carry out its decisions. Every
 //! offset from the frontier to the next new one is in exactly one state: settled, leased, returned, or waiting.
 //!
-//! Messages are given out in offset order. One that has to wait is set aside, and those behind it go on.
+//! Messages are delivered in offset order. One that has to wait is set aside, so that it does not block later ones.
 
 mod aside;
 mod saved;
@@ -24,7 +24,7 @@ use self::{
 };
 use super::offset_set::OffsetSet;
 
-/// Most settled offsets above the frontier that are passed to the store; its file holds no more.
+/// The maximum number of settled offsets above the frontier that the store's file can hold.
 const MAX_ACKED_SAVED: usize = 4096;
 /// If more messages than this are set aside, the partition gives out no new ones.
 const MAX_ASIDE: usize = 100_000;
@@ -54,10 +54,10 @@ pub(super) struct Recovery {
 #[derive(Debug, Clone, Copy)]
 struct Lease {
     nonce: u64,
-    /// `None` while the record is being read. The reader always releases such a lease, and its time begins when the
+    /// `None` while the record is being read. The reader always releases such a lease. The timeout starts when the
     /// record is delivered.
     expires: Option<Duration>,
-    /// How often the record was delivered, this lease included.
+    /// How often the record was delivered, including this lease.
     deliveries: u32,
     /// How long the lease lasts when it is renewed.
     length: Duration,
@@ -73,11 +73,11 @@ pub(super) struct PartitionQueue {
     next: Offset,
     /// The offsets above `base` that are settled or set aside.
     passed: OffsetSet,
-    /// Offsets in `passed` that do not count against `max_acked_ahead`: set aside, or skipped as unreadable. Otherwise one
-    /// large damaged frame would stop the queue.
+    /// Offsets in `passed` that do not count against `max_acked_ahead`: set aside, or skipped as unreadable. Otherwise
+    /// one large damaged frame would stop the queue.
     uncounted: OffsetSet,
     leases: BTreeMap<Offset, Lease>,
-    /// The leases that have an end, earliest first.
+    /// The leases that have an expiry time, earliest first.
     expiries: BTreeSet<(Duration, Offset)>,
     /// Records to deliver again, before any new one.
     returned: BTreeSet<Offset>,
@@ -86,7 +86,7 @@ pub(super) struct PartitionQueue {
     unsettled: Unsettled,
     /// True if there is a dead-letter topic.
     has_dead_letter: bool,
-    /// How often a message is delivered before it goes there; 0 for no limit.
+    /// How many times a message is delivered before it goes to the dead-letter topic; 0 for no limit.
     max_deliveries: u32,
     /// True once the queue has delivery counts, delivery times, key order or dead letters to store.
     has_details: bool,
@@ -119,14 +119,14 @@ impl PartitionQueue {
         first.get().checked_sub(1).and_then(Offset::new)
     }
 
-    /// Returns the position to store. It has no acks above the frontier while messages are set aside: there can be very
-    /// many, and the details have them.
+    /// Returns the position to store. While messages are set aside, it omits the acks above the frontier: there can be
+    /// very many, and the saved details include them.
     pub(super) fn position(&self) -> ConsumerPosition {
         let most = if self.unsettled.aside() > 0 { 0 } else { MAX_ACKED_SAVED };
         ConsumerPosition { frontier: self.frontier(), acked: self.passed.iter().take(most).collect() }
     }
 
-    /// Makes every change a change of the details. For groups whose position is stored nowhere else.
+    /// Makes the queue save its details after every change. Used for groups whose position is stored nowhere else.
     pub(super) fn always_save(&mut self) {
         self.has_details = true;
     }
@@ -142,7 +142,7 @@ impl PartitionQueue {
         self.leases.len().saturating_sub(over)
     }
 
-    /// Returns true if a record is with a consumer.
+    /// Returns true if any record is leased.
     pub(super) fn has_leases(&self) -> bool {
         !self.expiries.is_empty()
     }
@@ -176,7 +176,7 @@ impl PartitionQueue {
         }
         let mut lost = 0;
         while let Some(first) = self.unsettled.first().filter(|first| *first < oldest) {
-            // The others are counted below.
+            // Messages that are not set aside are counted below.
             lost += u64::from(self.unsettled.get(first).is_some_and(|message| message.is_aside));
             self.forget(first);
         }
@@ -194,7 +194,7 @@ impl PartitionQueue {
     }
 
     /// Leases the next available record below `end`. Returned records come before new ones, each in offset order. The
-    /// lease has no end until [`begin`](Self::begin).
+    /// lease has no expiry until [`begin`](Self::begin).
     pub(super) fn take(&mut self, now: Duration, end: Offset, caps: Caps, nonce: u64) -> Option<Offset> {
         self.expire(now);
         if self.leases.len() >= caps.max_in_flight as usize {
@@ -206,7 +206,7 @@ impl PartitionQueue {
         Some(offset)
     }
 
-    /// Leases the next message from `from` on that waits for a consumer. No limit applies, and the lease does not count as a
+    /// Leases the next available message at or after `from`. No limit applies, and the lease does not count as a
     /// delivery if the message is given back with [`undeliver`](Self::undeliver).
     pub(super) fn pick(
         &mut self,
@@ -225,7 +225,7 @@ impl PartitionQueue {
         Some(offset)
     }
 
-    /// Leases an available message. The lease has no end yet.
+    /// Leases an available message. The lease has no expiry yet.
     fn start_reading(&mut self, offset: Offset, nonce: u64, length: Duration) {
         if !self.recalled.remove(&offset) && !self.returned.remove(&offset) {
             self.next = offset.saturating_add(1);
@@ -242,7 +242,7 @@ impl PartitionQueue {
         (offset < end && has_room).then_some(offset)
     }
 
-    /// Returns how often a message was delivered, a running lease left out.
+    /// Returns how many times a message was delivered, not counting a current lease.
     fn deliveries(&self, offset: Offset) -> u32 {
         if self.unsettled.is_empty() {
             return 0;
@@ -250,7 +250,7 @@ impl PartitionQueue {
         self.unsettled.get(offset).map_or(0, |message| message.deliveries)
     }
 
-    /// Starts the time of a lease. Returns how often the record was delivered, this time included.
+    /// Starts the timeout of a lease. Returns how many times the record was delivered, including this time.
     pub(super) fn deliver(
         &mut self,
         offset: Offset,
@@ -261,7 +261,7 @@ impl PartitionQueue {
         self.begin(offset, nonce, now.saturating_add(length))?;
         let lease = self.leases.get_mut(&offset).ok_or(LeaseGone)?;
         lease.length = length;
-        // The first delivery is not worth a file.
+        // A first delivery is not worth a write to disk.
         self.has_changed |= lease.deliveries > 1;
         Ok(lease.deliveries)
     }
@@ -301,7 +301,7 @@ impl PartitionQueue {
         self.begin(offset, nonce, expires)
     }
 
-    /// Gives a record back that no consumer got, to be delivered at once. This does not count as a delivery.
+    /// Returns a record that never reached a consumer, for immediate redelivery. This does not count as a delivery.
     pub(super) fn undeliver(&mut self, offset: Offset, nonce: u64, now: Duration) -> Result<(), LeaseGone> {
         self.end_lease(offset, nonce, now)?;
         self.offer(offset);
@@ -404,7 +404,7 @@ impl PartitionQueue {
         }
     }
 
-    /// Forgets a settled record. The next one of its key can be delivered now.
+    /// Forgets a settled record. The next record with the same key can now be delivered.
     fn forget(&mut self, offset: Offset) {
         if let Some(next) = self.unsettled.remove(offset) {
             self.unsettled.change(next, |message| message.wait = Wait::Nothing);

@@ -1,4 +1,4 @@
-//! Takes waiting messages out of a queue in offset order, whatever its limits. For moving them elsewhere.
+//! Leases waiting messages in offset order, ignoring the queue's limits, so that they can be moved elsewhere.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::{
 const LEASE: Duration = Duration::from_secs(60);
 
 impl State {
-    /// Returns true if a consumer could get the message now, or after those that are `picked`.
+    /// Returns true if a consumer could get the message now, or once the messages in `picked` are settled.
     fn may_go(&mut self, lease: &Receipt, record: &Record, picked: &[Delivery], unix_ms: i64) -> bool {
         let (is_ours, due) = self.read(&record.headers);
         let is_ordered = self.topic.ordered && !record.key.is_empty();
@@ -65,7 +65,7 @@ impl Queues {
         Ok(picked)
     }
 
-    /// Leases up to `most` waiting messages from the offset `next` on, whether they may go or not.
+    /// Leases up to `most` waiting messages from the offset `next` on, without checking whether they may be moved.
     fn lease_waiting(
         &self,
         queue: &TopicQueue,
@@ -90,8 +90,8 @@ impl Queues {
         leased.ok_or(Error::Closed)
     }
 
-    /// Adds the messages that may go to `picked`, and gives the others back. After an error, it gives back all that
-    /// remain.
+    /// Adds the messages that may be moved to `picked`, and gives the others back. After an error, it gives back all
+    /// that remain.
     async fn read_picked(
         &self,
         queue: &TopicQueue,

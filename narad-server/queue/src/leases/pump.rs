@@ -10,7 +10,7 @@ use super::{shared::Shared, signals::Signals};
 /// Runs until the queues are dropped.
 pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
     loop {
-        // This lets other tasks run if there is always something to look at.
+        // Yield now and then, so that constant work does not starve other tasks.
         tokio::task::coop::consume_budget().await;
         let sleep = {
             let Some(shared) = shared.upgrade() else { return };

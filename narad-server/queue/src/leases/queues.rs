@@ -44,7 +44,7 @@ pub struct QueueStats {
     pub lost: u64,
 }
 
-/// A message that keeps its partition from giving out others: too many behind it are acked.
+/// A message that blocks its partition, because too many later messages are already acked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Blocked {
@@ -89,7 +89,7 @@ impl Queues {
         Arc::<Signals>::clone(&self.shared.signals)
     }
 
-    /// Sets what copies messages to dead-letter topics. Without it, such messages stay where they are. Call it once.
+    /// Sets the handler that copies messages to dead-letter topics. Without one, such messages stay. Call it once.
     pub fn set_dead_letters(&self, dead_letters: Arc<dyn DeadLetters>) {
         // A second call changes nothing.
         _ = self.shared.dead_letters.set(dead_letters);
@@ -220,7 +220,7 @@ impl Queues {
     }
 
     /// Returns the highest offset of a partition up to which a named group has settled everything. `None` if that is
-    /// not known before [`load`](Self::load). Does no I/O.
+    /// unknown because [`load`](Self::load) has not run yet. Does no I/O.
     pub fn frontier(
         &self,
         topic: Incarnation,

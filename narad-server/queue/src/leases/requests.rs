@@ -6,7 +6,7 @@ use narad_core::{format::Record, identity::PartitionId, store::TopicSpec};
 
 use super::{Group, Receipt};
 
-/// What the queue needs to know of a topic. Cheap to clone.
+/// The settings of a topic that the queue needs. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct QueueTopic {
     /// The version of the topic's metadata. The queue ignores settings with an older version than its own.
@@ -54,7 +54,7 @@ pub struct Delivery {
     pub record: Record,
     /// Identifies the lease.
     pub receipt: Receipt,
-    /// How often the record was delivered, this time included.
+    /// How often the record was delivered, including this time.
     pub deliveries: u32,
 }
 
@@ -67,7 +67,7 @@ pub enum Settle {
     Extend,
     /// The consumer gives the record back, and it is delivered again.
     Release {
-        /// How long it is not delivered. Zero delivers it at once.
+        /// The delay before redelivery. Zero redelivers it at once.
         after: Duration,
     },
     /// The consumer never got the record. It is delivered again at once, and this delivery does not count.

@@ -27,7 +27,7 @@ pub(super) struct Shared {
     pub(super) signals: Arc<Signals>,
     pub(super) topics: RwLock<Topics>,
     pub(super) closed: watch::Sender<bool>,
-    /// What the store keeps of the partitions that were opened.
+    /// The stored queue state of the partitions that were opened.
     pub(super) details: Mutex<HashMap<(Incarnation, PartitionId), Arc<PartitionDetails>>>,
     pub(super) dead_letters: OnceLock<Arc<dyn DeadLetters>>,
 }
@@ -36,7 +36,7 @@ pub(super) struct Shared {
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     pub(super) by_id: BTreeMap<QueueId, Arc<TopicQueue>>,
-    /// Topics and groups that were deleted. A topic is here as its default group.
+    /// Deleted topics and groups. A topic is represented by its default group.
     pub(super) forgotten: VecDeque<QueueId>,
 }
 
@@ -74,12 +74,12 @@ impl Shared {
         }
     }
 
-    /// The pump's look at a topic that may have new records.
+    /// Called by the pump for a topic that may have new records.
     pub(super) fn look_at_topic(self: &Arc<Self>, topic: Incarnation) {
         self.queues_of(topic).iter().for_each(|queue| self.look_at(queue));
     }
 
-    /// The pump's look at a queue: serves its consumers and opens the partitions they need.
+    /// Called by the pump for one queue: serves its consumers and opens the partitions they need.
     pub(super) fn look_at(self: &Arc<Self>, queue: &Arc<TopicQueue>) {
         if queue.assign(self) {
             self.open_shut(queue, None);
@@ -99,8 +99,8 @@ impl Shared {
         self.topics.read().by_id.get(&id).cloned()
     }
 
-    /// Returns the queue of the topic's group, created on first use, with the given settings. Returns `None` if the topic
-    /// or the group was deleted.
+    /// Returns the queue of the topic's group, created on first use, with the given settings. Returns `None` if the
+    /// topic or the group was deleted.
     pub(super) fn topic(&self, topic: &QueueTopic) -> Option<Arc<TopicQueue>> {
         let id = topic.id();
         if let Some(queue) = self.find(id) {

@@ -1,4 +1,4 @@
-//! Wakes the pump: on commits, and when a queue needs a look at a certain time.
+//! Wakes the pump on commits and when a queue's alarm is due.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -31,7 +31,7 @@ impl Signals {
         self.wake.notify_one();
     }
 
-    /// Schedules a look at a queue at the time `at`.
+    /// Schedules a check of a queue at the time `at`.
     pub(super) fn set_alarm(&self, at: Duration, id: QueueId) {
         self.alarms.lock().insert((at, id));
         self.wake.notify_one();
@@ -52,7 +52,7 @@ impl Signals {
         std::mem::take(&mut *self.ready.lock())
     }
 
-    /// Returns the queues to look at now.
+    /// Returns the queues whose alarms are due.
     pub(super) fn take_due(&self, now: Duration) -> HashSet<QueueId> {
         let (mut due, mut alarms) = (HashSet::new(), self.alarms.lock());
         while let Some(&(at, id)) = alarms.first().filter(|(at, _)| *at <= now) {
@@ -62,7 +62,7 @@ impl Signals {
         due
     }
 
-    /// Returns when to look at a queue next.
+    /// Returns the time of the next alarm.
     pub(super) fn next_alarm(&self) -> Option<Duration> {
         self.alarms.lock().first().map(|&(at, _)| at)
     }

@@ -30,7 +30,7 @@ pub(super) struct TopicQueue {
 pub(super) struct State {
     pub(super) topic: QueueTopic,
     pub(super) cells: Vec<Cell>,
-    /// The partitions that may have leases, waiting messages or dead letters. Only they need a look when time passes.
+    /// The partitions that may have leases, waiting messages or dead letters. Only these are checked as time passes.
     pub(super) watched: Vec<PartitionId>,
     pub(super) waiters: Waiters,
     /// The partition that is next to give out a record.
@@ -52,12 +52,12 @@ pub(super) struct Cell {
     pub(super) log: Option<Log>,
     /// True if the last attempt to open the partition failed. The failure is logged once.
     pub(super) failing: bool,
-    /// The running open, if there is one.
+    /// The running attempt to open it, if there is one.
     pub(super) opening: Option<Opening>,
-    /// What the store keeps of it. `None` until the position is read from disk.
+    /// Its stored queue state. `None` until the position is read from disk.
     pub(super) details: Option<Arc<PartitionDetails>>,
-    /// On an ordered topic, the consumer that reads records now. The others wait: what may be given out next depends on
-    /// the keys of these records.
+    /// On an ordered topic, the consumer that is currently reading records. Other consumers wait, because the keys of
+    /// these records decide what can be delivered next.
     pub(super) reader: Option<Ticket>,
     /// True if the partition is in [`State::watched`].
     is_watched: bool,
@@ -147,7 +147,7 @@ impl TopicQueue {
             if how == Settle::Ack && outcome.is_ok() {
                 state.record(partition, &shared.store);
             }
-            // Also after an error: other leases may have expired.
+            // Do this after an error too: other leases may have expired.
             state.note_details(partition, &shared.store);
             state.arm(self.id, shared, now);
             outcome
@@ -214,7 +214,7 @@ impl State {
         cell.queue.as_mut()
     }
 
-    /// Ends the leases that have expired, and the waits of messages that are due. Returns true if there are dead letters.
+    /// Expires leases and makes due messages available. Returns true if there are dead letters.
     fn end_waits(&mut self, shared: &Shared, now: Duration) -> bool {
         let (unix_ms, mut has_dead, mut changed) = (shared.unix_ms(), false, Vec::new());
         let cells = &mut self.cells;
@@ -356,8 +356,7 @@ impl State {
         store.record_details(&spec, partition, details);
     }
 
-    /// Makes the store keep the leases that end with this process, so that the next one knows how often their records
-    /// were delivered.
+    /// Saves the open leases at shutdown, so that the next process knows how often their records were delivered.
     pub(super) fn keep_leases(&mut self, store: &Store) {
         for partition in self.watched.clone() {
             if self.queue(partition).is_some_and(|queue| queue.has_leases() || queue.take_change()) {
@@ -396,7 +395,7 @@ impl State {
         dead
     }
 
-    /// Settles a message that the dead-letter topic has, or keeps it for the next try.
+    /// Settles a message that was copied to the dead-letter topic, or keeps it for a retry.
     pub(super) fn moved(&mut self, partition: PartitionId, offset: Offset, is_moved: bool, store: &Store) {
         let Some(queue) = self.queue(partition) else { return };
         if is_moved {

@@ -27,13 +27,13 @@ pub(super) struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     next_ticket: Ticket,
-    /// By the partition they wait for; `None` for any.
+    /// One line for each partition; `None` is the line of consumers that accept any partition.
     lines: BTreeMap<Option<PartitionId>, BTreeMap<Ticket, Waiting>>,
     served: HashMap<Ticket, Vec<Receipt>>,
 }
 
 impl Waiters {
-    /// Returns a new last place in line.
+    /// Returns a ticket for the end of the line.
     pub(super) fn ticket(&mut self) -> Ticket {
         self.next_ticket += 1;
         self.next_ticket

@@ -1,10 +1,10 @@
-//! Items of arrays.
+//! Checks the compatibility of keywords for array items.
 
 use serde_json::{Map, Value};
 
 use super::{ANYTHING, Comparison, Outcome, refuse};
 
-/// The parts that describe items: one for each of the first items, and one for the rest.
+/// The subschemas for items: one for each of the first items, and one for the rest.
 struct Items<'a> {
     first: &'a [Value],
     rest: &'a Value,
@@ -102,7 +102,7 @@ impl<'a> Comparison<'a> {
         match had.get(keyword) {
             _ if !wanted.contains_key("contains") => Ok(()),
             Some(before) if keyword != "contains" && before == value => Ok(()),
-            // If `maxContains` limits the count, the part may become neither wider nor narrower.
+            // If `maxContains` limits the count, the subschema may become neither wider nor narrower.
             Some(before) if same_counts && self.is_same(before, value, &mut Default::default()) => Ok(()),
             Some(before) if same_counts && !wanted.contains_key("maxContains") => {
                 self.covers(before, value, here, false)

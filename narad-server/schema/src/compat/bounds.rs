@@ -1,4 +1,4 @@
-//! Limits of numbers, lengths and counts. A new version may relax them.
+//! Checks the compatibility of limits on numbers, lengths and counts. A new version may relax them.
 
 use std::cmp::Ordering;
 
@@ -16,7 +16,7 @@ pub(super) fn bounded(keyword: &str) -> value::Types {
     }
 }
 
-/// Checks that the current version is at least as strict as the new one with `wanted` as its `keyword`. `had` holds the
+/// Checks that the new version's limit `wanted` for `keyword` is no stricter than the current version. `had` holds the
 /// keywords of the current version.
 pub(super) fn check(keyword: &str, wanted: &Value, had: &Map<String, Value>, here: &str) -> Outcome {
     let kept = match wanted {

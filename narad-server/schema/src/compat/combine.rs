@@ -1,4 +1,4 @@
-//! Keywords that combine parts: references, `allOf`, `anyOf`, `oneOf`, `not`, `if`, `then` and `else`.
+//! Checks keywords that combine subschemas: references, `allOf`, `anyOf`, `oneOf`, `not`, `if`, `then` and `else`.
 
 use jsonschema::Draft;
 use serde_json::{Map, Value};
@@ -32,7 +32,7 @@ impl<'a> Comparison<'a> {
             "then" | "else" if !wanted.contains_key("if") => Ok(()),
             "then" | "else" => self.covers(had.get(keyword).unwrap_or(&ANYTHING), value, &here, false),
             "if" if !wanted.contains_key("then") && !wanted.contains_key("else") => Ok(()),
-            // If `if` or `not` takes more, the schema may take less. So they must stay the same.
+            // If `if` or `not` accepts more, the schema may accept less. So they must stay the same.
             _ => match had.get(keyword) {
                 Some(before) if self.is_same(before, value, &mut Default::default()) => Ok(()),
                 _ => refuse(&here, "added or changed"),
@@ -70,7 +70,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Checks that one of the parts takes each document that `old` takes.
+    /// Checks that every document that `old` accepts is accepted by one of the subschemas.
     fn any_of(&mut self, value: &'a Value, old: &'a Value, here: &str, alone: bool) -> Outcome {
         let after = value.as_array().map_or(&[][..], Vec::as_slice);
         let within = |this: &mut Self, before: &'a Value, alone: bool| {
@@ -96,8 +96,8 @@ impl<'a> Comparison<'a> {
         within(self, old, alone)
     }
 
-    /// Returns true if no document can match two of the parts. Either each part has its own types, or all parts require
-    /// a property whose listed values differ in each.
+    /// Returns true if no document can match two of the subschemas. Either each has its own types, or all require a
+    /// property whose listed values differ in each.
     fn exclude_each_other(&self, parts: &'a Value) -> bool {
         let parts = parts.as_array().map_or(&[][..], Vec::as_slice);
         parts

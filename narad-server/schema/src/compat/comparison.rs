@@ -11,12 +11,12 @@ use crate::{
     walk::{ref_stands_alone, resolve},
 };
 
-/// The most comparisons of two parts. Hostile schemas could otherwise keep the broker busy for very long.
+/// The maximum number of subschema comparisons. Hostile schemas could otherwise keep the broker busy for very long.
 const MAX_STEPS: usize = 20_000;
-/// The deepest nesting of parts that is compared.
+/// The maximum nesting depth of the subschemas that are compared.
 const MAX_LEVELS: usize = 400;
 
-/// The new version may refuse a document that the current one takes.
+/// The new version may reject a document that the current one accepts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {reason}", if place.is_empty() { "/" } else { place })]
 pub struct Incompatible {
@@ -32,7 +32,7 @@ pub(super) fn refuse<T>(place: &str, reason: impl Into<String>) -> Result<T, Inc
     Err(Incompatible { place: quoted(place), reason: quoted(&reason.into()) })
 }
 
-/// Checks that `new` takes what `current` takes.
+/// Checks that `new` accepts every document that `current` accepts.
 pub(crate) fn check(current: &Schema, new: &Schema) -> Outcome {
     if current.is_same(new) {
         return Ok(());
@@ -54,7 +54,7 @@ pub(crate) fn check(current: &Schema, new: &Schema) -> Outcome {
     comparison.covers(&current.value, &new.value, "", true)
 }
 
-/// Collects every text in `value`. That includes the names of all properties that it describes.
+/// Collects every string in `value`, including the names of all properties that it describes.
 pub(super) fn mentions<'a>(value: &'a Value, texts: &mut HashSet<&'a str>) {
     match value {
         Value::String(text) => {
@@ -89,21 +89,21 @@ pub(super) struct Comparison<'a> {
     pub(super) old: &'a Value,
     pub(super) new: &'a Value,
     pub(super) draft: Draft,
-    /// Every text in the current version.
+    /// Every string in the current version.
     pub(super) mentioned: HashSet<&'a str>,
     /// True if some part of the current version describes properties without naming them.
     pub(super) has_rules: bool,
     steps: usize,
-    /// The pairs that are being compared, each with whether the comparison is lenient. A pair that comes up again holds
-    /// if everything else does: each round goes deeper into the document, and documents are finite.
+    /// The pairs that are being compared, each with a flag for a lenient comparison. A pair that recurs is assumed to
+    /// be compatible. This is sound because each round goes deeper into the document, and documents are finite.
     under_way: Vec<(*const Value, *const Value, bool)>,
 }
 
 pub(super) static ANYTHING: Value = Value::Bool(true);
 
 impl<'a> Comparison<'a> {
-    /// Checks that `new` takes what `old` takes. `at` is the place of `new`. `alone` is true if nothing but `old`
-    /// describes that place in the current version.
+    /// Checks that `new` accepts every value that `old` accepts. `at` is the location of `new`. `alone` is true if only
+    /// `old` describes that location in the current version.
     pub(super) fn covers(&mut self, old: &'a Value, new: &'a Value, at: &str, alone: bool) -> Outcome {
         self.steps += 1;
         if self.steps > MAX_STEPS || self.under_way.len() > MAX_LEVELS {
@@ -140,7 +140,7 @@ impl<'a> Comparison<'a> {
             return self.takes_each(&values, new, at);
         }
         let Err(refusal) = self.keywords(old, wanted, at, alone) else { return Ok(()) };
-        // The keywords beside each other do not show it. Perhaps one of the parts that make up `old` does.
+        // The keywords of `old` alone do not prove compatibility. One of its subschemas may.
         let Some(map) = old.as_object() else { return Err(refusal) };
         if let Some(Value::String(reference)) = map.get("$ref")
             && let Ok(target) = resolve(self.old, reference)
@@ -213,7 +213,7 @@ impl<'a> Comparison<'a> {
                 "dependencies" | "unevaluatedItems" | "$dynamicRef" | "$recursiveRef" => {
                     return refuse(&here, "beside a change here it cannot be told what this takes");
                 }
-                // Other keywords do not restrict documents, or none that the current version takes.
+                // Other keywords reject no document that the current version accepts.
                 _ => {}
             }
         }
@@ -229,7 +229,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Returns true if both have the same text, and everything that they refer to has too.
+    /// Returns true if `old` and `new` are equal, including everything that they refer to.
     pub(super) fn is_same(&self, old: &'a Value, new: &'a Value, seen: &mut HashSet<&'a str>) -> bool {
         old == new && self.refers_alike(new, seen)
     }

@@ -1,11 +1,11 @@
-//! Properties of objects.
+//! Checks the compatibility of keywords for object properties.
 
 use serde_json::{Map, Value};
 
 use super::{ANYTHING, Comparison, Outcome, escaped, refuse};
 
-/// Beside these keywords, more than one part of a schema may describe the same property or item. A listed value
-/// describes what is in it.
+/// Keywords that let more than one subschema describe the same property or item. A listed value counts as describing
+/// its contents.
 const MORE_THAN_ONE: [&str; 16] = [
     "const",
     "enum",
@@ -25,7 +25,7 @@ const MORE_THAN_ONE: [&str; 16] = [
     "unevaluatedItems",
 ];
 
-/// Returns true if more than one part of `old` may describe the same property or item.
+/// Returns true if more than one subschema of `old` may describe the same property or item.
 pub(super) fn describes_twice(old: &Value) -> bool {
     old.as_object().is_some_and(|map| MORE_THAN_ONE.iter().any(|keyword| map.contains_key(*keyword)))
 }
@@ -155,8 +155,8 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Checks `unevaluatedProperties`. It applies to the properties that nothing else describes, and these must not
-    /// become more.
+    /// Checks `unevaluatedProperties`. It applies to the properties that nothing else describes, and that set must not
+    /// grow.
     fn unevaluated(
         &mut self,
         value: &'a Value,

@@ -1,4 +1,4 @@
-//! Types and listed values.
+//! Checks the compatibility of types and of explicitly listed values.
 
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ const FRACTION: Types = 1 << 6;
 pub(super) const NUMBER: Types = WHOLE | FRACTION;
 const ALL: Types = (1 << 7) - 1;
 
-/// The most listed values that are checked one by one.
+/// The maximum number of listed values that are checked one by one.
 const MAX_VALUES: usize = 1000;
 
 fn named(name: &Value) -> Types {
@@ -56,7 +56,7 @@ fn of(value: &Value) -> Types {
 }
 
 impl<'a> Comparison<'a> {
-    /// Returns the only values that `old` can take, if it lists them.
+    /// Returns the only values that `old` can accept, if it lists them.
     pub(super) fn values_of(&self, old: &'a Value) -> Option<Vec<&'a Value>> {
         let had = self.asserted(old);
         let values: Vec<_> = match (had.get("const"), had.get("enum")) {
@@ -67,7 +67,7 @@ impl<'a> Comparison<'a> {
         (values.len() <= MAX_VALUES).then_some(values)
     }
 
-    /// Returns the only types that `old` can take.
+    /// Returns the only types that `old` can accept.
     fn types_of(&self, old: &'a Value) -> Types {
         let by_name = self.asserted(old).get("type").map_or(ALL, listed);
         let by_value =
@@ -79,7 +79,7 @@ impl<'a> Comparison<'a> {
         self.types_of(old) & types != 0
     }
 
-    /// Checks that `new` takes each of `values`. `new` must hold no reference.
+    /// Checks that `new` accepts each of `values`. `new` must contain no reference.
     pub(super) fn takes_each(&self, values: &[&'a Value], new: &'a Value, at: &str) -> Outcome {
         let Ok(validator) = compile(new, self.draft) else {
             return refuse(at, "cannot be told apart from the rest of the schema");

@@ -32,7 +32,7 @@ impl Bucket {
         self.per_second.get()
     }
 
-    /// Returns how long it takes until there is one unit; zero if there is one.
+    /// Returns the time until one unit is available; zero if one is available now.
     pub(super) fn time_until_available(&self, now: Duration) -> Duration {
         let one_at = self.full_at.load(Ordering::Relaxed).saturating_add(self.time_of(1));
         Duration::from_nanos(one_at.saturating_sub(nanos(now).saturating_add(SECOND)))
@@ -46,7 +46,7 @@ impl Bucket {
         _ = self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken);
     }
 
-    /// Returns how long it takes until `units` are back.
+    /// Returns how long it takes to refill `units`.
     fn time_of(&self, units: u64) -> u64 {
         let time = u128::from(units) * u128::from(SECOND) / u128::from(self.per_second.get());
         u64::try_from(time).unwrap_or(u64::MAX)

@@ -5,9 +5,9 @@ use std::{fmt, sync::Arc, time::Duration};
 /// The topic or user that has the quota.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
-    /// That of a topic.
+    /// A topic's quota.
     Topic(Arc<str>),
-    /// That of a user.
+    /// A user's quota.
     User(Arc<str>),
 }
 
@@ -20,11 +20,11 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A quota is used up. Nothing of the request was done.
+/// A quota is used up. The request had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Exceeded {
-    /// Too much in a second. Retry after `wait`.
+    /// A rate limit was exceeded. Retry after `wait`.
     #[error("{scope}: {limit} is {most}; try again in {} s", whole_seconds(*wait))]
     Rate {
         /// The topic or user that has the quota.
@@ -46,7 +46,7 @@ pub enum Exceeded {
         scope: Scope,
         /// The limit.
         most: u64,
-        /// What is stored.
+        /// The bytes currently stored.
         stored: u64,
     },
     /// The user owns as many topics as it may.

@@ -6,7 +6,7 @@ use dashmap::DashMap;
 
 use crate::Caller;
 
-/// The caller that a request counts for.
+/// The user or address that a request counts against.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Identity {
     /// A user.
@@ -16,7 +16,7 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// Returns the identity of `caller`, who is at `address`.
+    /// Returns the identity of `caller`, which connects from `address`.
     pub fn of(caller: &Caller, address: IpAddr) -> Self {
         caller.name().map_or(Self::Address(address), |name| Self::User(Arc::clone(name)))
     }

@@ -1,4 +1,4 @@
-//! What a topic or a user may pass in a second: bytes and messages.
+//! Rate limits of topics and users, in bytes and messages per second.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,8 +37,8 @@ impl Amount {
 }
 
 impl RateLimits {
-    /// Returns the rates of a topic; `None` if it has no such limits. `before` are those of the same topic before a
-    /// change. Unchanged limits keep their state. New limits start without the debt of the old ones.
+    /// Returns the rate limits of a topic; `None` if it has none. `before` holds the topic's limits before a change.
+    /// Unchanged limits keep their state. New limits start without the debt of the old ones.
     pub fn of_topic(
         name: &Arc<str>,
         settings: &TopicSettings,
@@ -74,7 +74,7 @@ impl RateLimits {
         (of(&self.bytes), of(&self.messages))
     }
 
-    /// Checks that a request may pass now. Takes nothing.
+    /// Checks that a request may pass now, without counting it.
     ///
     /// # Errors
     /// `Rate` if a limit is used up.

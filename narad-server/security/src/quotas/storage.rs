@@ -1,4 +1,4 @@
-//! How much is stored, compared with a limit.
+//! Tracks stored bytes for storage quotas.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -12,7 +12,7 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// The pause after a measurement that the disk did not answer. Producers wait for each measurement.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// What a topic stores, or all topics of a user.
+/// The bytes stored by a topic, or by all topics of a user.
 #[derive(Debug, Default)]
 pub struct StoredBytes {
     bytes: AtomicU64,
@@ -31,7 +31,7 @@ impl StoredBytes {
         *due = now.saturating_add(if measured.is_some() { MAX_AGE } else { PAUSE });
     }
 
-    /// Checks that there is room for `bytes`. Adds nothing.
+    /// Checks that there is room for `bytes`, without counting them.
     ///
     /// # Errors
     /// The stored bytes, if there would be more than `max`.

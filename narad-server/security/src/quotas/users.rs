@@ -1,4 +1,4 @@
-//! What counts against the quotas of users.
+//! Tracks each user's usage against its quotas.
 
 use std::{
     collections::HashMap,
@@ -15,11 +15,11 @@ use parking_lot::RwLock;
 use super::{RateLimits, StoredBytes};
 use crate::Caller;
 
-/// What counts against the quotas of users. Users without limits take no room here.
+/// Each user's usage against its quotas. Users without limits have no entry.
 #[derive(Debug, Default)]
 pub struct UserQuotas {
     rates: DashMap<Arc<str>, UserRates>,
-    /// The users whose topics may store only so much.
+    /// The users that have a storage limit.
     owners: RwLock<HashMap<Arc<str>, Owner>>,
     /// False while `owners` is empty.
     has_owners: AtomicBool,
@@ -34,17 +34,17 @@ pub struct UserRates {
     pub consumed: Arc<RateLimits>,
 }
 
-/// A user whose topics may store only so much.
+/// A user with a storage limit.
 #[derive(Debug, Clone)]
 pub struct Owner {
-    /// The most bytes.
+    /// The limit, in bytes.
     pub most: u64,
-    /// What they store.
+    /// The bytes that the user's topics store.
     pub storage: Arc<StoredBytes>,
 }
 
 impl UserQuotas {
-    /// Returns the rates of the caller, if it has some.
+    /// Returns the caller's rate limits, if any.
     pub fn rates_of(&self, caller: &Caller) -> Option<UserRates> {
         let (name, limits) = caller.limits()?;
         if (limits.max_bytes_per_second, limits.max_messages_per_second) == (0, 0) {

@@ -15,11 +15,12 @@ use tracing::{
     field::{Field, Visit},
 };
 
-/// The least time between two lines from one place.
+/// The minimum time between two lines from one place.
 pub(super) const PERIOD: Duration = Duration::from_secs(60);
 /// The target of the lines that report suppressed messages. They are never suppressed.
 pub(super) const SUMMARY_TARGET: &str = concat!(env!("CARGO_CRATE_NAME"), "::logging");
-/// The most pairs of call site and subject to tell apart. Beyond that, all subjects of a call site share one entry.
+/// The maximum number of tracked pairs of call site and subject. Beyond it, all subjects of a call site share one
+/// entry.
 const MAX_PLACES: usize = 4096;
 /// How many characters of a suppressed message are kept for the report.
 const MAX_MESSAGE_CHARS: usize = 200;

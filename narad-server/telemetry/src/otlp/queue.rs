@@ -10,9 +10,9 @@ use tokio::{
 
 use crate::failures;
 
-/// Most items in the queue.
+/// The maximum number of items in the queue.
 const WAITING: usize = 2048;
-/// Most items in one batch.
+/// The maximum number of items in one batch.
 const BATCH: usize = 512;
 /// How long a batch that is not full waits for more items.
 const LINGER: Duration = Duration::from_secs(1);

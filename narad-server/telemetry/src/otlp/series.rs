@@ -17,7 +17,7 @@ use opentelemetry_proto::tonic::{
     resource::v1::Resource,
 };
 
-/// Most data points in one request. By default, collectors accept four megabytes.
+/// The maximum number of data points in one request. By default, collectors accept four megabytes.
 const POINTS: usize = 2000;
 
 /// Builds metrics requests.

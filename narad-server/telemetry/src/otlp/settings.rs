@@ -50,7 +50,7 @@ pub(crate) struct Target {
     /// Header names and values, which may be secrets.
     pub(super) headers: Vec<(String, String)>,
     pub(super) timeout: Duration,
-    /// A file with the authorities to trust, instead of those of the system.
+    /// A file with the CA certificates to trust instead of the system's.
     pub(super) certificate: Option<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Messages that have to wait: for a time, for an earlier message of their key, or for the dead-letter topic.
 //!
-//! Such a message is set aside, so that the messages behind it go on.
+//! Such a message is set aside, so that it does not block later ones.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ impl PartitionQueue {
         self.unsettled.next_due()
     }
 
-    /// Makes the messages available that have waited until `now_ms`.
+    /// Makes the messages that are due at `now_ms` available.
     pub(in crate::leases) fn recall(&mut self, now_ms: i64) {
         while let Some(offset) = self.unsettled.first_due(now_ms) {
             self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
@@ -32,7 +32,7 @@ impl PartitionQueue {
         }
     }
 
-    /// Gives a record back that is not to be delivered before `until`, in Unix milliseconds.
+    /// Gives a record back and delays it until `until`, in Unix milliseconds.
     pub(in crate::leases) fn postpone(
         &mut self,
         offset: Offset,
@@ -97,7 +97,7 @@ impl PartitionQueue {
         }
     }
 
-    /// Settles a message that the dead-letter topic has now.
+    /// Settles a message that was copied to the dead-letter topic.
     pub(in crate::leases) fn moved(&mut self, offset: Offset) {
         if self.is_dead(offset) {
             self.settle(offset);
@@ -115,8 +115,8 @@ impl PartitionQueue {
         self.unsettled.get(offset).is_some_and(|message| matches!(message.wait, Wait::DeadLetter(_)))
     }
 
-    /// Sets whether there is a dead-letter topic, and after how many deliveries messages go there; 0 for no limit. Applies to
-    /// messages that were delivered before.
+    /// Sets whether there is a dead-letter topic, and after how many deliveries messages go there; 0 for no limit. Also
+    /// applies to messages that were already delivered.
     pub(in crate::leases) fn set_limit(&mut self, has_dead_letter: bool, most: u32) {
         if (self.has_dead_letter, self.max_deliveries) == (has_dead_letter, most) {
             return;
@@ -142,8 +142,8 @@ impl PartitionQueue {
         }
     }
 
-    /// Settles the known messages of an unreadable range that are set aside, and forgets the others. Returns how
-    /// many were set aside.
+    /// Drops the tracked messages of an unreadable range: settles those that are set aside and forgets the others.
+    /// Returns how many were set aside.
     pub(super) fn skip_known(&mut self, range: Range<Offset>) -> u64 {
         let known = self.unsettled.range(range).filter(|(offset, _)| !self.leases.contains_key(offset));
         let known: Vec<_> = known.map(|(offset, message)| (offset, message.is_aside)).collect();
@@ -188,7 +188,7 @@ impl PartitionQueue {
         if is_aside { &mut self.recalled } else { &mut self.returned }.insert(offset);
     }
 
-    /// Sets a record aside until it has waited.
+    /// Sets a record aside until `wait` is over.
     pub(super) fn set_aside(&mut self, offset: Offset, deliveries: u32, wait: Wait) {
         self.unsettled.change(offset, |message| {
             (message.deliveries, message.is_aside, message.wait) = (deliveries, true, wait);

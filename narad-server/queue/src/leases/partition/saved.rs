@@ -1,4 +1,4 @@
-//! The state of a partition's queue as it is stored: what the next process must know of it.
+//! Saves a partition's queue state and restores it after a restart.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +13,7 @@ use super::{
     unsettled::{Message, Wait},
 };
 
-/// The stored state of a queue. Numbers are offsets, except where it says otherwise.
+/// The stored state of a queue. Numbers are offsets unless noted otherwise.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::leases) struct SavedQueue {
@@ -58,8 +58,8 @@ impl SavedQueue {
 }
 
 impl PartitionQueue {
-    /// Returns the state to store, or `None` if the position is enough. With `with_leases`, it has also the messages that
-    /// are leased for the first time: their leases end with the process.
+    /// Returns the state to store, or `None` if the position is enough. With `with_leases`, it also includes messages
+    /// on their first lease, because leases end with the process.
     pub(in crate::leases) fn save(&self, with_leases: bool) -> Option<SavedQueue> {
         if !(self.has_details || with_leases && self.has_leases()) {
             return None;
@@ -93,8 +93,8 @@ impl PartitionQueue {
         Some(saved)
     }
 
-    /// Restores the queue from `saved` and `position`, for a log that holds the offsets from `oldest` to below `end`.
-    /// What either of them has settled is settled.
+    /// Restores the queue from `saved` and `position`, for a log that holds the offsets from `oldest` to below `end`. A
+    /// message is settled if `saved` or `position` says so.
     pub(in crate::leases) fn restore(
         saved: &SavedQueue,
         position: &ConsumerPosition,
@@ -113,7 +113,7 @@ impl PartitionQueue {
                 queue.passed.insert(offset(at)..offset(at + 1));
             }
         }
-        // Messages at or above the end belong to a log that no longer exists. Of settled ones, nothing must be known.
+        // Messages at or above the end belong to a log that no longer exists. Settled messages keep no state.
         let passed = queue.passed.clone();
         let aside: BTreeSet<Offset> = queue.unsettled.iter().map(|(offset, _)| offset).collect();
         let is_open = |at: Offset| at >= queue.base && passed.first_absent(at) == at;

@@ -11,7 +11,7 @@ fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// Restores a queue of which only the position is known.
+/// Restores a queue from its position alone.
 fn recover(position: &ConsumerPosition, oldest: Offset, end: Offset) -> (PartitionQueue, Recovery) {
     PartitionQueue::restore(&SavedQueue::default(), position, oldest, end)
 }

@@ -1,6 +1,6 @@
-//! What is known of unsettled messages beyond their offsets: how often they were delivered, and what they wait for.
+//! Tracks the delivery counts of unsettled messages and what they wait for.
 //!
-//! Only messages that were given back, that wait, or that have an order to keep are here. All others cost nothing.
+//! Only messages that were given back, are waiting, or must stay in key order have an entry. All others cost nothing.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -27,22 +27,22 @@ pub(super) enum Wait {
 /// An unsettled message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Message {
-    /// How many leases of it have ended without an ack.
+    /// How many of its leases ended without an ack.
     pub(super) deliveries: u32,
-    /// True once it has waited. It no longer holds back the messages behind it.
+    /// True once it has been set aside. It then no longer blocks later messages.
     pub(super) is_aside: bool,
     pub(super) wait: Wait,
     /// The hash of its key, on an ordered topic.
     pub(super) key: Option<u64>,
 }
 
-/// The messages, by offset, with an index for each question.
+/// The unsettled messages by offset, with an index for each kind of lookup.
 #[derive(Debug, Default)]
 pub(super) struct Unsettled {
     messages: BTreeMap<Offset, Message>,
     /// Those that wait for a time, earliest first.
     due: BTreeSet<(i64, Offset)>,
-    /// Those that wait for a dead-letter topic. A message is missing while it is being copied.
+    /// Those that wait for a dead-letter topic, except those being copied.
     dead: BTreeSet<Offset>,
     /// The messages of each key. Only the first one can be leased.
     keys: HashMap<u64, BTreeSet<Offset>>,
@@ -81,7 +81,7 @@ impl Unsettled {
         self.waiting
     }
 
-    /// Changes what is known of a message. Forgets the message if that is nothing.
+    /// Changes the state of a message. Removes its entry if there is nothing left to track.
     pub(super) fn change(&mut self, offset: Offset, change: impl FnOnce(&mut Message)) {
         let mut message = self.messages.remove(&offset).unwrap_or_default();
         self.leave_indexes(offset, &message);
@@ -111,7 +111,7 @@ impl Unsettled {
         self.keys.get(&key)?.first().copied()
     }
 
-    /// Forgets a settled message. Returns the next one of its key, if that waited for it.
+    /// Forgets a settled message. Returns the next message with the same key, if it was waiting for this one.
     pub(super) fn remove(&mut self, offset: Offset) -> Option<Offset> {
         let message = self.messages.remove(&offset)?;
         self.leave_indexes(offset, &message);
@@ -125,7 +125,7 @@ impl Unsettled {
         self.get(next).filter(|message| message.wait == Wait::ForKey).map(|_| next)
     }
 
-    /// Returns a message that has waited until `now_ms`.
+    /// Returns a message that is due at `now_ms`.
     pub(super) fn first_due(&self, now_ms: i64) -> Option<Offset> {
         self.due.first().filter(|(at, _)| *at <= now_ms).map(|&(_, offset)| offset)
     }

@@ -1,5 +1,5 @@
-//! Compares random histories of waiting messages with a simple model that keeps one state for each offset. The process
-//! restarts in between.
+//! Property tests: compare random histories of waiting messages, including restarts, with a simple model that keeps one
+//! state for each offset.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ enum Step {
     Bury(bool),
     Pass(u64),
     Grow(u32),
-    /// With true, the process ends in good order.
+    /// Restarts the process; true for a clean shutdown.
     Restart(bool),
     Skip(u32, u32),
     Jump(u32),
@@ -63,7 +63,7 @@ struct Model {
     unsettled: BTreeMap<u32, Known>,
     end: u32,
     oldest: u32,
-    /// Seconds. The other clock has the same value in milliseconds.
+    /// The time in seconds. The wall clock has the same value in milliseconds.
     now: u64,
     most: u32,
     ordered: bool,
@@ -73,7 +73,7 @@ fn at(offset: u32) -> Offset {
     offset.into()
 }
 
-/// Every fifth message has no key, and every fourth a time.
+/// Every fifth message has no key. Every fourth has a delivery time (see `due`).
 fn key(offset: u32) -> Option<u64> {
     (!offset.is_multiple_of(5)).then_some(u64::from(offset % 3))
 }
@@ -241,7 +241,7 @@ impl Model {
         Ok(())
     }
 
-    /// A process that ends in good order keeps everything. Leases end.
+    /// Simulates a restart. A clean shutdown keeps all state except the leases.
     fn restart(&mut self, in_order: bool) -> Result<(), TestCaseError> {
         let saved = self.queue.save(in_order);
         let text = serde_json::to_vec(&saved).unwrap();

@@ -6,7 +6,7 @@ use super::{super::Caps, *};
 
 const NOW: Duration = Duration::from_secs(1);
 const CAPS: Caps = Caps { max_in_flight: 1000, max_acked_ahead: 1000 };
-/// Offsets lie around the log, and now and then as far away as possible.
+/// Generated offsets are near the log's range, and occasionally extreme.
 const END: u64 = 40;
 
 fn offset() -> impl Strategy<Value = u64> {
@@ -37,7 +37,7 @@ fn saved() -> impl Strategy<Value = SavedQueue> {
 }
 
 proptest! {
-    /// A program with a defect may have written anything. What it says must cost no more than messages that come again.
+    /// A buggy program may have saved any state. The worst allowed outcome is that messages are redelivered.
     #[test]
     fn any_saved_state_gives_a_queue_that_works(saved in saved(), frontier in 0..END + 5, oldest in 0..END) {
         let (at, end) = (|value| Offset::new(value).unwrap(), Offset::new(END).unwrap());
