@@ -1,4 +1,4 @@
-# What `promtool test rules` is told of ops/alerts.yml: that the rules fire whose series are not there before.
+# Tests for ops/alerts.yml, run by `promtool test rules`: alerts must fire even if their series did not exist before.
 rule_files: [../ops/alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -22,7 +22,7 @@ from selenium.webdriver.support.ui import Select, WebDriverWait
 URL, ADMIN, PASSWORD = sys.argv[1:]
 SHOTS = os.environ.get("SHOTS")
 DESKTOP, TELEPHONE = (1280, 900), (390, 844)
-# If the page took data for HTML, this would run and be reported as a violation.
+# If the page treated data as HTML, this would run and be reported as a violation.
 HOSTILE = '<img src=x onerror="alert(1)">'
 
 
@@ -130,7 +130,7 @@ def sign_in():
     button("Sign in")
     sees("the password is wrong")
     picture("sign-in")
-    # Chromium reports each 401 as an error. Here they are wanted.
+    # Chromium reports each 401 as an error. Here they are expected.
     unwanted = [problem for problem in problems() if "401" not in problem]
     assert not unwanted, unwanted
     write({"Password": PASSWORD})
@@ -277,7 +277,7 @@ def token():
     assert "secret" not in page()
     button("Users")
     sees("Only admins see the users.")
-    # Chromium reports the 403 as an error. Here it is wanted.
+    # Chromium reports the 403 as an error. Here it is expected.
     unwanted = [problem for problem in problems() if "403" not in problem]
     assert not unwanted, unwanted
 

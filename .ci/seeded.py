@@ -16,7 +16,7 @@ import schemathesis
 
 URL = os.environ["NARAD_URL"]
 CREDENTIALS = base64.b64encode(os.environ["NARAD_USER"].encode()).decode()
-# The user whose password the fuzzer shows: nobody changes that, or nothing else would be reached.
+# The user that the fuzzer logs in as. No request may change it, or all later requests would be refused.
 SELF = os.environ["NARAD_USER"].split(":")[0]
 
 SCHEMA = {"type": "object", "properties": {"id": {"type": "integer"}}, "required": ["id"]}
@@ -32,7 +32,7 @@ USERS = {
     "producer": [{"action": "produce", "patterns": ["*"]}],
     "reader": [{"action": "consume", "patterns": ["plain", "parent*"]}],
 }
-# Receipt handles that were given out, the last ones.
+# The most recent receipt handles.
 RECEIPTS = []
 
 
@@ -42,7 +42,7 @@ def call(method, path, body):
     try:
         urllib.request.urlopen(request, timeout=20).close()
     except urllib.error.HTTPError as error:
-        # There already, or not any more, or somebody has given it a schema.
+        # Client errors are expected: the resource already exists, was deleted, or was given a schema.
         if error.code >= 500:
             raise
 

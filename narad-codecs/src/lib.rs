@@ -22,7 +22,7 @@
 //!
 //! Without a registry, use `Arc::new(Zstd::default())` or `Arc::new(None)`.
 //!
-//! # Which one
+//! # Choosing a codec
 //!
 //! Use `zstd` unless the payloads are already compressed or encrypted. At level 1 it compresses faster than most
 //! disks write. It compresses the records of a frame together, so small messages of one kind compress well. From

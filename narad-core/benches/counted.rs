@@ -1,8 +1,8 @@
 //! The hot paths of a log, one function each, for counting their instructions. Time measurements vary, and counts do
 //! not.
 //!
-//! `bash .ci/instructions` counts them under callgrind and compares the result with the recorded counts; see there. Run
-//! by hand with the name of a job, it runs the job once.
+//! `bash .ci/instructions` counts them under callgrind and compares the result with the recorded counts. Given the name
+//! of a job, this program runs that job once.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! A history that covers the whole write path. Each of its disk calls fails in turn, in every way.
+//! Runs a history that covers the whole write path, and fails each of its disk calls in turn, in every way.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/model.rs"]

@@ -1,4 +1,4 @@
-//! Commits that arrive together: one caller leads, all share the outcome, and no caller is left waiting.
+//! Tests group commit: one caller leads, all share the outcome, and no caller is left waiting.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/threads.rs"]

@@ -1,4 +1,4 @@
-//! The cost of a durable commit, and that a failed one leaves nothing behind.
+//! Tests the cost of a durable commit, and that a failed commit leaves nothing behind.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

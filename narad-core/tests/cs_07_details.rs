@@ -1,4 +1,4 @@
-//! The details of consumers: what a crash can lose, and when there are no files.
+//! Tests the `consumer.details` state files: what a crash can lose, and when the files do not exist.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

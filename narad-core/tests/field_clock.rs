@@ -1,4 +1,4 @@
-//! Time faults from the field: a jump of the wall clock changes no interval, and wrong dates delete only a prefix.
+//! Tests clock faults: a jump of the wall clock changes no interval, and wrong dates delete only a prefix of the log.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod common;

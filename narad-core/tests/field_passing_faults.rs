@@ -1,6 +1,5 @@
-//! Temporary faults from the field: any call can run out of descriptors, and the disk is full for a while. Only one
-//! partition is affected at a time. Nothing is quarantined, deleted or given up, no file is left behind, and the next
-//! try succeeds.
+//! Tests temporary faults: any call can run out of descriptors, and the disk is full for a while. Only one partition is
+//! affected at a time. Nothing is quarantined, deleted or given up, no file is left behind, and the next try succeeds.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

@@ -1,4 +1,4 @@
-//! Process faults from the field, on a real file system: which process may use a data directory.
+//! Tests, on a real file system, which of several processes may use a data directory.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![allow(clippy::disallowed_methods, reason = "these are about real files")]
 

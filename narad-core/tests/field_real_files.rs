@@ -1,4 +1,4 @@
-//! File faults from the field, on a real file system: modes, links, FIFOs, foreign entries.
+//! Tests unexpected files on a real file system: modes, links, FIFOs, foreign entries.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![allow(clippy::disallowed_methods, reason = "these are about real files")]
 

@@ -1,5 +1,5 @@
-//! State file faults from the field: zero-filled, of a wrong length, with extra bytes, unreadable, or replaced by
-//! something else. The log opens, no record is hidden, no position skips forward, and the fault is logged and counted.
+//! Tests faulty state files: zero-filled, of a wrong length, with extra bytes, unreadable, or replaced by something
+//! else. The log opens, no record is hidden, no position skips forward, and the fault is logged and counted.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

@@ -1,5 +1,5 @@
-//! Topic faults from the field: a topic that cannot be opened, or contains an entry that cannot be removed, blocks
-//! neither its name, nor its delete, nor the start, nor another topic.
+//! Tests topics that cannot be opened, or that contain an entry that cannot be removed. Such a topic must not block its
+//! name, its deletion, the startup or another topic.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

@@ -1,4 +1,4 @@
-//! Steps between the syncs whose need shows only after a rare fault: the state that a log drops, keeps or reads again.
+//! Tests steps between syncs that matter only after a rare fault: which state a log drops, keeps or reads again.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

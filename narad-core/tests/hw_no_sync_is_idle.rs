@@ -1,5 +1,5 @@
-//! Each sync and truncate of a log in turn reports success and does nothing. After a power loss, something is then
-//! missing, or something that was cut is back.
+//! Proves that every sync and truncate of a log is needed. Each in turn reports success and does nothing. A power loss
+//! must then lose data or bring truncated data back.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/needed.rs"]

@@ -1,4 +1,4 @@
-//! Directories without a topic: they are checked again, listed, reclaimed and taken back only when the caller says so.
+//! Tests directories that belong to no topic: they are rechecked, listed, reclaimed and adopted only on request.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

@@ -1,4 +1,4 @@
-//! The engine's counters, and that those of a topic are removed with it.
+//! Tests the engine's counters, and that a topic's counters are removed with the topic.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::sync::Arc;

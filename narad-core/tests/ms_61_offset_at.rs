@@ -1,4 +1,4 @@
-//! MS-61: the search for the first record since a time.
+//! MS-61: finding the first record at or after a given time.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

@@ -1,4 +1,4 @@
-//! A failed fsync poisons its own log until it is scanned again, and no other.
+//! A failed fsync poisons its log until the log is scanned again. Other logs are not affected.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

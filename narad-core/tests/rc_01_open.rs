@@ -1,4 +1,4 @@
-//! RC-01: an open reads only the active segment. If a read fails, the open fails and leaves every byte.
+//! RC-01: an open reads only the active segment. If a read fails, the open fails and changes no file.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod common;

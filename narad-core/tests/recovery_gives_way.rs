@@ -1,5 +1,5 @@
-//! During a commit, a recovery reads in small steps, so that the commit's fsync does not wait for all of it. Otherwise
-//! it reads as much as possible at a time.
+//! Tests that recovery reads in small steps while a commit runs, so that the commit's fsync does not wait for all of
+//! it. Otherwise recovery reads as much as possible at a time.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod common;

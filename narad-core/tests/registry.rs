@@ -1,4 +1,4 @@
-//! The plugins that the registry builds, and the errors for those that it refuses. Each error names the cause.
+//! Tests which plugins the registry builds and which it refuses. Each error names the cause.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

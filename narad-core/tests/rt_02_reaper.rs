@@ -1,4 +1,4 @@
-//! The reaper is watched: a hung one is replaced, and its replacement skips the log on which it hangs.
+//! Tests that a hung retention reaper is replaced, and that its replacement skips the log that caused the hang.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

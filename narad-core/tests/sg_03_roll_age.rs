@@ -1,4 +1,4 @@
-//! A segment whose oldest record is old is sealed before the next write.
+//! A segment whose oldest record has reached the roll age is sealed before the next write.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

@@ -1,4 +1,5 @@
-//! When a segment is full, when its successor is created, and the state after a failure in between.
+//! Tests segment rolls: when a segment is full, when its successor is created, and the state after a failure in
+//! between.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

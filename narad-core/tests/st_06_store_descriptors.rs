@@ -1,5 +1,5 @@
-//! File descriptors of a store: idle logs close them, and every log closes unneeded ones at once when an open finds
-//! none.
+//! Tests a store's use of file descriptors. Idle logs close theirs. If an open runs out of descriptors, every log
+//! immediately closes those it does not need.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

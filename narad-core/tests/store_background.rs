@@ -1,4 +1,4 @@
-//! The store's background threads: they do the work of a tick, and end with the store.
+//! Tests that the store's background threads do its periodic work and stop with the store.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod store_support;

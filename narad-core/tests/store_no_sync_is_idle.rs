@@ -1,5 +1,5 @@
-//! Each sync and truncate of the store in turn reports success and does nothing. After a power loss, a topic, its
-//! marker or a position is then gone.
+//! Proves that every sync and truncate of the store is needed. Each in turn reports success and does nothing. A power
+//! loss must then lose a topic, its marker or a position.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/needed.rs"]

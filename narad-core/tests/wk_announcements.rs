@@ -1,4 +1,4 @@
-//! Announcements: when they happen, who receives them, what they cost, and what they must not affect.
+//! Tests wake notifications: when they happen, who receives them, what they cost, and what they must not affect.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/threads.rs"]

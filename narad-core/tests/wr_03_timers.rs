@@ -1,4 +1,4 @@
-//! A timer exists only while there is work to do.
+//! Tests that a log schedules a timer only while it has work to do.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 #[path = "common/write_path.rs"]

@@ -7,8 +7,8 @@ use narad_core::plugin::{RetentionDecision, RetentionPolicy, RetentionView};
 /// Expires the oldest segments, as long as their last write is older than the retention.
 ///
 /// The engine also starts a new segment when the oldest record of the current one reaches that age. So a record lives
-/// at most twice the retention, and until the next sweep. Ages come from the wall clock. A last write in the future
-/// counts as now, and a clock that steps back expires nothing.
+/// at most twice the retention, plus the time until the next sweep. Ages come from the wall clock. A last write in the
+/// future counts as now, and a clock that steps back expires nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Age {
     retention: Duration,

@@ -37,7 +37,7 @@ impl RetentionPolicy for Any {
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         let decisions = decisions(&self.0, view);
-        // Of equal decisions the first one counts, for its reason.
+        // On a tie, the first policy supplies the reason.
         let most = decisions.reduce(|most, next| if next.expire > most.expire { next } else { most });
         most.filter(|most| most.expire > 0).unwrap_or(RetentionDecision::KEEP)
     }

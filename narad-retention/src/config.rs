@@ -1,4 +1,4 @@
-//! The configurations of the policies, and their names there.
+//! The configuration types of the retention policies, and their registration.
 
 use std::{sync::Arc, time::Duration};
 

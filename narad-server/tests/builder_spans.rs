@@ -1,4 +1,4 @@
-//! Request spans as a collector receives them: spans of custom routes carry their route, like those of the broker's.
+//! Tests that the spans of custom routes reach a collector with their route, like those of built-in routes.
 #![cfg(feature = "otlp")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 

@@ -1,5 +1,5 @@
 //! The built binary with thousands of consumers that wait on an idle topic. They use no CPU time, one message wakes one
-//! of them, and others go on.
+//! of them, and other clients are still served.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![cfg(target_os = "linux")]
 

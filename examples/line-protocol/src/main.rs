@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         data_dir: Some(data_dir),
         ..config::Overrides::default()
     };
-    // Without variables of the environment. The second value would name those that are no settings.
+    // Ignore environment variables. The second value would list the variables that match no setting.
     let (config, _) = config::load(&overrides, [])?;
     let lines = Lines { addr: Address::loopback(0) };
     let server = Builder::new()?.front_end(lines).start(config).await?;

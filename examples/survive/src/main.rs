@@ -24,7 +24,7 @@ use std::{
 use reqwest::{Client, StatusCode};
 use tokio::time::sleep;
 
-/// The settings of the brokers and their clients. They get no other variables.
+/// The environment of the brokers and their clients. They inherit no other variables.
 type Variables = BTreeMap<String, String>;
 
 const PRODUCERS: u64 = 16;
@@ -87,7 +87,7 @@ async fn survive(dir: &Path) -> Result<(), Box<dyn Error>> {
     if accepted.is_empty() || missing > 0 { Err("the bucket did not help".into()) } else { Ok(()) }
 }
 
-/// Creates a command of `narad`.
+/// Builds a `narad` command.
 fn narad(arguments: &str, variables: &Variables) -> std::io::Result<Command> {
     let mut command = Command::new(env::current_exe()?);
     command.args(arguments.split(' ')).env_clear().envs(variables);
@@ -121,7 +121,7 @@ impl Broker {
     }
 }
 
-/// Produces different numbers until the broker is gone. Returns those that it accepted.
+/// Produces distinct numbers until the broker is gone. Returns the accepted ones.
 async fn produce(client: Client, url: String, first: u64) -> Vec<u64> {
     let mut accepted = Vec::new();
     for number in (first..).step_by(PRODUCERS as usize) {

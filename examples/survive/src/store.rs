@@ -1,4 +1,4 @@
-//! An object store in memory. It stands in for a real one, and knows only the requests of S3 that a broker sends.
+//! An in-memory stand-in for an object store. It supports only the S3 requests that a broker sends.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 
 type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
-/// Starts a store. Returns the variables with which a broker finds it.
+/// Starts a store. Returns the environment variables that point a broker to it.
 pub(crate) async fn start() -> io::Result<BTreeMap<String, String>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
@@ -25,7 +25,7 @@ pub(crate) async fn start() -> io::Result<BTreeMap<String, String>> {
         ("AWS_ENDPOINT_URL", &*url),
         ("AWS_ACCESS_KEY_ID", "any"),
         ("AWS_SECRET_ACCESS_KEY", "any"),
-        // Otherwise, objects are deleted with a request that this store does not know.
+        // Otherwise, the broker uses bulk deletes, which this store does not support.
         ("AWS_DISABLE_BULK_DELETE", "true"),
     ];
     Ok(variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into())

@@ -1,4 +1,4 @@
-//! `consumer.ahead`, `consumer.offset` and `hwm`.
+//! Fuzzes the formats of the state files `consumer.ahead`, `consumer.offset` and `hwm`.
 
 use bolero::check;
 use narad_core::format::{

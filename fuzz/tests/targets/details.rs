@@ -1,4 +1,4 @@
-//! `consumer.details-0` and `consumer.details-1`.
+//! Fuzzes the format of the state files `consumer.details-0` and `consumer.details-1`.
 
 use bolero::check;
 use narad_core::format::DetailsRecord;

@@ -1,4 +1,4 @@
-//! The frame header, and the codec number before an extended payload.
+//! Fuzzes the frame header, and the codec number before an extended payload.
 
 use bolero::check;
 use narad_core::format::{

@@ -1,4 +1,4 @@
-//! Small inputs found by a target, and the required results.
+//! Regression tests: small inputs that a fuzz target found, with their expected results.
 
 use narad_core::format::{AheadRecord, FrameHeader, Offset};
 use narad_fuzz::{

@@ -1,5 +1,5 @@
-//! `Log::open` on a directory of arbitrary bytes (RC-07, RC-08, RC-09, FM-06). It ends, takes limited memory, agrees
-//! with an independent scanner and is idempotent, and the log works afterwards.
+//! Fuzzes `Log::open` on a directory of arbitrary bytes (RC-07, RC-08, RC-09, FM-06). The open must terminate, use
+//! bounded memory, agree with an independent scanner and be idempotent. The log must work afterwards.
 
 use bolero::{check, produce};
 use narad_core::{

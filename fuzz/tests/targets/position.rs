@@ -1,5 +1,5 @@
-//! The position that a store recovers for a partition's consumers from arbitrary state files. Nothing is settled unless
-//! a file says so, and nothing beyond the log is. A new position replaces it.
+//! Fuzzes the recovery of a partition's consumer position from arbitrary state files. An offset is settled only if a
+//! file says so and it is within the log. Saving a new position replaces the recovered one.
 
 use std::{path::Path, time::Duration};
 

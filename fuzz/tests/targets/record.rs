@@ -1,4 +1,4 @@
-//! The records of a frame, and the envelope of each.
+//! Fuzzes the records of a frame, and the envelope of each.
 
 use bolero::check;
 use bytes::Bytes;

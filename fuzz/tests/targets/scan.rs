@@ -1,5 +1,5 @@
-//! The walk through one segment, through the inspection. It reports everything once and in order, and reports only
-//! records that are in a frame of the file.
+//! Fuzzes the scan of one segment through the inspection API. The scan must report everything once and in order, and
+//! only records that are in a frame of the file.
 
 use std::{ops::ControlFlow, path::Path};
 

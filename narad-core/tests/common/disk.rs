@@ -1,4 +1,4 @@
-//! A partition on the simulated disk, built frame by frame, and checks of its reads.
+//! Test helpers that build a partition frame by frame on the simulated disk and check its reads.
 #![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
 
 use std::{collections::BTreeMap, ops::Range, path::PathBuf, sync::Arc};

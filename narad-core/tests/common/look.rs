@@ -1,4 +1,4 @@
-//! What readers of a log see, and the rules that always hold for it.
+//! Test helpers that capture what readers of a log see and check its invariants.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A damaged segment, and what cannot be decided from its bytes.
+//! A test case: a damaged segment, and the ambiguities that its bytes cannot resolve.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Random segments, and random damage to them.
+//! Generates random segments, and random damage to them.
 
 use std::ops::Range;
 

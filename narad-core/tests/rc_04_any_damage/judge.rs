@@ -1,4 +1,4 @@
-//! Judges what the engine makes of a damaged segment, from docs/format.md alone.
+//! The test oracle: checks how the engine handles a damaged segment, based on docs/format.md alone.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 

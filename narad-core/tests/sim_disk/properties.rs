@@ -1,4 +1,4 @@
-//! Properties that hold for any calls and any seed.
+//! Properties of the simulated disk that hold for any calls and any seed.
 
 use std::collections::BTreeSet;
 

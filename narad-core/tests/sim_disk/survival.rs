@@ -1,4 +1,4 @@
-//! The names, lengths and bytes that survive a power loss.
+//! Tests which names, lengths and bytes survive a power loss on the simulated disk.
 
 use std::{collections::BTreeSet, io};
 

@@ -1,4 +1,4 @@
-//! The files of a backup: complete and durable once there is a manifest, whatever fails before.
+//! Tests that the files of a backup are complete and durable once its manifest exists, whatever failed before.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{

@@ -1,4 +1,4 @@
-//! Backups as clients ask for them: who may, one at a time, and a target that hangs.
+//! Tests backup requests: permissions, the limit of one backup at a time, and a target that hangs.
 
 use std::{path::Path, sync::Arc, time::Duration};
 

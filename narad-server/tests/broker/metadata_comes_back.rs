@@ -1,4 +1,5 @@
-//! A broker whose metadata fail: the answers to clients, the report of `/readyz`, and that no message is lost.
+//! Tests a broker whose metastore fails: the responses to clients, the report of `/readyz`, and that no message is
+//! lost.
 
 use std::{net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 

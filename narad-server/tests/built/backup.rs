@@ -1,4 +1,4 @@
-//! Backups of the built binary under load, and what comes back.
+//! Backs up the built binary under load, and checks what a restore returns.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! SH-03, SH-08: topics that a bucket does not keep, beside others that it keeps.
+//! SH-03, SH-08: local topics, which stay out of the bucket, alongside topics that are stored in it.
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The built binary under a service manager such as systemd: what it reports, and when the watchdog hears nothing more.
+//! The built binary under a service manager such as systemd: what it reports, and when it stops notifying the watchdog.
 
 use std::{
     env, io::ErrorKind, io::Write, net::TcpStream, os::unix::net::UnixDatagram, path::Path, process::Command,

@@ -1,5 +1,5 @@
-//! The built binary with certificates: the command over HTTPS, clients that speak no TLS or show no certificate, and
-//! new files.
+//! Tests TLS with the built binary: the command over HTTPS, clients without TLS or without a certificate, and replaced
+//! certificate files.
 
 use std::{
     fs,

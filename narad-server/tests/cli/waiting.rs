@@ -1,4 +1,4 @@
-//! `narad pub` and `narad sub` say why they wait, and do not wait in vain.
+//! Tests that `narad pub` and `narad sub` say why they wait, and give up when waiting cannot help.
 
 use std::{net::TcpListener, time::Duration};
 

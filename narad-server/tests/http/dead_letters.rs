@@ -1,4 +1,4 @@
-//! MS-30 to MS-35: dead-letter topics, and the way back.
+//! MS-30 to MS-35: dead-letter topics, and moving messages back from them.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Answers of the HTTP layer itself: unknown routes, limits, timeouts, and browsers.
+//! Tests responses that come from the HTTP layer itself: unknown routes, limits, timeouts, and browser requests.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! MS-70: requests that are sent again.
+//! MS-70: idempotency of repeated requests.
 
 use futures_util::future::join_all;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! A foreign file or directory is in place of a topic's directory. A delete moves it away, and the name works again.
+//! Tests a foreign file or directory in place of a topic's directory. A delete moves it away and frees the name.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! API tokens: what they open, what they do not, and when they end.
+//! Tests API tokens: what they allow, what they do not, and when they stop being valid.
 
 use std::time::Duration;
 

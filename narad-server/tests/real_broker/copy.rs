@@ -1,4 +1,4 @@
-//! Copies of data directories.
+//! Test helpers that copy data directories.
 
 use std::{fs, path::Path};
 

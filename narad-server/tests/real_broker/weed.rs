@@ -1,4 +1,4 @@
-//! A real object store: SeaweedFS, if the program `weed` is there.
+//! Starts a real object store for tests: SeaweedFS, if the program `weed` is installed.
 
 use std::{
     net::TcpListener,

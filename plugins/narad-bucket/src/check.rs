@@ -1,4 +1,4 @@
-//! Checks that a store keeps the conditions on which the log relies.
+//! Checks that an object store supports the conditional writes that the log relies on.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use tokio::time::timeout;
 
 use crate::{names::Names, store};
 
-/// Creates of one name that are sent at the same time.
+/// The number of concurrent attempts to create the same object.
 const RACERS: usize = 8;
-/// How long they may take.
+/// The timeout for each of the concurrent attempts.
 const RACE: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -19,18 +19,18 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unfit {
-    /// It lets two writers create one object, so two owners could overwrite each other's entries.
+    /// The store lets two writers create the same object, so two owners could overwrite each other's entries.
     #[error("the store ignores `If-None-Match: *`: it let {winners} writers create one object")]
     Create {
         /// How many writers were told that they created it.
         winners: usize,
     },
-    /// It did not answer, or refused a request.
+    /// The store did not answer, or refused a request.
     #[error("the bucket cannot be checked: {0}")]
     Unavailable(#[from] Error),
 }
 
-/// Does what [`check_conditions`] does, but only if no log was begun below `prefix` before. Some stores take seconds for it.
+/// Runs [`check_conditions`], but only if there is no log below `prefix` yet. The check takes seconds on some stores.
 ///
 /// # Errors
 /// As [`check_conditions`].
@@ -44,7 +44,7 @@ pub async fn check_new_bucket(store: &dyn ObjectStore, prefix: &Path) -> Result<
 /// Checks that a store creates an object only if there is none of that name. Writes a few small objects below `prefix` and deletes them.
 ///
 /// # Errors
-/// It does not, or it did not answer.
+/// The store ignores the condition, or did not answer.
 pub async fn check_conditions(store: &dyn ObjectStore, prefix: &Path) -> Result<(), Unfit> {
     let token =
         getrandom::u64().map_err(|error| Error::Generic { store: "random numbers", source: error.into() })?;
@@ -71,7 +71,7 @@ async fn check(store: &dyn ObjectStore, [one, race]: &[Path; 2]) -> Result<(), U
     }
     let racers = join_all((0..RACERS).map(|racer| timeout(RACE, put(race, racer, PutMode::Create)))).await;
     let mut winners = 0;
-    // A store that lets them wait for each other keeps the condition.
+    // Ignore timeouts: a store that makes the writers wait for each other still honours the condition.
     for racer in racers.into_iter().flatten() {
         winners += usize::from(was_done(racer.map(drop))?);
     }

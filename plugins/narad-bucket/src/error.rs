@@ -1,10 +1,10 @@
-//! Errors.
+//! The error type of the shared log and of `BucketDisk`.
 
 use std::path::PathBuf;
 
 use crate::Position;
 
-/// Why the log cannot do something.
+/// Why an operation on the log failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -15,15 +15,15 @@ use tokio::{runtime::Handle, time::Instant};
 
 use crate::store;
 
-/// The most bytes in an object. The rest of a file is in further ones.
+/// The maximum size of an object. Larger files are split over several objects.
 const PART: usize = 8 << 20;
-/// How long a request is repeated before it fails.
+/// How long a request is retried before it fails.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// A folder of an object store in which each file is written once, from its beginning to its end. For backups.
+/// A folder in an object store, used for backups. Each file is written once, sequentially.
 ///
-/// A file of up to 8 MiB is an object of its name. The next 8 MiB of a larger one are in `NAME.part-1`, and so on. A
-/// directory needs no object, so creating one does nothing. A file survives once `sync_data` has returned.
+/// A file of up to 8 MiB is one object with the file's name. The next 8 MiB of a larger file are in `NAME.part-1`, and
+/// so on. A directory needs no object, so creating one does nothing. A file is durable once `sync_data` has returned.
 ///
 /// ```
 /// use std::{path::Path, sync::Arc};
@@ -256,7 +256,7 @@ impl File for NewFile {
     }
 }
 
-/// A file that was written before.
+/// An existing file, open for reading.
 #[derive(Debug)]
 struct StoredFile {
     folder: BackupFolder,

@@ -1,5 +1,5 @@
-//! Keeps a directory in an object store such as S3: see [`BucketDisk`]. [`BucketSnapshot`] only reads it. Below them is
-//! [`SharedLog`], an ordered log which one process at a time can write.
+//! Keeps a directory in an object store such as S3: see [`BucketDisk`]. [`BucketSnapshot`] gives read-only access. Both
+//! are built on [`SharedLog`], an ordered log that one process at a time can write.
 //!
 //! An entry that was appended survives the loss of the machine. Another process can take the log over at any time. It
 //! then gets every entry, and the old process cannot append any more, however long it was paused and whatever its clock

@@ -1,4 +1,4 @@
-//! The log of the process that owns it.
+//! `SharedLog`: the owner's side of the log. It appends entries, sends heartbeats and trims old entries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,12 +16,12 @@ use crate::{
     take_over::{self, Entries},
 };
 
-/// The last heartbeat of a session that was ended.
+/// The content of the final heartbeat of a session that ended cleanly.
 pub(crate) const ENDED: &str = "ended";
-/// How often an owner looks for a newer one. A busy owner could take each slot before the fence gets there, so it must also
-/// stop by itself.
+/// How often an owner checks for a newer session. A busy owner could take each slot before the fence gets there, so it
+/// must also stop by itself.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an append waits for that at most. The next one looks again.
+/// How long an append waits for the check for a newer session. After a timeout, the next append checks again.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The options of a [`SharedLog`].
@@ -37,8 +37,8 @@ pub struct Options {
     /// wait for the bucket. Their changes get there in order, within a second. Wait for
     /// [`settled`](narad_core::disk::Replica::settled) before you promise anything that depends on them.
     pub lazy_sync: fn(&str) -> bool,
-    /// For a [`BucketDisk`](crate::BucketDisk): the least time between two writes of changes. A longer interval saves requests,
-    /// but syncs wait longer.
+    /// For a [`BucketDisk`](crate::BucketDisk): the minimum time between two writes of changes. A longer interval saves
+    /// requests, but syncs wait longer.
     pub write_interval: Duration,
     /// For a [`BucketDisk`](crate::BucketDisk): when the local files take more than this, in bytes, local copies of old
     /// segments are removed after the next checkpoint.
@@ -46,7 +46,7 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// No name, 10 seconds, every sync waits, no pause between writes, and 10 GiB stay here.
+    /// No owner name, a 10 second timeout, no lazy syncs, no pause between writes, and 10 GiB of local copies.
     fn default() -> Self {
         Self {
             owner: String::new(),
@@ -79,7 +79,7 @@ pub(crate) struct Writer {
     unconfirmed: Option<Bytes>,
     /// The first entry that is still needed.
     needed: Position,
-    /// When a newer owner was last looked for.
+    /// The time of the last check for a newer owner.
     looked_at: Instant,
     is_replaced: bool,
 }
@@ -96,14 +96,12 @@ impl Writer {
 }
 
 impl SharedLog {
-    /// Takes the log below `prefix` over from its owner, if it has one, or begins it. Also returns the entries that are
-    /// still needed. Read everything else that belongs to them after this call, because the old owner could change it
-    /// before.
+    /// Takes over the log below `prefix` from its owner, or creates it. Also returns the entries that are still needed.
+    /// Read any related objects only after this call, because the old owner can change them until then.
     ///
     /// # Errors
-    /// `Replaced` if another process took over at the same time, `Unavailable`, and `Damaged` if an entry is missing. The
-    /// old owner may have to stop in spite of an error, so call it again until it succeeds, or another process owns the
-    /// log.
+    /// `Replaced` if another process took over at the same time, `Unavailable`, and `Damaged` if an entry is missing.
+    /// Even a failed call may stop the old owner, so retry until it succeeds or another process owns the log.
     pub async fn take_over(
         store: Arc<dyn ObjectStore>,
         prefix: &Path,
@@ -156,8 +154,8 @@ impl SharedLog {
         }
     }
 
-    /// Shows other processes that this one lives. Call it at least every third of the time that they wait: see
-    /// [`wait_for_turn`](crate::wait_for_turn).
+    /// Writes a heartbeat, which tells other processes that this one is alive. Call it at least three times within the
+    /// `silence` that they pass to [`wait_for_turn`](crate::wait_for_turn).
     ///
     /// # Errors
     /// `Unavailable`.

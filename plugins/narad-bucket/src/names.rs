@@ -1,4 +1,4 @@
-//! The names of objects.
+//! Builds and parses the names of the objects in a bucket.
 
 use std::fmt;
 
@@ -37,12 +37,12 @@ impl Names {
         self.sessions().join(digits(session))
     }
 
-    /// The object that the owner of a session rewrites while it lives.
+    /// The heartbeat object, which the owner of a session rewrites while it is alive.
     pub(crate) fn heartbeat(&self, session: u64) -> Path {
         self.0.clone().join("alive").join(digits(session))
     }
 
-    /// The object that each process rewrites which waits for its turn.
+    /// The object that standby processes rewrite while they wait.
     pub(crate) fn waiting(&self) -> Path {
         self.0.clone().join("alive").join("waiting")
     }
@@ -70,7 +70,7 @@ impl Names {
         position(location, &self.checkpoints())
     }
 
-    /// The folder of all objects with content of files.
+    /// The folder of all data objects.
     pub(crate) fn all_data(&self) -> Path {
         self.0.clone().join("data")
     }

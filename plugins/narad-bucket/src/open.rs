@@ -71,13 +71,13 @@ pub fn open(url: &str) -> Result<(Arc<dyn ObjectStore>, Path), Error> {
     Ok((store, prefix))
 }
 
-/// This crate repeats requests itself, because only it knows what a lost answer means.
+/// Disables the client's retries. This crate retries by itself, because only it knows what a lost answer means.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
-/// Makes HTTP clients with the certificates of the system. The client that object_store comes with needs a second library for
-/// cryptography, or a setting for the whole process.
+/// Builds HTTP clients that trust the system's certificates. The default client of object_store needs a second
+/// cryptography library, or a process-wide setting.
 #[derive(Debug)]
 struct Connector;
 

@@ -1,4 +1,4 @@
-//! Waits until a log has no living owner.
+//! Standby: waits until the owner of a log has stopped or died.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Error, log::ENDED, names::Names, store};
 
-/// How often to look.
+/// How often to check the owner's heartbeat.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// If the store takes longer to answer, the owner may have the same trouble.
 const SLOW: Duration = Duration::from_secs(1);
@@ -20,12 +20,12 @@ struct Seen {
     heartbeat: Option<Bytes>,
 }
 
-/// Waits until the log below `prefix` has no owner, or until that was silent for `silence`: see
-/// [`SharedLog::beat`](crate::SharedLog::beat). Returns at once if the owner's name is
-/// `owner`: it was this process, before it was started again.
+/// Waits until the log below `prefix` has no owner, or its owner has sent no heartbeat for `silence`: see
+/// [`SharedLog::beat`](crate::SharedLog::beat). Returns at once if the owner's name is `owner`, which means that this
+/// process was restarted.
 ///
-/// `on_wait` gets the name of each owner that is waited for. The silence counts only while this process can write to the store, in
-/// less than a second: otherwise the owner may have the same trouble.
+/// `on_wait` is called with the name of each owner that this call waits for. Silence counts only while this process can
+/// write to the store in less than a second. Otherwise the owner may have the same trouble.
 pub async fn wait_for_turn(
     store: &dyn ObjectStore,
     prefix: &Path,

@@ -1,4 +1,4 @@
-//! Calls to the store, repeated until they have an answer.
+//! Requests to the object store, with timeouts and retries.
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
@@ -9,9 +9,9 @@ use object_store::{
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// A request without an answer for so long is sent again. The first one may still have an effect.
+/// The timeout after which a request is sent again. The first attempt may still take effect.
 const ATTEMPT: Duration = Duration::from_secs(5);
-/// Bytes per millisecond that a slow network carries.
+/// The assumed throughput of a slow network, in bytes per millisecond.
 const SLOW_NETWORK: u64 = 1000;
 /// The pause before the second attempt. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -22,7 +22,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) enum Created {
     /// The given content.
     Ours,
-    /// This one, which was there before.
+    /// Different content that was already there.
     Other(Bytes),
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn create(
         let sent = timeout(time_for(content.len()), store.put_opts(path, content.clone().into(), options));
         match sent.await.unwrap_or_else(|_| Err(late())) {
             Ok(_) => Ok(Created::Ours),
-            // Either the name is taken, perhaps by an earlier attempt; or two requests met, and none of them counts.
+            // Either the name is taken, perhaps by an earlier attempt, or two requests conflicted and both failed.
             Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
                 match read_once(store, path).await? {
                     Some(found) if found == *content => Ok(Created::Ours),
@@ -169,7 +169,7 @@ pub(crate) async fn answer<T>(request: impl Future<Output = Result<T, Error>>) -
     timeout(ATTEMPT, request).await.unwrap_or_else(|_| Err(late()))
 }
 
-/// Returns how long a request with so many bytes may take.
+/// Returns the timeout for a request of this size.
 fn time_for(bytes: usize) -> Duration {
     ATTEMPT + Duration::from_millis(bytes as u64 / SLOW_NETWORK)
 }

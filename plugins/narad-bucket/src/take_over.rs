@@ -14,7 +14,7 @@ use crate::{
     store::{self, Created},
 };
 
-/// Entries that are read at the same time.
+/// The number of entries to read concurrently.
 const READS: usize = 8;
 
 /// The entries that older owners have left, oldest first.
@@ -31,7 +31,7 @@ impl fmt::Debug for Entries {
 }
 
 impl Entries {
-    /// The position from which on entries are needed: the last one that was given to [`SharedLog::trim`].
+    /// The position of the first entry that is still needed, as last passed to [`SharedLog::trim`].
     pub fn needed(&self) -> Position {
         self.needed
     }
@@ -101,7 +101,7 @@ async fn begin_session(store: &dyn ObjectStore, names: &Names, options: &Options
     let sessions = store::list(store, &names.sessions(), deadline).await.map_err(Error::Unavailable)?;
     let newest = sessions.iter().filter_map(|object| names.session_of(&object.location)).max();
     let session = newest.map_or(1, |newest| newest.saturating_add(1));
-    // The random number tells this process from another one of the same name.
+    // The random number distinguishes this process from another one with the same name.
     let token = getrandom::u64().map_err(|error| {
         Error::Unavailable(object_store::Error::Generic { store: "random numbers", source: Box::new(error) })
     })?;
@@ -122,7 +122,7 @@ fn last_of(objects: &Objects, session: u64) -> Option<(Position, u64)> {
     objects.range(all).next_back().map(|(&at, &size)| (at, size))
 }
 
-/// Returns the positions of the entries from `needed` on, or that of one that is missing.
+/// Returns the positions of the entries from `needed` on, or the position of a missing entry.
 fn entries_from(needed: Position, objects: &Objects, session: u64) -> Result<Vec<Position>, Position> {
     let mut found = Vec::new();
     for older in needed.session..session {
@@ -162,7 +162,7 @@ impl TakeOver {
                 Some((last, _)) => Position { slot: last.slot.saturating_add(1), ..last },
                 None => Position { session: older, slot: 0 },
             };
-            // The owner may be faster, until it looks for a newer session.
+            // The old owner may keep winning the next slot until it notices the newer session.
             while !self.put_fence(at).await? {
                 at.slot += 1;
             }
@@ -170,7 +170,7 @@ impl TakeOver {
         Ok(())
     }
 
-    /// Returns false if there is an entry.
+    /// Writes a fence at `at`. Returns false if an entry already occupies the slot.
     async fn put_fence(&self, at: Position) -> Result<bool, Error> {
         let created =
             store::create(&*self.store, &self.names.entry(at), &Bytes::new(), self.deadline()).await;

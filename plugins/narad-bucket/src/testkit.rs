@@ -1,5 +1,5 @@
-//! A simulated object store, for tests. It delays requests, refuses them, loses answers, and lets a request go on when its
-//! sender has given up. All of it follows from a seed and from tokio's clock, which a test can pause.
+//! A simulated object store for tests. It delays requests, refuses them, loses answers, and completes requests after
+//! their sender has given up. It is deterministic, given a seed and tokio's clock, which a test can pause.
 
 use std::{collections::BTreeMap, fmt, ops::Bound, sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ pub struct Faults {
     pub slow: f64,
     /// The share of requests that are refused and have no effect.
     pub refused: f64,
-    /// The share of requests that have their effect, and no answer.
+    /// The share of requests that take effect but get no answer.
     pub unanswered: f64,
     /// The share of conditional writes that are refused because of another one, although the name is free.
     pub conflicts: f64,
@@ -37,7 +37,7 @@ pub struct Faults {
 #[derive(Debug, Clone)]
 pub struct SimBucket {
     state: Arc<Mutex<State>>,
-    /// Added to the way of each request.
+    /// Extra latency added to each request.
     distance: Duration,
 }
 
@@ -63,7 +63,7 @@ enum Fate {
     Refused,
 }
 
-/// Objects in one page of a list. Others can change between two pages.
+/// The number of objects in one page of a listing. The bucket can change between two pages.
 const PAGE: usize = 3;
 
 impl SimBucket {
@@ -74,7 +74,7 @@ impl SimBucket {
         Self { state: Arc::new(Mutex::new(state)), distance: Duration::ZERO }
     }
 
-    /// Returns the same bucket as a process sees it whose requests take `distance` longer to arrive.
+    /// Returns a handle to the same bucket whose requests take `distance` longer to arrive.
     pub fn slow_clone(&self, distance: Duration) -> Self {
         Self { distance, ..self.clone() }
     }

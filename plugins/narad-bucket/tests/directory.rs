@@ -1,4 +1,4 @@
-//! SH-02, SH-08: logs of narad-core in a directory that a bucket keeps.
+//! SH-02, SH-08: narad-core logs in a directory that is stored in a bucket.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{

@@ -26,7 +26,7 @@ pub struct Aead {
 impl Aead {
     /// The codec's number on disk.
     pub const NUMBER: CodecNumber = CodecNumber::new(9).unwrap();
-    /// How many bytes a frame has beyond those of the nested codec, if that one's number is below 7.
+    /// The bytes that encryption adds to a frame, if the nested codec's number is below 7.
     pub const OVERHEAD: usize = 50;
 
     /// Creates a codec that encrypts the output of `nested` with the active key. It reads frames of all `keys` and of
@@ -91,7 +91,7 @@ impl Codec for Aead {
             },
         );
         if sealed.is_err() {
-            // It may contain records in clear.
+            // The buffer may contain plaintext records.
             if let Some(bytes) = out.get_mut(start..) {
                 bytes.zeroize();
             }

@@ -23,7 +23,7 @@ pub enum AeadError {
     /// The frame was encrypted with another key of the same number. Wrapped in `MissingResource`.
     #[error("the frame is encrypted with another key {id} than the one that is there")]
     OtherKey {
-        /// The number of both.
+        /// The number that both keys have.
         id: u32,
     },
     /// A later version of this codec wrote the frame. Wrapped in `MissingResource`.
@@ -66,7 +66,7 @@ pub enum AeadError {
 }
 
 impl AeadError {
-    /// Wraps errors that a key or a codec can cure in `MissingResource`.
+    /// Wraps the error in `MissingResource` if supplying a key or a codec would fix it.
     pub(crate) fn told(self) -> PluginError {
         match self {
             Self::UnknownKey { .. }

@@ -73,7 +73,7 @@ impl KeyRing {
     /// Parses the keys in `text`.
     ///
     /// # Errors
-    /// If a line is no key, if two keys have the same number, or if there is no key.
+    /// If a line is not a valid key, if two keys have the same number, or if there is no key.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         Ok(Self::from_text(text)?)
     }
@@ -127,7 +127,7 @@ impl KeyRing {
 fn entry_of(entry: &str, line: usize) -> Result<(u32, Key), KeyProblem> {
     let (id, key) = entry.split_once(':').ok_or(KeyProblem::NoColon { line })?;
     let id = id.trim().parse::<u32>().ok().filter(|id| *id > 0).ok_or(KeyProblem::Number { line })?;
-    // There is room for a longer key, so that the error can say whether the key is too long or no base64.
+    // Leave room for a longer key, so that the error can say whether the key is too long or not base64.
     let mut room = Zeroizing::new([0; 4 * KEY_BYTES]);
     let bytes = match Base64::decode(key.trim(), &mut *room) {
         Ok(bytes) => bytes,

@@ -17,7 +17,7 @@ pub(crate) struct Prefix {
     pub(crate) salt: [u8; SALT_BYTES],
 }
 
-/// Why the bytes are no frame of this codec.
+/// Why the bytes are not a frame of this codec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Malformed {
     TooShort,

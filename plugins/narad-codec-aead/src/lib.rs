@@ -26,8 +26,8 @@
 //!   [`MissingResource`](narad_core::plugin::MissingResource) that names the key, and consumers do not skip the record.
 //! - It also encrypts the files of the nested codec, such as dictionaries, because they are made of records.
 //!
-//! It does not hide headers, offsets, the high watermark or the times of files. It does not notice if an attacker
-//! replaces the newest frames, a segment or a directory by an older state of the same.
+//! It does not hide headers, offsets, the high watermark or the times of files. It does not notice if an attacker rolls
+//! the newest frames, a segment or a directory back to an older state.
 //!
 //! # Keys
 //!

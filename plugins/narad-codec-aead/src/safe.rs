@@ -67,7 +67,7 @@ impl Safe {
         Ok(clear)
     }
 
-    /// Returns true if it was encrypted with another key than the active one.
+    /// Returns true if `stored` was encrypted with a key other than the active one.
     pub(crate) fn is_of_before(&self, stored: &[u8]) -> bool {
         take_apart(stored).is_ok_and(|parts| parts.prefix.key_id != self.keys.active())
     }

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::KeyRing;
 
-/// The size of the largest key file. It has room for a thousand keys.
+/// The maximum size of a key file. It has room for a thousand keys.
 const MAX_FILE_BYTES: usize = 64 << 10;
 /// The environment variable with the keys if the configuration names no other source.
 pub const DEFAULT_VARIABLE: &str = "NARAD_AEAD_KEYS";
@@ -106,12 +106,12 @@ pub enum KeyError {
         /// The numbers of the existing keys.
         known: Vec<u32>,
     },
-    /// A text of keys from elsewhere is invalid.
+    /// Keys that came from neither a file nor a variable are invalid.
     #[error(transparent)]
     Text(#[from] KeyProblem),
 }
 
-/// Why a text of keys is invalid. Lines are counted from 1.
+/// Why a list of keys is invalid. Lines are counted from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyProblem {
@@ -133,19 +133,19 @@ pub enum KeyProblem {
     /// The colon between number and key is missing.
     #[error("line {line}: expected <number>:<key in base64>")]
     NoColon {
-        /// Where.
+        /// The line number.
         line: usize,
     },
-    /// The text before the colon is no valid number.
+    /// The text before the colon is not a valid number.
     #[error("line {line}: the number before the colon is not one of 1 to 4294967295")]
     Number {
-        /// Where.
+        /// The line number.
         line: usize,
     },
     /// The text after the colon is not base64.
     #[error("line {line}: key {id} is not base64 with its padding")]
     Encoding {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The key's number.
         id: u32,
@@ -153,12 +153,12 @@ pub enum KeyProblem {
     /// The key is shorter or longer than 32 bytes.
     #[error("line {line}: key {id} has another length than 32 bytes")]
     Length {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The key's number.
         id: u32,
     },
-    /// Two keys have one number.
+    /// Two keys have the same number.
     #[error("line {line}: there is a key {id} already")]
     Twice {
         /// The line of the second one.

@@ -44,10 +44,10 @@ pub enum Lz4Error {
         /// The length the frame header states.
         stated: u32,
     },
-    /// The bytes are no LZ4 block, or its content is longer than the frame header states.
+    /// The bytes are not an LZ4 block, or the content is longer than the frame header states.
     #[error("not an LZ4 block of the stated length: {0}")]
     Block(#[source] PluginError),
-    /// The library needed more room than it had said, which is a defect in it.
+    /// The library needed more space than its own upper bound, which is a bug in the library.
     #[error("the compressor needs more room than it said")]
     NoRoom,
 }

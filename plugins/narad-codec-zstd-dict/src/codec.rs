@@ -39,8 +39,8 @@ impl ZstdDict {
     /// The codec's number on disk.
     pub const NUMBER: CodecNumber = CodecNumber::new(8).unwrap();
 
-    /// Creates a codec with the dictionaries in `dir`. It writes new dictionaries there. Without a directory, it writes
-    /// plain zstd frames and can read no others.
+    /// Creates a codec with the dictionaries in `dir`. It writes new dictionaries there. Without a directory, it can
+    /// write and read only plain zstd frames.
     ///
     /// # Errors
     /// `Setting` if a setting is out of bounds. An error of the engine if the directory cannot be read. A damaged

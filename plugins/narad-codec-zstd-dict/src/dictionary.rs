@@ -3,7 +3,7 @@
 //! A frame names its dictionary by number. If two dictionaries had the same number, a frame could silently decode to
 //! wrong bytes. So the number is a checksum of the content, and a file with another checksum counts as damaged.
 
-/// The size of the largest dictionary, whatever the settings are.
+/// The maximum size of a dictionary, whatever the settings are.
 pub(crate) const MAX_BYTES: usize = 1 << 20;
 /// zstd reserves smaller numbers.
 const FIRST_ID: u32 = 1 << 15;
@@ -21,8 +21,8 @@ pub(crate) struct Dictionary {
 }
 
 impl Dictionary {
-    /// Creates a dictionary from the output of the training, and gives it its number. `None` if the bytes are no
-    /// dictionary.
+    /// Creates a dictionary from the output of the training, and gives it its number. Returns `None` if the bytes are
+    /// not a dictionary.
     pub(crate) fn trained(mut bytes: Vec<u8>) -> Option<Self> {
         let id = id_of(&bytes)?;
         *bytes.get_mut(4..)?.first_chunk_mut()? = id.to_le_bytes();
@@ -44,7 +44,7 @@ impl Dictionary {
     }
 }
 
-/// Returns a checksum of everything except the number itself, within the free numbers of zstd.
+/// Returns a checksum of everything except the number itself, mapped to the range that zstd does not reserve.
 fn id_of(bytes: &[u8]) -> Option<u32> {
     let (magic, rest) = bytes.split_first_chunk::<4>()?;
     let content = rest.get(4..).filter(|content| !content.is_empty())?;
@@ -59,7 +59,7 @@ pub(crate) fn file_name(id: u32) -> String {
     format!("{id:08x}{SUFFIX}")
 }
 
-/// Returns the number in a file's name, or `None` if it is no dictionary.
+/// Returns the number in a file's name, or `None` if the file is not a dictionary.
 pub(crate) fn id_in(file_name: &str) -> Option<u32> {
     let digits = file_name.strip_suffix(SUFFIX)?;
     u32::from_str_radix(digits, 16).ok().filter(|id| self::file_name(*id) == file_name)

@@ -9,7 +9,7 @@ use crate::{
     frame::{With, compress},
 };
 
-/// Fewer records say too little about later ones.
+/// The minimum number of records in a sample. A smaller one is not representative.
 const MIN_RECORDS: usize = 20;
 /// The training uses at most this many bytes of a sample.
 const MAX_BYTES: usize = 4 << 20;

@@ -1,4 +1,4 @@
-//! Measures a decision. A sweep makes one for each log, once a minute.
+//! Measures one retention decision. A sweep makes one for each log, once a minute.
 #![allow(missing_docs, reason = "a benchmark")]
 
 use std::{hint::black_box, time::Duration};

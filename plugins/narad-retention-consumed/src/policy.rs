@@ -40,8 +40,8 @@ impl RetentionPolicy for Consumed {
         "consumed"
     }
 
-    /// With a time to keep records, a busy segment would keep its oldest records forever unless it rolls. Without
-    /// one, a sweep also expires the active segment if all of it is settled.
+    /// If `keep` is set, segments must roll by age, or a busy segment would keep its oldest records forever. Without
+    /// `keep`, a sweep also expires the active segment once all of it is settled.
     fn roll_age(&self) -> Option<Duration> {
         (!self.keep.is_zero()).then(|| self.keep.max(SHORTEST_ROLL))
     }

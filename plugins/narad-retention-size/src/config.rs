@@ -1,4 +1,4 @@
-//! The configuration of the policy, and its name there.
+//! The configuration of the policy `size`, and its registration.
 
 use std::{num::NonZeroU64, sync::Arc};
 

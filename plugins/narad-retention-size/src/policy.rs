@@ -6,8 +6,8 @@ use narad_core::plugin::{RetentionDecision, RetentionPolicy, RetentionView};
 
 /// Expires the oldest segments of a partition while it holds more than its bound.
 ///
-/// The bound is a number of bytes for each partition, or for the topic: then each partition may hold an equal share. A
-/// partition cannot use the share of another one. With both bounds the smaller one counts.
+/// The bound applies to each partition or to the whole topic. A topic's bound is split equally, and a partition cannot
+/// use the share of another one. If both bounds are set, the smaller one applies.
 ///
 /// What counts is the size of the segment files. The newest segment never expires, whatever its size. So a partition
 /// can hold more than its bound: one segment (64 MiB by default), and what is written before the next sweep, which

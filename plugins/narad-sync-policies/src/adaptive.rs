@@ -7,7 +7,7 @@ use std::{
 
 use narad_core::plugin::{SyncDecision, SyncPolicy, Synced, Unsynced};
 
-/// A new measurement counts for one part in this many of the average.
+/// A new measurement has a weight of `1 / MEMORY` in the moving average.
 const MEMORY: u64 = 8;
 
 /// The limits of an [`Adaptive`] policy.
@@ -40,7 +40,7 @@ impl Default for AdaptiveLimits {
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LimitsError {
-    /// The share is not above 0 and at most 1.
+    /// The share is outside the valid range: above 0 and at most 1.
     #[error("share is {0}; a part of the time is above 0 and at most 1, such as 0.1")]
     Share(f64),
     /// The shortest wait is longer than the longest.
@@ -51,15 +51,15 @@ pub enum LimitsError {
         /// The longest wait.
         max: Duration,
     },
-    /// No bytes are to be unsynced.
+    /// `max_unsynced` is 0.
     #[error("max_unsynced is 0; \"every-write\" is the policy that leaves nothing unsynced")]
     NoBytes,
 }
 
-/// Syncs at intervals that depend on how long an fsync takes. On a fast disk it syncs often, so that a power loss takes
-/// little. On a slow disk, fsyncs take at most a given share of the time.
+/// Syncs at intervals that depend on how long an fsync takes. On a fast disk it syncs often, so that a power loss
+/// destroys few records. On a slow disk, fsyncs take at most a given share of the time.
 ///
-/// After a crash of the process, written records are still there. A power loss or a crash of the system takes the
+/// After a crash of the process, written records are still there. A power loss or a crash of the system loses the
 /// records of the last interval and those that were written during the fsync. The interval is between `min_wait` and
 /// `max_wait`, and ends early at `max_unsynced`.
 ///

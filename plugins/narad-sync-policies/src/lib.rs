@@ -1,4 +1,4 @@
-//! Sync policies for narad logs. They decide when records are synced that were appended but not committed.
+//! Sync policies for narad logs. They decide when to sync records that were appended but not committed.
 //!
 //! A commit always syncs, whatever the policy. A policy only limits the loss of records that were appended with
 //! [`Log::append`].

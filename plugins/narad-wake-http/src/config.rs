@@ -1,4 +1,4 @@
-//! The configuration of the notifier, and its name there.
+//! The configuration of the notifier `http`, and its registration.
 
 use std::{collections::BTreeSet, env, sync::Arc, time::Duration};
 

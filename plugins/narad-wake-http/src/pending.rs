@@ -1,4 +1,4 @@
-//! The partitions to post, each of them once, up to a maximum.
+//! A bounded set of the partitions whose notifications have not been posted yet.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
-//! Links in the metastore: the rules, and that the records of both topics change together or not at all, wherever the
-//! power fails.
+//! Tests parent-child links in the metastore: their rules, and that the records of both topics change atomically,
+//! whenever the power fails.
 
 use narad_core::testkit::{Failure, Fault, SimDisk, Survival, seed};
 use narad_meta::{LinkRefusal, MAX_CHILDREN, MetaError, MetaStore, NewLink, RedbMetaStore, Topic};

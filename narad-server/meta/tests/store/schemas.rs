@@ -1,4 +1,4 @@
-//! Schema versions in the metastore: complete or absent together with the topic's record, wherever the power fails.
+//! Tests that a schema version and its topic's record are stored atomically, whenever the power fails.
 
 use narad_core::testkit::{Failure, Fault};
 use narad_meta::{MetaError, MetaStore, RedbMetaStore, SchemaChange, Topic, TopicChange};

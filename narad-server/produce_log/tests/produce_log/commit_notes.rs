@@ -1,4 +1,4 @@
-//! With a bucket, the files after a crash are as they were at one moment. Then no message is dispatched again.
+//! Tests that no message is dispatched twice after a crash with a bucket, which restores all files to the same instant.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Messages of a topic that encrypts: no byte of them is in the produce log in clear, and they wait for a missing key.
+//! Tests encrypted topics: the produce log holds none of their plaintext, and their messages wait if a key is missing.
 
 use std::sync::{
     Arc,

@@ -1,5 +1,5 @@
-//! A partition that keeps failing: its messages go to other partitions, except those whose producer chose it. Once it
-//! works again, everything goes there.
+//! Tests rerouting: the messages of a failing partition go to other partitions, unless the producer chose the
+//! partition. Once it recovers, it gets all of its messages again.
 
 use std::{collections::BTreeMap, time::Duration};
 

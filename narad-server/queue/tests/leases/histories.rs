@@ -1,5 +1,5 @@
-//! MS-11, MS-31, MS-40, MS-41, MS-50: random histories of a topic with two groups, delays, retries, dead letters, restarts
-//! and crashes. No message is lost, none comes early, and none comes again whose ack was synced.
+//! MS-11, MS-31, MS-40, MS-41, MS-50: random histories of a topic with two groups, delays, retries, dead letters,
+//! restarts and crashes. No message is lost, delivered early, or redelivered after its ack was synced.
 //!
 //! `NARAD_CASES` sets the number of histories (1000).
 

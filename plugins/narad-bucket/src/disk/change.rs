@@ -1,26 +1,26 @@
-//! The changes of a directory, as the log in the bucket holds them.
+//! The format in which the bucket's log stores changes to a directory.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
-/// The payload of an entry: changes that follow each other.
+/// The payload of a log entry: a run of consecutive changes.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Changes {
-    /// The number of the first one. Numbers go on from one owner to the next.
+    /// The number of the first change. Numbering continues across owners.
     #[prost(uint64, tag = "1")]
     pub(super) first: u64,
-    /// When they were made, in Unix milliseconds.
+    /// The time of the changes, in Unix milliseconds.
     #[prost(int64, tag = "2")]
     pub(super) unix_ms: i64,
     #[prost(message, repeated, tag = "3")]
     pub(super) changes: Vec<Change>,
-    /// Confirms the checkpoint with this number, of the session that writes this. A checkpoint that was not confirmed does not
-    /// count: its owner may have been replaced before.
+    /// Confirms the writing session's checkpoint with this number. An unconfirmed checkpoint is ignored, because its
+    /// owner may already have been replaced.
     #[prost(uint64, optional, tag = "4")]
     pub(super) checkpoint: Option<u64>,
 }
 
-/// One change. `None` comes from a newer version.
+/// One change. `None` means that a newer version wrote a kind of change that is unknown here.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Change {
     #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
@@ -42,7 +42,7 @@ pub(super) enum Kind {
     /// Removes a file or an empty directory.
     #[prost(string, tag = "6")]
     Remove(String),
-    /// The content of a directory stays on the owner's disk.
+    /// Excludes a directory from the bucket: its content stays on the owner's disk.
     #[prost(message, tag = "7")]
     Exclude(Exclude),
 }

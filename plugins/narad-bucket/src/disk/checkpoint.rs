@@ -1,4 +1,4 @@
-//! Makes checkpoints: stores the content that only the log has, then the names of all files. The log is then cut.
+//! Writes checkpoints: uploads the content that exists only in the log, then the file names, and then trims the log.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -25,20 +25,20 @@ use crate::{Error, Position, store};
 
 /// Make a checkpoint when the log has this many bytes.
 const LOG_BYTES: usize = 256 << 20;
-/// Or after this time, if there was any change.
+/// Make a checkpoint after this time if anything has changed.
 const INTERVAL: Duration = Duration::from_secs(600);
-/// How often to look.
+/// How often to check if a checkpoint is due.
 const LOOK: Duration = Duration::from_secs(1);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Content in one object, at most.
+/// The maximum size of a data object.
 const OBJECT_BYTES: u64 = 16 << 20;
 /// Small parts share an object up to this size.
 const SHARED_BYTES: u64 = 8 << 20;
-/// A file in more parts than this is stored anew.
+/// A file that is split into more parts than this is uploaded again in full.
 const MAX_PARTS: usize = 16;
 
-/// A checkpoint that counts.
+/// A confirmed checkpoint.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     at: Position,
@@ -91,7 +91,7 @@ impl Shared {
         }
     }
 
-    /// Makes a checkpoint, and deletes what it makes needless.
+    /// Makes a checkpoint, and deletes the entries and objects that it supersedes.
     pub(super) async fn checkpoint(self: &Arc<Self>) -> Result<(), Error> {
         let _checkpointing = self.checkpointing.lock().await;
         let made = self.make_checkpoint().await?;
@@ -104,13 +104,13 @@ impl Shared {
         let log_bytes = self.state.lock().log_bytes;
         let (mut tree, next_change, needed) = self.begin_checkpoint();
         self.store_content(&mut tree, &objects).await?;
-        // Files changed while they were read. The log must have those changes before the checkpoint counts.
+        // Files may have changed while they were read. The log must have those changes before the confirmation.
         self.wait_for_writes().await;
         let end = self.state.lock().next;
         self.send_until(end).await?;
         let at = self.next_object();
         self.create(&self.log.names.checkpoint(at), &manifest::encode(&tree, next_change)).await?;
-        // Fails if another process has taken over. Then it does not know this checkpoint.
+        // Fails if another process has taken over, because that process does not know this checkpoint.
         let confirmation = Changes { checkpoint: Some(at.slot), ..Changes::default() };
         let confirmed = self.log.append_patiently(&confirmation.encode_to_vec()).await?;
         self.end_checkpoint(&tree);
@@ -127,7 +127,7 @@ impl Shared {
         self.delete_unused(&tree, &objects, at).await
     }
 
-    /// Stores the content that no object has yet, and notes in `tree` where it is.
+    /// Uploads the content that is not in any object yet, and records its location in `tree`.
     async fn store_content(&self, tree: &mut Tree, objects: &HashMap<Position, u64>) -> Result<(), Error> {
         let parts = parts_to_store(tree, objects);
         let local_error = |source| Error::Directory { path: self.dir.clone(), source };
@@ -147,7 +147,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the name of the next object of content, or of the next checkpoint.
+    /// Returns the name of the next data object or checkpoint.
     fn next_object(&self) -> Position {
         Position { session: self.log.session, slot: self.next_object.fetch_add(1, Ordering::Relaxed) }
     }
@@ -161,7 +161,7 @@ impl Shared {
         (state.tree.without_excluded(), state.next, state.log_end)
     }
 
-    /// Notes where the content is, except for what has changed since the checkpoint began.
+    /// Records where the content is stored, except for content that has changed since the checkpoint began.
     fn end_checkpoint(&self, tree: &Tree) {
         let mut state = self.state.lock();
         for (number, stored) in tree.files() {
@@ -212,7 +212,7 @@ impl Shared {
         created.map(drop).map_err(Error::Unavailable)
     }
 
-    /// Returns the objects with content, and their sizes.
+    /// Returns the data objects and their sizes.
     pub(super) async fn objects(&self) -> Result<HashMap<Position, u64>, Error> {
         let names = &self.log.names;
         let listed = store::list(&*self.log.store, &names.all_data(), self.log.deadline()).await;
@@ -238,7 +238,7 @@ impl Shared {
     }
 }
 
-/// Returns the parts that no object has, and those that are better stored anew.
+/// Returns the parts to upload: those in no object yet, and those worth rewriting to reduce waste or fragmentation.
 fn parts_to_store(tree: &Tree, objects: &HashMap<Position, u64>) -> Vec<Part> {
     let mut used: HashMap<Position, u64> = HashMap::new();
     for extent in tree.files().flat_map(|(_, file)| file.extents.iter()) {
@@ -266,7 +266,7 @@ fn parts_to_store(tree: &Tree, objects: &HashMap<Position, u64>) -> Vec<Part> {
     parts
 }
 
-/// Distributes parts over objects. Those of small files stand together, because a start reads them first.
+/// Packs parts into objects. Parts of small files are kept together, because they are read first at startup.
 fn packed(tree: &Tree, parts: Vec<Part>) -> Vec<Vec<Part>> {
     let mut pieces: Vec<Part> = Vec::new();
     for Part { file, range } in parts {

@@ -1,4 +1,4 @@
-//! Reads the content of files, wherever it is, and makes local copies.
+//! Reads file content from the local disk, memory or the bucket, and makes local copies.
 
 use std::{
     io,
@@ -15,7 +15,7 @@ use crate::{Position, SharedLog, store};
 
 /// Bytes that are fetched at once for a local copy.
 const STEP: u64 = 8 << 20;
-/// How often content is looked for again, if a checkpoint has moved it meanwhile.
+/// The number of attempts to read content that a checkpoint may move concurrently.
 const TRIES: usize = 3;
 
 impl Shared {
@@ -29,7 +29,7 @@ impl Shared {
         self.state.lock().tree.file(file).map(|file| file.len)
     }
 
-    /// Returns the content of a file in `range`, with zeros for what the file does not have.
+    /// Returns the content of a file in `range`. Missing bytes are returned as zeros.
     pub(super) async fn content(&self, file: u64, range: Range<u64>) -> io::Result<Vec<u8>> {
         let mut last = io::ErrorKind::NotFound.into();
         for _ in 0..TRIES {
@@ -110,7 +110,7 @@ impl Shared {
 }
 
 impl SharedLog {
-    /// Returns the content of parts of a file, which follow each other. Fails with `StaleNetworkFileHandle` if an object is gone,
+    /// Returns the content of consecutive parts of a file. Fails with `StaleNetworkFileHandle` if an object is gone
     /// because a checkpoint has moved its content.
     pub(super) async fn read_parts(&self, parts: Vec<(Range<u64>, Option<Source>)>) -> io::Result<Vec<u8>> {
         let len: u64 = parts.iter().map(|(part, _)| part.end - part.start).sum();
@@ -143,7 +143,7 @@ impl SharedLog {
     }
 }
 
-/// Runs file access that blocks, beside the async tasks.
+/// Runs blocking file I/O without blocking the async tasks.
 pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -155,7 +155,7 @@ pub(super) async fn run_blocking<T: Send + 'static>(
 }
 
 impl FileState {
-    /// Notes that there is a local copy with the whole content.
+    /// Records that the file has a complete local copy.
     pub(super) fn now_local(&mut self) {
         self.is_local = true;
         self.extents.forget_memory();

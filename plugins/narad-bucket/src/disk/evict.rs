@@ -1,4 +1,4 @@
-//! Removes local copies of segments that the bucket has, when they take too much space.
+//! Evicts local copies of segments that are stored in the bucket, when they take too much space.
 
 use std::{io, sync::Arc};
 
@@ -9,7 +9,7 @@ use super::{
 };
 
 impl FileState {
-    /// Returns true if objects have every byte, and the file is not open.
+    /// Returns true if the file is completely stored in data objects and is not open.
     fn is_spare(&self) -> bool {
         let is_stored = |(_, source)| matches!(source, Some(Source::Stored { .. }));
         self.is_local
@@ -21,7 +21,7 @@ impl FileState {
 }
 
 impl Shared {
-    /// Removes local copies until all files take at most `limit` bytes: those that were opened longest ago first.
+    /// Removes local copies, least recently opened first, until all files take at most `limit` bytes.
     pub(super) fn evict(&self, limit: u64) -> io::Result<()> {
         let (mut bytes, mut spare) = (0, Vec::new());
         for (number, file) in self.state.lock().tree.files().filter(|(_, file)| file.is_local) {
@@ -48,7 +48,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Notes that a file is open. Its local copy then stays.
+    /// Marks a file as open, which protects its local copy from eviction.
     pub(super) fn mark_open(self: &Arc<Self>, file: u64) -> OpenGuard {
         let mut state = self.state.lock();
         state.open_count += 1;
@@ -61,7 +61,7 @@ impl Shared {
     }
 }
 
-/// An open file.
+/// Keeps a file marked as open until it is dropped.
 #[derive(Debug)]
 pub(super) struct OpenGuard {
     pub(super) shared: Arc<Shared>,

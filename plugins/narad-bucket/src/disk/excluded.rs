@@ -1,8 +1,8 @@
 //! Directories whose content stays on the local disk.
 //!
-//! The file [`MARKER`] in such a directory says that its content is the original, and no copy of the bucket. It goes only
-//! when the bucket has everything. It contains the directory's id: if another machine has created the directory anew, this one does
-//! not count any more.
+//! The file [`MARKER`] in such a directory says that its content is the original, not a copy of the bucket. It is
+//! removed only when the bucket has everything. The marker contains the directory's id. If another machine has
+//! recreated the directory, the ids differ and this directory is obsolete.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 /// Returns the id of a local directory, if its content is the original.
 pub(super) fn id_of(disk: &dyn Disk, dir: &Path) -> io::Result<Option<u64>> {
     let text = if_there(disk.read_small(&dir.join(MARKER), 64))?;
-    // A marker that was not completed belongs to a directory that was never used.
+    // An incomplete marker belongs to a directory that was never used.
     Ok(text.map(|text| String::from_utf8_lossy(&text).trim().parse().unwrap_or_default()))
 }
 
@@ -58,7 +58,7 @@ pub(super) fn unmark(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the local file or directory at `path`, and everything in it. Each directory comes before what it holds.
+/// Returns the local file or directory at `path`, and everything in it. Each directory precedes its contents.
 pub(super) fn walk(disk: &dyn Disk, root: &Path, path: &str) -> io::Result<Vec<(String, Metadata)>> {
     let metadata = disk.metadata(&root.join(path))?;
     let mut found = vec![(path.to_owned(), metadata)];
@@ -82,7 +82,7 @@ pub(super) fn walk(disk: &dyn Disk, root: &Path, path: &str) -> io::Result<Vec<(
 }
 
 impl Shared {
-    /// Returns a file of that name. In an excluded directory, also one that another program has put there.
+    /// Looks up a file by name. In an excluded directory, this also finds files that another program has added.
     pub(super) fn find_or_add(&self, name: &str, path: &Path) -> io::Result<Option<Found>> {
         if let Some(found) = self.find(name) {
             return Ok(Some(found));
@@ -157,7 +157,7 @@ impl Shared {
             }
             return Ok(None);
         }
-        // If this process dies before the end, the next one must not take the directory for a copy.
+        // If this process dies before it finishes, the next one must not mistake the directory for a copy.
         let id = mark(&*self.local, &dir)?;
         let found = walk(&*self.local, &self.dir, name)?;
         let mut state = self.state.lock();
@@ -167,7 +167,7 @@ impl Shared {
         Ok(Some(id))
     }
 
-    /// Relies on the bucket from now on, unless the name stands for another directory by now.
+    /// Finishes including a directory by removing its marker, unless the name now refers to another directory.
     fn end_to_include(&self, name: &str, id: u64) -> io::Result<()> {
         let _names = self.names.lock();
         let dir = self.dir.join(name);
@@ -205,9 +205,9 @@ mod tests {
 
     #[derive(Debug, Default)]
     struct Truth {
-        /// Grows when the loss of the directory is accepted, and another one begins.
+        /// Incremented when the loss of the directory is accepted and a new one is created.
         generation: usize,
-        /// How many bytes of each file a sync has promised.
+        /// The number of bytes of each file that a sync has made durable.
         synced: [usize; 2],
         is_included: bool,
         /// The disk on which the directory was created.
@@ -216,7 +216,7 @@ mod tests {
         counts: [usize; 3],
     }
 
-    /// The byte of every file at this place.
+    /// Returns the byte that every file has at this offset.
     fn byte(generation: usize, at: usize) -> u8 {
         u8::try_from((at + generation * 91) % 250 + 1).unwrap()
     }
@@ -232,7 +232,7 @@ mod tests {
         }
     }
 
-    /// One process, on the disk with this index.
+    /// Simulates one process, on the disk with this index.
     async fn own(
         disks: &[SimDisk; 2],
         index: usize,

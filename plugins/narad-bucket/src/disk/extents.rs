@@ -1,4 +1,4 @@
-//! Where the content of a file is.
+//! Extents: map the byte ranges of a file to objects in the bucket or to memory.
 
 use std::{collections::HashMap, ops::Range};
 
@@ -28,7 +28,7 @@ impl Extent {
         self.at + self.len
     }
 
-    /// Returns the part of it that lies in `range`, which must overlap it.
+    /// Returns the part of the extent that lies in `range`. The two must overlap.
     fn part(&self, range: &Range<u64>) -> Self {
         let (at, end) = (self.at.max(range.start), self.end().min(range.end));
         let skipped = at - self.at;
@@ -62,12 +62,12 @@ impl Extents {
         self.0.len()
     }
 
-    /// Forgets where the content in `range` is.
+    /// Removes the mapping for `range`.
     pub(super) fn cut(&mut self, range: Range<u64>) {
         self.replace(range, None);
     }
 
-    /// Puts an extent in the place of what was there.
+    /// Inserts an extent, replacing whatever it overlaps.
     pub(super) fn put(&mut self, extent: Extent) {
         self.replace(extent.at..extent.end(), Some(extent));
     }
@@ -83,7 +83,7 @@ impl Extents {
         drop(self.0.splice(first..last, before.into_iter().chain(extent).chain(after)));
     }
 
-    /// Returns the objects that have a part.
+    /// Returns the objects that hold a part of the file.
     pub(super) fn objects(&self) -> impl Iterator<Item = Position> {
         self.0.iter().filter_map(|extent| match extent.source {
             Source::Stored { object, .. } => Some(object),
@@ -91,7 +91,7 @@ impl Extents {
         })
     }
 
-    /// Takes the parts of these objects into memory.
+    /// Replaces the extents that point into `objects` with their bytes in memory.
     pub(super) fn load(&mut self, objects: &HashMap<Position, Bytes>) {
         for extent in &mut self.0 {
             if let Source::Stored { object, from } = extent.source

@@ -1,4 +1,4 @@
-//! Open files of the directory.
+//! File handles of a `BucketDisk`, for files with and without a local copy.
 
 use std::{
     io,
@@ -66,7 +66,7 @@ impl File for OpenFile {
     }
 }
 
-/// The least and the most bytes that are fetched at once.
+/// The minimum and maximum size of a fetch.
 const MIN_FETCH: u64 = 64 << 10;
 const MAX_FETCH: u64 = 4 << 20;
 

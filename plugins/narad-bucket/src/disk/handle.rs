@@ -120,7 +120,7 @@ impl BucketDisk {
         &self.shared.log
     }
 
-    /// Returns what was sent to the bucket since the start, and what waits.
+    /// Returns statistics on the changes sent to the bucket since startup, and on those still pending.
     pub fn figures(&self) -> Figures {
         self.shared.figures()
     }
@@ -136,7 +136,7 @@ impl BucketDisk {
     }
 }
 
-/// The id of a file stays when its local copy is removed or fetched.
+/// Returns the id of a file. It does not change when the local copy is evicted or fetched.
 pub(super) fn id_of(file: u64) -> FileId {
     FileId { device: u64::MAX, number: file }
 }
@@ -247,7 +247,7 @@ impl Disk for BucketDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        // The bucket gets names before everything that comes later.
+        // No need to wait for the bucket: it receives name changes before any later change.
         self.shared.local.sync_dir(path)
     }
 
@@ -294,8 +294,8 @@ impl Replica for BucketDisk {
 }
 
 impl BucketDisk {
-    /// Makes sure that the name of a segment does not come back after a power loss. The next start could take the
-    /// segment for a later one of the same name.
+    /// Makes the removal of a segment's name durable. If the name came back after a power loss, the next start could
+    /// mistake the old segment for a later one with the same name.
     fn forget_durably(&self, path: &Path) -> io::Result<()> {
         self.shared.local.sync_dir(parent_of(path))
     }

@@ -1,4 +1,4 @@
-//! A checkpoint as it is stored.
+//! Encodes and decodes checkpoints.
 
 use bytes::Bytes;
 use prost::Message;
@@ -19,7 +19,7 @@ struct Manifest {
     next_file: u64,
     #[prost(message, repeated, tag = "3")]
     names: Vec<StoredName>,
-    /// The directories that are not kept here.
+    /// The directories that are excluded from the bucket.
     #[prost(message, repeated, tag = "4")]
     excluded: Vec<Exclude>,
 }

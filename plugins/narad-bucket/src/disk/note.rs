@@ -1,4 +1,4 @@
-//! The file `BUCKET` in the local directory: of which bucket the directory is a copy, and since which session.
+//! The local file `BUCKET`: records which bucket the directory is a copy of, and since which session.
 //!
 //! It is locked as long as the directory is open.
 
@@ -11,9 +11,9 @@ pub(super) const NAME: &str = "BUCKET";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Note {
-    /// The content of the first session of the bucket, which never changes.
+    /// Identifies the bucket by the content of its first session object, which never changes.
     pub(super) bucket: String,
-    /// The session that has opened the directory last.
+    /// The last session that opened the directory.
     pub(super) session: u64,
 }
 
@@ -22,7 +22,7 @@ pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn File>> {
     disk.lock(&dir.join(NAME))
 }
 
-/// Returns what the file says, or `None` if it is empty.
+/// Parses the file. Returns `None` if it is empty.
 pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
     let mut bytes = vec![0; usize::try_from(file.len()?.min(1024)).unwrap_or_default()];
     file.read_exact_at(&mut bytes, 0)?;

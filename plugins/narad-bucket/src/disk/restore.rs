@@ -31,10 +31,10 @@ use super::{
 };
 use crate::{Entries, Error, Options, Position, SharedLog, names::Names, store};
 
-/// Objects that are read at the same time.
+/// The number of objects to read concurrently.
 const READS: usize = 8;
 
-/// How the local directory and the bucket fit.
+/// How the local directory relates to the bucket.
 enum LocalFiles {
     /// The local directory is new, or a copy of the bucket since this session.
     CopySince(u64),
@@ -42,7 +42,7 @@ enum LocalFiles {
     Original,
 }
 
-/// What the bucket has.
+/// The state of the directory as read from the bucket.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) tree: Tree,
@@ -63,19 +63,19 @@ impl Shared {
     ) -> Result<Arc<Self>, Error> {
         let local_error = |source| Error::Directory { path: dir.clone(), source };
         let note = lock(&*disk, &dir).map_err(local_error)?;
-        // Before the old owner has to stop.
+        // Check this first, so that a mismatch does not stop the old owner.
         let files = compare(&*disk, &dir, &*note, &*store, prefix, Instant::now() + options.patience).await?;
         let Options { lazy_sync, keep_local_bytes, write_interval, .. } = options;
         let (log, entries) = SharedLog::take_over(store, prefix, options).await?;
         let log = Arc::new(log);
-        // What follows can take long.
+        // Send heartbeats, because the next steps can take long.
         let heartbeat = Heartbeat::of(Arc::clone(&log));
         let mut found = Found::read(&log, entries).await?;
         let bucket = bucket_of(&*log.store, &log.names, log.deadline()).await?.unwrap_or_default();
         let mut originals = Vec::new();
         match files {
             LocalFiles::CopySince(session) => {
-                // If this process dies now, the next one must know that the files are no originals.
+                // If this process dies now, the next one must know that the local files are not originals.
                 note::write(&*note, &Note { bucket: bucket.clone(), session }).map_err(local_error)?;
                 disk.sync_dir(&dir).map_err(local_error)?;
                 let keep_segments = session > 0 && found.last_session <= session;
@@ -112,7 +112,7 @@ impl Shared {
             let found = excluded::walk(&*shared.local, &shared.dir, &dir).map_err(local_error)?;
             shared.state.lock().tree.add(found);
         }
-        // Until this is done, the bucket does not have the files that were there.
+        // The bucket lacks the existing local files until this import is done.
         let imported = match files {
             LocalFiles::Original => Some(shared.make_checkpoint().await?),
             LocalFiles::CopySince(_) => None,
@@ -126,7 +126,7 @@ impl Shared {
     }
 }
 
-/// Reads the content of all small files into memory. One object has many of them.
+/// Reads the content of all small files into memory. Many of them share one object.
 pub(super) async fn fetch_small_files(log: &SharedLog, tree: &mut Tree) -> Result<(), Error> {
     let is_small = |file: &FileState| !file.is_local && file.len <= SMALL_FILE;
     let small = tree.files().filter(|(_, file)| is_small(file));
@@ -233,7 +233,7 @@ impl Found {
     fn apply(&mut self, at: Position, Changes { first, unix_ms, changes, .. }: Changes) -> Result<(), Error> {
         let damaged = |reason| Error::Damaged { at, reason };
         for (number, change) in (first..).zip(changes) {
-            // An entry can be in the log twice, and the checkpoint can have a part of the first one.
+            // An entry can be in the log twice, and the checkpoint can already cover part of the first entry.
             if number < self.next {
                 continue;
             }
@@ -257,7 +257,7 @@ fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, Metadata)>>
             found.extend(excluded::walk(disk, root, name)?);
         }
     }
-    // From now on, the bucket has what another one did not have.
+    // Directories that were excluded from a previous bucket are included in this one.
     for (path, _) in found.iter().filter(|(_, metadata)| metadata.kind == FileKind::Directory) {
         excluded::unmark(disk, &root.join(path))?;
     }
@@ -303,7 +303,7 @@ fn reconcile_dir(
             originals.push(name);
             continue;
         }
-        // The bucket or another machine has the directory by now, or a user has put the entry there.
+        // The directory has since moved to the bucket or to another machine, or a user has added the entry.
         if original.is_some() || (dir.is_empty() && tree.get(&name).is_none() && !tree.is_excluded(&name)) {
             set_aside(disk, root, &path)?;
             continue;
@@ -374,7 +374,7 @@ fn complete(disk: &dyn Disk, path: &Path, segment: &FileState) -> io::Result<boo
     }
     let file = disk.open(path, OpenMode::ReadWrite)?;
     let len = file.len()?;
-    // A copy of the directory from an earlier time can end in the zeros that made room for later frames.
+    // An older copy of the directory can end in zeros that were preallocated for later frames.
     let mut last = [0; 64];
     let from = kept.saturating_sub(last.len() as u64);
     if len < kept || (kept > 0 && file.read_full_at(&mut last, from)? > 0 && last == [0; 64]) {

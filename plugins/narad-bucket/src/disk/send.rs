@@ -14,23 +14,23 @@ use super::{
 };
 use crate::{Error, Position, SharedLog};
 
-/// Content in one entry, about.
+/// The approximate maximum size of an entry.
 const ENTRY_BYTES: usize = 16 << 20;
-/// More changes than this are sent at once, although no call waits for them.
+/// Pending changes above this size are sent immediately, even if no call waits for them.
 const EAGER_BYTES: usize = 4 << 20;
-/// How long a change waits at most if no call waits for it.
+/// The maximum delay of a change that no call waits for.
 const LATEST: Duration = Duration::from_secs(1);
-/// The next entry waits for others if at least this many calls waited for the last one.
+/// The group-commit delay applies if at least this many calls waited for the previous entry.
 const GROUP_CALLS: usize = 4;
-/// How long it waits at most.
+/// The maximum group-commit delay.
 const GROUP_DELAY: Duration = Duration::from_millis(1);
-/// How often an owner shows that it lives.
+/// The interval between the owner's heartbeats.
 const BEAT: Duration = Duration::from_secs(2);
 /// The pause after a heartbeat that could not be written.
 const RETRY: Duration = Duration::from_millis(500);
 
 impl State {
-    /// Returns the next entry to send: the one that was not confirmed, or else the changes that wait.
+    /// Returns the next entry to send: the unconfirmed one if there is one, otherwise the pending changes.
     fn next_entry(&mut self, unix_ms: i64) -> Option<Sending> {
         if self.sending.is_none() && !self.queue.is_empty() {
             let (mut changes, mut bytes) = (Vec::new(), 0);
@@ -55,7 +55,7 @@ fn cost(change: &Change) -> usize {
     change.kind.as_ref().map_or(0, |kind| kind.cost())
 }
 
-/// Shows other processes that this one lives, until it is dropped.
+/// Sends heartbeats until it is dropped, so that other processes know that this one is alive.
 #[derive(Debug)]
 pub(super) struct Heartbeat(JoinHandle<()>);
 
@@ -79,7 +79,7 @@ impl Heartbeat {
                     tracing::warn!(error, "the bucket takes no writes; trying again");
                     silent_since = Some(Instant::now());
                 }
-                // Soon again, or a process that waits could take the silence for the end of this one.
+                // Retry soon, or a standby process could conclude that this one has died.
                 sleep(RETRY).await;
             }
         }))
@@ -141,7 +141,7 @@ impl Shared {
             }
         };
         if last >= GROUP_CALLS {
-            // The entry goes without them if they do not come.
+            // On a timeout, send the entry without the other callers.
             _ = timeout(GROUP_DELAY, group).await;
         }
     }

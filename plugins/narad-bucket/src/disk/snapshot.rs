@@ -18,15 +18,14 @@ use super::{
 };
 use crate::{Error, Options, SharedLog, names::Names, store, take_over};
 
-/// How often to read the bucket, if its owner deletes objects meanwhile.
+/// The number of attempts to read the bucket, whose owner may delete objects concurrently.
 const TRIES: usize = 5;
 
-/// The directory in a bucket as the next owner would find it now, for reading only.
+/// A read-only view of the directory in a bucket, as the next owner would find it now.
 ///
 /// It writes nothing to the bucket, so it does not disturb the owner. It does not see later changes. If the owner
-/// deletes an old object that is still needed, a read fails and says that the bucket has changed. Every change of a
-/// file fails with
-/// `ReadOnlyFilesystem`.
+/// deletes an old object that is still needed, a read fails and says that the bucket has changed. Every attempt to
+/// change a file fails with `ReadOnlyFilesystem`.
 ///
 /// ```
 /// use std::{path::Path, sync::Arc};
@@ -81,8 +80,8 @@ impl BucketSnapshot {
         Ok(Self { log: Arc::new(log), tree, dir: dir.into(), runtime: Handle::current() })
     }
 
-    /// Returns the prefix of the directory that has `path`: `path` itself or a folder above it. `None` if there is no
-    /// directory.
+    /// Returns the prefix of the directory that contains `path`: `path` itself or a folder above it. Returns `None` if
+    /// there is no such directory.
     ///
     /// # Errors
     /// `Unavailable`.

@@ -1,4 +1,4 @@
-//! What an owner knows of its directory, and the changes that are not in the bucket yet.
+//! The owner's in-memory state: the directory tree, and the changes that are not in the bucket yet.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -28,13 +28,13 @@ use super::{
 };
 use crate::{Position, SharedLog};
 
-/// Files that belong to this machine. `admin-password` has a password in clear, which readers of the bucket must not
-/// get.
+/// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
+/// see.
 pub(super) const LOCAL_ONLY: [&str; 6] =
     ["LOCK", "admin-password", "ingress-local", "lost+found", SET_ASIDE, super::note::NAME];
-/// Where a start puts what the bucket does not have.
+/// The folder to which startup moves local entries that the bucket does not have.
 pub(super) const SET_ASIDE: &str = "set-aside";
-/// Writes wait while more bytes than this wait for the bucket.
+/// Writes block while more than this many bytes are queued for the bucket.
 const QUEUE_BYTES: usize = 64 << 20;
 /// Files up to this size are always fetched as a whole.
 pub(super) const SMALL_FILE: u64 = 256 << 10;
@@ -55,9 +55,9 @@ pub(super) struct Shared {
     pub(super) write_interval: Duration,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) state: Mutex<State>,
-    /// Held by changes of names, from the local change until it is recorded.
+    /// Held during a change to a name, from the local change until it is recorded.
     pub(super) names: Mutex<()>,
-    /// Held for reading by changes of files, from the local change until it is recorded.
+    /// Held for reading during a change to a file, from the local change until it is recorded.
     pub(super) writes: RwLock<()>,
     /// Notified when changes are in the bucket.
     pub(super) progress: Condvar,
@@ -68,7 +68,7 @@ pub(super) struct Shared {
     pub(super) sending: tokio::sync::Mutex<()>,
     pub(super) checkpointing: tokio::sync::Mutex<()>,
     pub(super) fetching: Mutex<HashMap<u64, Arc<tokio::sync::Mutex<()>>>>,
-    /// The number of the next object, of content or a checkpoint.
+    /// The number of the next data object or checkpoint.
     pub(super) next_object: AtomicU64,
     /// Keeps the directory locked.
     pub(super) note: Box<dyn File>,
@@ -90,7 +90,7 @@ pub(super) struct State {
     pub(super) awaited: u64,
     /// How many calls have begun to wait since the last entry was sent.
     pub(super) waiting: usize,
-    /// Since when the entry that is being sent has no answer.
+    /// When the entry in flight was sent.
     pub(super) sending_since: Option<Instant>,
     /// How many entries were sent, their bytes, and how long they took.
     pub(super) sent: (u64, u64, Duration),
@@ -103,11 +103,11 @@ pub(super) struct State {
     /// How often a file was opened.
     pub(super) open_count: u64,
     pub(super) is_replaced: bool,
-    /// Directories that the bucket does not have as a whole yet, with their ids.
+    /// Directories that are being included and are not completely in the bucket yet, with their ids.
     pub(super) joining: BTreeMap<String, u64>,
 }
 
-/// A file of that name.
+/// The result of looking up a file by name.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Found {
     pub(super) file: u64,
@@ -128,7 +128,7 @@ pub(super) fn replaced() -> io::Error {
 }
 
 impl State {
-    /// Returns how long the bucket has not answered; zero if it does.
+    /// Returns how long the bucket has been unresponsive; zero if it responds.
     pub(super) fn away_for(&self) -> Duration {
         self.sending_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -237,7 +237,7 @@ impl Shared {
         self.record_with(|_| Some(kind))
     }
 
-    /// Records a change after which a name can mean another file.
+    /// Records a removal or rename, after which a name can refer to another file.
     pub(super) fn record_removal(&self, kind: Kind, of_segments: bool) -> io::Result<()> {
         self.record_with(|state| {
             if of_segments {
@@ -261,7 +261,7 @@ impl Shared {
     pub(super) fn record_write(&self, file: u64, at: u64, content: &[u8]) -> io::Result<()> {
         self.record_with(|state| {
             let known = state.tree.file(file).filter(|file| !file.is_excluded)?;
-            // Zeros behind a segment are only there to make room for the next frames.
+            // Zeros past the end of a segment are only preallocation for the next frames.
             let makes_room = known.is_segment() && at >= known.len && content.iter().all(|&byte| byte == 0);
             let write = || Kind::Write(Write { file, at, content: Bytes::copy_from_slice(content) });
             (!makes_room).then(write)
@@ -303,8 +303,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Locks the names. If `segments` are to get new names, first waits until the bucket knows which ones were removed
-    /// or renamed.
+    /// Locks the names. If `segments` is true, first waits until the bucket has all earlier removals and renames of
+    /// segments.
     pub(super) fn lock_names(&self, segments: bool) -> io::Result<MutexGuard<'_, ()>> {
         loop {
             let names = self.names.lock();
@@ -358,7 +358,7 @@ impl Shared {
         }
     }
 
-    /// Makes the changes before `end` go to the bucket soon.
+    /// Requests that the changes before `end` be sent to the bucket soon.
     fn demand(&self, state: &mut State, end: u64) {
         state.awaited = state.awaited.max(end);
         state.waiting += 1;

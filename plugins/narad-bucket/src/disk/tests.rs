@@ -27,7 +27,7 @@ const DIR: &str = "/data";
 /// The content of each file; `None` for a directory.
 type Directory = BTreeMap<String, Option<Vec<u8>>>;
 
-/// What has happened.
+/// The reference model that the directory is checked against.
 #[derive(Default)]
 struct Truth {
     /// The directory before the change with this number.
@@ -41,7 +41,7 @@ struct Truth {
     counts: Counts,
 }
 
-/// How often something happened. A test that never meets a fault shows nothing.
+/// Event counters. They prove that the test actually hit faults.
 #[derive(Debug, Default, Clone, Copy)]
 struct Counts {
     changes: usize,
@@ -109,7 +109,7 @@ async fn take_over(disk: &SimDisk, bucket: &SimBucket, truth: &RefCell<Truth>) -
     Ok(BucketDisk { shared, tasks: Vec::new() })
 }
 
-/// Reads the bucket beside its owner, and checks what is there.
+/// Reads the bucket while its owner runs, and checks the content.
 async fn look(bucket: &SimBucket, truth: &RefCell<Truth>) -> Result<(), Error> {
     let (log, found) = snapshot::read(Arc::new(bucket.clone()), &"a".into()).await?;
     let expected = truth.borrow().before.range(..=found.next).next_back().map(|(_, last)| last.clone());

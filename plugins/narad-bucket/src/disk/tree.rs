@@ -28,7 +28,7 @@ pub(super) struct FileState {
     /// Its length. The local copy of a segment can be longer, by zeros.
     pub(super) len: u64,
     pub(super) modified_ms: i64,
-    /// True if it is in an excluded directory. Nothing else is known of it then.
+    /// True if the file is in an excluded directory. Nothing else is tracked for such a file.
     pub(super) is_excluded: bool,
     /// Where the content is, besides the local copy. A local copy always has all of it.
     pub(super) extents: Extents,
@@ -38,11 +38,11 @@ pub(super) struct FileState {
     pub(super) changed: u64,
     /// The lowest byte that was changed since the last checkpoint began.
     pub(super) touched_from: u64,
-    /// How often it is open.
+    /// The number of open handles.
     pub(super) open_handles: usize,
-    /// Grows with each time that the file is opened.
+    /// Orders files by when they were last opened.
     pub(super) last_opened: u64,
-    /// If it was cut: the number of that change. It must be in the bucket before the next write.
+    /// The number of the change that truncated the file, if any. It must be in the bucket before the next write.
     pub(super) cut_by: Option<u64>,
 }
 
@@ -58,8 +58,8 @@ pub(super) fn is_segment(path: &str) -> bool {
     path.ends_with(".log")
 }
 
-/// Returns false for the state files of narad-core. They are right if the bucket gets their changes in order, so their
-/// syncs need not wait for it.
+/// Returns false for the state files of narad-core. They stay correct as long as the bucket gets their changes in
+/// order, so their syncs need not wait for it.
 pub(super) fn sync_waits(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let is_position = name == "hwm" || name == "checkpoint" || name == "consumer.ahead";
@@ -79,7 +79,7 @@ pub(super) enum Origin {
 pub(super) struct Tree {
     names: BTreeMap<String, Name>,
     files: HashMap<u64, FileState>,
-    /// Directories whose content stays on the owner's disk, each with the id of the one that counts.
+    /// Directories whose content stays on the owner's disk, each with the id of its valid copy.
     excluded: BTreeMap<String, u64>,
     next_file: u64,
 }
@@ -114,7 +114,7 @@ impl Tree {
         self.files.values_mut()
     }
 
-    /// Returns all paths in order, so that a directory comes before what it holds.
+    /// Returns all paths in order, so that a directory precedes its contents.
     pub(super) fn names(&self) -> impl Iterator<Item = (&str, Name)> {
         self.names.iter().map(|(path, &name)| (&**path, name))
     }
@@ -183,7 +183,7 @@ impl Tree {
         self.excluded.insert(dir, id);
     }
 
-    /// Returns what a checkpoint has of the tree.
+    /// Returns the part of the tree that goes into a checkpoint.
     pub(super) fn without_excluded(&self) -> Self {
         let mut tree = self.clone();
         self.excluded().for_each(|dir| tree.exclude(dir));
@@ -231,13 +231,13 @@ impl Tree {
         self.names.insert(path, name);
     }
 
-    /// Numbers of new files begin here or later.
+    /// Makes the numbers of new files start at `next` or later.
     pub(super) fn skip_files(&mut self, next: u64) {
         self.next_file = self.next_file.max(next);
     }
 
-    /// Applies the change with this number. Changes of files that have no name any more have no effect. Nor have those
-    /// in a directory that was about to be included when its owner died.
+    /// Applies the change with this number. Ignores changes to removed files, and changes in a directory that was still
+    /// being included when its owner died.
     pub(super) fn apply(&mut self, number: u64, change: &Kind, unix_ms: i64, origin: Origin) {
         if origin == Origin::Log
             && let Kind::CreateDir(path) | Kind::CreateFile(CreateFile { path, .. }) = change

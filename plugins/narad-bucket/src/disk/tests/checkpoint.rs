@@ -1,4 +1,4 @@
-//! Checkpoints while the directory changes, or has another owner.
+//! Tests checkpoints that run while the directory changes or is taken over.
 
 use std::{sync::Barrier, thread};
 
@@ -9,7 +9,7 @@ use super::*;
 #[test]
 fn sh_02_a_checkpoint_has_no_trace_of_a_file_that_was_removed_meanwhile() {
     let path = |name: &str| Path::new(DIR).join(name);
-    // Too large for an object with others, so that it is read later than they are.
+    // Too large to share an object, so it is read after the other files.
     let large = vec![7; 9 << 20];
     for wait in (0..600).step_by(30) {
         simulate(async {
@@ -57,7 +57,8 @@ fn sh_05_an_owner_that_was_replaced_deletes_nothing() {
     });
 }
 
-/// Stops the thread `writer` when it has changed a file and has not recorded that yet: until both sides have waited twice.
+/// Pauses the thread `writer` between changing a file and recording the change. The test resumes it by waiting on the
+/// barrier twice.
 #[derive(Debug)]
 struct StoppingClock(Arc<Barrier>);
 
