@@ -24,28 +24,9 @@
 //! no block of that size can have before it allocates memory.
 
 mod codec;
+mod config;
 
-use std::sync::Arc;
-
-use narad_core::{
-    origin,
-    plugin::{Registry, RegistryError},
+pub use self::{
+    codec::{Lz4, Lz4Error},
+    config::{Lz4Config, register},
 };
-use schemars::JsonSchema;
-use serde::Deserialize;
-
-pub use self::codec::{Lz4, Lz4Error};
-
-/// The configuration of the codec `lz4`, which has no settings.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Lz4Config {}
-
-/// Registers `lz4`.
-///
-/// # Errors
-/// `Duplicate` if the name or the number is taken.
-pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
-    registry.codec(origin!(), "lz4", Lz4::NUMBER, |Lz4Config {}, _| Ok(Arc::new(Lz4)))
-}
