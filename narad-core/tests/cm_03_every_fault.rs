@@ -19,7 +19,7 @@ use write_path::{Bench, segments_of};
 /// Small enough that the history rolls several times.
 const SMALL: u64 = 400;
 /// Large enough that the segment is preallocated: its frames are written over zeros.
-const PREPARED: u64 = 1 << 20;
+const PREALLOCATED: u64 = 1 << 20;
 
 struct History {
     segment_bytes: u64,
@@ -176,7 +176,7 @@ fn cm_03_the_history_itself_keeps_the_rules() {
     let history = History::run(SMALL, None, 20);
     assert!(history.bench.segments().len() >= 3, "it rolls: {:?}", history.bench.segments());
     assert_eq!(history.model.acked().len(), 26);
-    let history = History::run(PREPARED, None, 20);
+    let history = History::run(PREALLOCATED, None, 20);
     assert_eq!(history.bench.segments(), [0]);
     let zeros = history.bench.disk.calls().into_iter().filter(|call| call.kind == CallKind::Write);
     assert!(zeros.map(|call| call.bytes).max() >= Some(16 << 10), "zeros are written ahead of the frames");
@@ -186,7 +186,7 @@ fn cm_03_the_history_itself_keeps_the_rules() {
 #[test]
 fn cm_03_every_disk_call_fails_in_turn_and_no_acknowledged_record_is_lost() {
     let failures = [Failure::Io, Failure::NoSpace, Failure::TooManyFiles, Failure::AccessDenied];
-    for segment_bytes in [SMALL, PREPARED] {
+    for segment_bytes in [SMALL, PREALLOCATED] {
         for call in 1..=calls(segment_bytes) {
             for failure in failures {
                 eprintln!("segments of {segment_bytes}, call {call}: {failure:?}");
@@ -199,7 +199,7 @@ fn cm_03_every_disk_call_fails_in_turn_and_no_acknowledged_record_is_lost() {
 
 #[test]
 fn cm_03_every_write_is_cut_short_in_turn_and_the_rest_fails() {
-    for segment_bytes in [SMALL, PREPARED] {
+    for segment_bytes in [SMALL, PREALLOCATED] {
         let writes = {
             let history = History::run(segment_bytes, None, 0);
             history.bench.disk.count(CallKind::Write) as u64

@@ -41,7 +41,7 @@ fn recovered(bench: &Bench) -> Vec<u8> {
 }
 
 #[test]
-fn without_details_there_are_no_files() {
+fn cs_07_without_details_there_are_no_files() {
     let bench = Bench::new(1);
     let (store, count) = (bench.open(), Arc::default());
 
@@ -56,7 +56,7 @@ fn without_details_there_are_no_files() {
 }
 
 #[test]
-fn details_are_in_the_page_cache_after_a_tick_and_exact_after_a_close() {
+fn cs_07_details_are_in_the_page_cache_after_a_tick_and_exact_after_a_close() {
     let bench = Bench::new(seed());
     let (store, count) = (bench.open(), Arc::default());
 
@@ -75,7 +75,7 @@ fn details_are_in_the_page_cache_after_a_tick_and_exact_after_a_close() {
 }
 
 #[test]
-fn large_details_are_written_at_most_once_a_second_for_each_mebibyte() {
+fn cs_07_large_details_are_written_at_most_once_a_second_for_each_mebibyte() {
     let bench = Bench::new(1);
     let (store, count) = (bench.open(), Arc::default());
     record(&store, &count, 400_000);
@@ -91,7 +91,7 @@ fn large_details_are_written_at_most_once_a_second_for_each_mebibyte() {
 
 /// Cuts the power at every file operation.
 #[test]
-fn no_crash_loses_details_that_were_synced() {
+fn cs_07_no_crash_loses_details_that_were_synced() {
     let seed = seed();
     for call in 1.. {
         let bench = Bench::new(seed.wrapping_add(call));

@@ -13,7 +13,7 @@ use super::{
     commit_observer::CommitObserver,
     group_commit::{Leading, Next, Outcome, QueuedCommit, Turn},
     group_delay::GroupDelay,
-    observe::tell_records,
+    observe::record_batch_size,
     writer::{Failure, Writer},
 };
 use crate::{
@@ -46,7 +46,7 @@ struct Cycle {
 
 impl Cycle {
     /// Sends every member its outcome.
-    fn tell(self) {
+    fn answer(self) {
         for (member, outcome) in self.outcomes {
             member.finish(outcome);
         }
@@ -64,7 +64,7 @@ impl Inner {
                 let lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
                 let cycle = self.run_cycle(self.group_commit.take());
                 let advanced = cycle.advanced;
-                cycle.tell();
+                cycle.answer();
                 drop(lead);
                 if advanced {
                     self.announce(WakeReason::Committed);
@@ -118,7 +118,7 @@ impl Inner {
                     _ = catch_unwind(AssertUnwindSafe(|| log.announce(WakeReason::Committed)));
                 }
                 // Announce first: consumers that wait for the records start before the producers that sent them.
-                cycle.tell();
+                cycle.answer();
                 if drained {
                     return;
                 }
@@ -170,7 +170,7 @@ impl Inner {
             }
         }
         let end = drained.base.saturating_add(drained.batch.len() as u64);
-        tell_records(drained.batch.len());
+        record_batch_size(drained.batch.len());
         let outcome = match self.make_durable(&mut writer, drained) {
             Ok(()) => {
                 self.advance(&mut writer, end);

@@ -151,7 +151,7 @@ impl Inner {
         let unsynced = writer.unsynced(began);
         let outcome = writer.sync();
         let took = clock.monotonic().saturating_sub(began);
-        self.tell_synced(took);
+        self.count_sync(took);
         outcome?;
         let Some(unsynced) = unsynced else { return Ok(()) };
         let synced = Synced::new(unsynced, took);

@@ -176,7 +176,7 @@ impl Inspection<'_, '_> {
     ) -> Result<ControlFlow<()>> {
         let path = segment.path.as_path();
         let io = |error| Error::io("read", path, error);
-        if self.tell(Inspected::Segment { path, bytes: segment.len }).is_break() {
+        if self.report(Inspected::Segment { path, bytes: segment.len }).is_break() {
             return Ok(ControlFlow::Break(()));
         }
         let place = Place { pos: 0, expected: segment.base };
@@ -188,7 +188,7 @@ impl Inspection<'_, '_> {
                     let gap = self.gap(expected..header.base);
                     if gap.is_break() { gap } else { self.frame(path, &*file, pos, header).map_err(io)? }
                 }
-                Step::Misplaced { pos } => self.tell(Inspected::Misplaced { segment: path, pos }),
+                Step::Misplaced { pos } => self.report(Inspected::Misplaced { segment: path, pos }),
                 Step::Damage { pos, lost } => {
                     let damaged = self.damaged(path, pos..walk.place().pos);
                     if damaged.is_break() { damaged } else { self.gap(lost) }
@@ -215,7 +215,7 @@ impl Inspection<'_, '_> {
     ) -> std::io::Result<ControlFlow<()>> {
         let mut bytes = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
         file.read_exact_at(&mut bytes, pos)?;
-        if self.tell(Inspected::Frame { bytes: header.frame_len() }).is_break() {
+        if self.report(Inspected::Frame { bytes: header.frame_len() }).is_break() {
             return Ok(ControlFlow::Break(()));
         }
         let bytes = Bytes::from(bytes);
@@ -223,7 +223,7 @@ impl Inspection<'_, '_> {
             Ok(frame) => frame,
             Err(why) => {
                 let offsets = header.base..header.end();
-                return Ok(self.tell(Inspected::Unreadable { offsets, reason: why.into() }));
+                return Ok(self.report(Inspected::Unreadable { offsets, reason: why.into() }));
             }
         };
         let codec = header.codec_number(bytes.get(HEADER_LEN..).unwrap_or_default());
@@ -232,8 +232,8 @@ impl Inspection<'_, '_> {
         while offset < header.end() {
             let after = offset.saturating_add(1);
             let flow = match frame.record(offset) {
-                Ok(record) => self.tell(Inspected::Record { record, codec, segment: path }),
-                Err(why) => self.tell(Inspected::Unreadable { offsets: offset..after, reason: why.into() }),
+                Ok(record) => self.report(Inspected::Record { record, codec, segment: path }),
+                Err(why) => self.report(Inspected::Unreadable { offsets: offset..after, reason: why.into() }),
             };
             if flow.is_break() {
                 return Ok(flow);
@@ -244,14 +244,14 @@ impl Inspection<'_, '_> {
     }
 
     fn damaged(&mut self, segment: &Path, at: Range<u64>) -> ControlFlow<()> {
-        self.tell(Inspected::Damaged { segment, pos: at.start, bytes: at.end - at.start })
+        self.report(Inspected::Damaged { segment, pos: at.start, bytes: at.end - at.start })
     }
 
     fn gap(&mut self, offsets: Range<Offset>) -> ControlFlow<()> {
-        if offsets.is_empty() { ControlFlow::Continue(()) } else { self.tell(Inspected::Gap { offsets }) }
+        if offsets.is_empty() { ControlFlow::Continue(()) } else { self.report(Inspected::Gap { offsets }) }
     }
 
-    fn tell(&mut self, what: Inspected<'_>) -> ControlFlow<()> {
+    fn report(&mut self, what: Inspected<'_>) -> ControlFlow<()> {
         (self.visit)(what)
     }
 }

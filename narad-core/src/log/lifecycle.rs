@@ -109,7 +109,7 @@ impl Inner {
         if is_damaged && let Err(error) = log.roll(&mut log.writer.lock(), next) {
             tracing::warn!(log = %log.options.identity, %error, "could not start a new segment after a damaged one; the next commit tries again");
         }
-        recovered.tell(&log.metrics, &span);
+        recovered.report(&log.metrics, &span);
         Ok(log)
     }
 

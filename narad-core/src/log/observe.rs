@@ -29,7 +29,7 @@ pub(super) fn open_span(log: &LogIdentity) -> Span {
 }
 
 /// Records in the current span how many records the commit carries.
-pub(super) fn tell_records(records: usize) {
+pub(super) fn record_batch_size(records: usize) {
     Span::current().record("records", records);
 }
 
@@ -48,7 +48,7 @@ impl Recovering {
         Self { scanned, cut, gaps: survey.damages }
     }
 
-    pub(super) fn tell(self, metrics: &LogMetrics, span: &Span) {
+    pub(super) fn report(self, metrics: &LogMetrics, span: &Span) {
         span.record("bytes_scanned", self.scanned).record("bytes_truncated", self.cut);
         span.record("gaps", self.gaps);
         metrics.opened(self.scanned, self.cut, self.gaps);
@@ -106,7 +106,7 @@ impl Inner {
     }
 
     /// Counts an fsync, including a failed one.
-    pub(super) fn tell_synced(&self, took: Duration) {
+    pub(super) fn count_sync(&self, took: Duration) {
         self.metrics.synced(took);
         tracing::trace!("fsync");
     }

@@ -24,7 +24,7 @@ impl Gaps {
         match &mut self.run {
             Some(run) if run.last.checked_add(1) == Some(offset) => run.last = offset,
             _ => {
-                self.tell(out);
+                self.report(out);
                 self.run = Some(Run { first: offset, last: offset, why });
             }
         }
@@ -32,14 +32,14 @@ impl Gaps {
 
     /// Notes that all offsets from `first` to `last` were skipped, and reports them.
     pub(super) fn pass_over_all(&mut self, first: u64, last: u64, why: String, out: &Output) {
-        self.tell(out);
+        self.report(out);
         self.count += (last - first).saturating_add(1);
         self.run = Some(Run { first, last, why });
-        self.tell(out);
+        self.report(out);
     }
 
     /// Reports the current range, which has ended.
-    pub(super) fn tell(&mut self, out: &Output) {
+    pub(super) fn report(&mut self, out: &Output) {
         if let Some(Run { first, last, why }) = self.run.take() {
             if first == last {
                 out.complain(format_args!("offset {first}: passed over: {why}"));

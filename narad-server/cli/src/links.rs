@@ -92,12 +92,12 @@ async fn children(parent: &str, client: &Client, out: &mut Output) -> Result<(),
 
 /// Describes the topic's parent or children; `None` if it has neither.
 pub(super) fn linked(topic: &Topic) -> Option<String> {
-    let told = |name: &str| topic.rest.get(name);
-    if let Some(parent) = told("parent").and_then(Value::as_str) {
-        let delay_ms = told("fanout_delay_ms").and_then(Value::as_u64).unwrap_or_default();
+    let field = |name: &str| topic.rest.get(name);
+    if let Some(parent) = field("parent").and_then(Value::as_str) {
+        let delay_ms = field("fanout_delay_ms").and_then(Value::as_u64).unwrap_or_default();
         return Some(format!("child of {parent}, copied {}", after(delay_ms)));
     }
-    let children = told("children").and_then(Value::as_array)?;
+    let children = field("children").and_then(Value::as_array)?;
     let names: Vec<&str> = children.iter().filter_map(Value::as_str).collect();
     (!names.is_empty()).then(|| format!("parent of {}", names.join(", ")))
 }

@@ -58,9 +58,9 @@ pub(super) async fn run(
             Replayed::End
         };
         match found {
-            Replayed::End => place.gaps.tell(out),
+            Replayed::End => place.gaps.report(out),
             Replayed::Record(message) => {
-                place.gaps.tell(out);
+                place.gaps.report(out);
                 style.write(&message, out)?;
                 shown += 1;
                 place.next += 1;
@@ -74,7 +74,7 @@ pub(super) async fn run(
             }
         }
     }
-    places.iter_mut().for_each(|place| place.gaps.tell(out));
+    places.iter_mut().for_each(|place| place.gaps.report(out));
     if out.is_terminal() {
         out.remark(format_args!(
             "{}, none of them leased",

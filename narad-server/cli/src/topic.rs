@@ -213,7 +213,7 @@ pub(super) async fn run(
             let change = WithSchema { schema: args.schema.read()?, args: &args };
             let topic = client.edit_topic(&args.topic, &change).await?;
             show(&topic, "changed", out)?;
-            if let Some(reason) = told(&topic, "unserved") {
+            if let Some(reason) = field(&topic, "unserved") {
                 out.remark(reason);
             }
         }
@@ -262,8 +262,8 @@ async fn list(client: &Client, out: &mut Output) -> Result<(), CliError> {
                 topic.partitions.to_string(),
                 retention_of(topic),
                 shown(topic.visibility_timeout_ms),
-                told(topic, "role").unwrap_or_else(|| "-".to_owned()),
-                told(topic, "owner").unwrap_or_else(|| "-".to_owned()),
+                field(topic, "role").unwrap_or_else(|| "-".to_owned()),
+                field(topic, "owner").unwrap_or_else(|| "-".to_owned()),
                 time_text(&topic.created_at),
             ]
         })
@@ -298,14 +298,15 @@ fn show(topic: &Topic, done: &str, out: &mut Output) -> Result<(), CliError> {
     if out.is_json() {
         return Ok(out.object(topic)?);
     }
-    if let Some(dead_letter) = told(topic, "dead_letter").filter(|_| told(topic, "max_deliveries").is_none())
+    if let Some(dead_letter) =
+        field(topic, "dead_letter").filter(|_| field(topic, "max_deliveries").is_none())
     {
         out.remark(format_args!(
             "only rejected messages go to {dead_letter}; with --max-deliveries, those that fail too often do too"
         ));
     }
-    let durability =
-        told(topic, "durability").map_or_else(String::new, |durability| format!(", durability {durability}"));
+    let durability = field(topic, "durability")
+        .map_or_else(String::new, |durability| format!(", durability {durability}"));
     let limits = quotas::text(&topic.rest).map_or_else(String::new, |limits| format!(", limits: {limits}"));
     Ok(out.line(format_args!(
         "{done} {}: {} partitions, retention {}, visibility timeout {}{durability}{limits}",
@@ -320,28 +321,28 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
     if out.is_json() {
         return Ok(out.object(topic)?);
     }
-    let schema_version = told(topic, "schema_version").filter(|version| version != "0");
+    let schema_version = field(topic, "schema_version").filter(|version| version != "0");
     let facts = [
         ("topic", Some(topic.name.clone())),
         ("id", Some(topic.id.clone())),
         ("partitions", Some(topic.partitions.to_string())),
         ("retention", Some(retention_of(topic))),
         ("visibility timeout", Some(shown(topic.visibility_timeout_ms))),
-        ("max in flight", told(topic, "max_in_flight_per_partition")),
-        ("max acked ahead", told(topic, "max_acked_ahead_per_partition")),
-        ("durability", told(topic, "durability")),
-        ("dead letters", told(topic, "dead_letter")),
-        ("max deliveries", told(topic, "max_deliveries")),
+        ("max in flight", field(topic, "max_in_flight_per_partition")),
+        ("max acked ahead", field(topic, "max_acked_ahead_per_partition")),
+        ("durability", field(topic, "durability")),
+        ("dead letters", field(topic, "dead_letter")),
+        ("max deliveries", field(topic, "max_deliveries")),
         ("limits", quotas::text(&topic.rest)),
-        ("order", told(topic, "ordered").map(|_| "one message of a key at a time".to_owned())),
+        ("order", field(topic, "ordered").map(|_| "one message of a key at a time".to_owned())),
         (
             "records",
-            told(topic, "record_version")
+            field(topic, "record_version")
                 .map(|version| format!("version {version}; older releases cannot read all of them")),
         ),
         ("created", Some(time_text(&topic.created_at))),
-        ("codec", told(topic, "codec")),
-        ("owner", told(topic, "owner")),
+        ("codec", field(topic, "codec")),
+        ("owner", field(topic, "owner")),
         ("linked", links::linked(topic)),
         ("schema version", schema_version),
     ];
@@ -381,7 +382,7 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
 }
 
 /// Returns a field of the broker's answer as text, or `None` if the topic has no such field.
-fn told(topic: &Topic, name: &str) -> Option<String> {
+fn field(topic: &Topic, name: &str) -> Option<String> {
     topic.rest.get(name).filter(|value| !value.is_null()).map(plugin_text)
 }
 
@@ -426,7 +427,7 @@ fn visibility(text: &str) -> Result<u64, String> {
 }
 
 fn retention_of(topic: &Topic) -> String {
-    told(topic, "retention").unwrap_or_else(|| retention_text(topic.retention_ms))
+    field(topic, "retention").unwrap_or_else(|| retention_text(topic.retention_ms))
 }
 
 fn plugin_text(spec: &Value) -> String {

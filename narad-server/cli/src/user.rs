@@ -109,7 +109,7 @@ pub(super) async fn run(
         UserCommand::Ls => list(&client.users().await?, out)?,
         UserCommand::Rm { name } => {
             client.delete_user(&name).await?;
-            told(&name, "deleted", out)?;
+            confirm(&name, "deleted", out)?;
         }
         UserCommand::Grant(args) => {
             show(&client.set_grants(&args.name, &args.grants).await?, "changed", out)?;
@@ -122,13 +122,13 @@ pub(super) async fn run(
             let password =
                 args.password.read_new(NEW_PASSWORD_VARIABLE, &format!("new password of {}", args.name))?;
             client.set_password(&args.name, &password).await?;
-            told(&args.name, "changed", out)?;
+            confirm(&args.name, "changed", out)?;
         }
     }
     Ok(Outcome::Complete)
 }
 
-fn told(name: &str, done: &str, out: &mut Output) -> Result<(), CliError> {
+fn confirm(name: &str, done: &str, out: &mut Output) -> Result<(), CliError> {
     if out.is_json() {
         return Ok(out.object(&json!({ "username": name, done: true }))?);
     }

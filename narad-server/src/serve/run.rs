@@ -47,7 +47,7 @@ fn start_over() -> ServeError {
 
 /// Says where the generated password of the first user is. Only a terminal shows the password itself, because other
 /// output is kept in logs. Written directly, because the log level might suppress it.
-async fn tell_password(server: &Server) {
+async fn show_password(server: &Server) {
     if server.broker().access() != Access::Users {
         return;
     }
@@ -94,7 +94,7 @@ pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<
         }
     };
     telemetry.send_series(server.series());
-    tell_password(&server).await;
+    show_password(&server).await;
     // `eprintln` would panic if standard error cannot be written, for example to a file on a full disk.
     let _ = writeln!(io::stderr(), "listening on {scheme}://{}", server.addr());
     for (name, addr) in server.front_ends().skip(1) {

@@ -37,7 +37,7 @@ pub(super) fn feed_watchdog() {
     let Some(limit) = sd_notify::watchdog_enabled() else { return };
     tokio::spawn(async move {
         loop {
-            tell(vec![NotifyState::Watchdog]);
+            notify(vec![NotifyState::Watchdog]);
             tokio::time::sleep(limit / 3).await;
         }
     });
@@ -45,23 +45,23 @@ pub(super) fn feed_watchdog() {
 
 /// Reports that the server serves requests.
 pub(super) fn serves() {
-    tell(vec![NotifyState::Ready, NotifyState::Status("serving")]);
+    notify(vec![NotifyState::Ready, NotifyState::Status("serving")]);
 }
 
 /// Reports that the server is a standby for another one that uses the bucket. The manager then counts startup as
 /// complete, because the wait can last for days.
 #[cfg(feature = "bucket")]
 pub(super) fn stands_by() {
-    tell(vec![NotifyState::Ready, NotifyState::Status("standby: another broker uses the bucket")]);
+    notify(vec![NotifyState::Ready, NotifyState::Status("standby: another broker uses the bucket")]);
 }
 
 /// Reports that the shutdown has begun. It may take `grace`.
 pub(super) fn stops(grace: Duration) {
     let at_most = u32::try_from((grace + MARGIN).as_micros()).unwrap_or(u32::MAX);
-    tell(vec![NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(at_most)]);
+    notify(vec![NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(at_most)]);
 }
 
-fn tell(report: Report) {
+fn notify(report: Report) {
     if env::var_os("NOTIFY_SOCKET").is_some() {
         // The thread ends with the process.
         let _ = REPORTS.send(report);

@@ -38,7 +38,7 @@ pub fn start(log: &settings::Log, telemetry: &settings::Telemetry, node_id: &str
         logging::keep_saying(repeated);
     }
     #[cfg(feature = "otlp")]
-    otlp::tell(&unusable);
+    otlp::warn_of(&unusable);
     Telemetry {
         #[cfg(feature = "otlp")]
         otlp: is_first.then_some(otlp),

@@ -101,9 +101,11 @@ impl Codec for Aead {
     }
 
     fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
-        let clear = self.safe.open(stored, |prefix| bound_to(prefix, frame)).map_err(AeadError::told)?;
+        let clear =
+            self.safe.open(stored, |prefix| bound_to(prefix, frame)).map_err(AeadError::into_plugin_error)?;
         let (number, inner) = read_number(&clear).ok_or(AeadError::NoNested)?;
-        let nested = self.nested(number).ok_or_else(|| AeadError::UnknownNested { number }.told())?;
+        let nested =
+            self.nested(number).ok_or_else(|| AeadError::UnknownNested { number }.into_plugin_error())?;
         nested.decode(frame, inner, out)
     }
 

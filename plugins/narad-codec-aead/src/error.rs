@@ -67,7 +67,7 @@ pub enum AeadError {
 
 impl AeadError {
     /// Wraps the error in `MissingResource` if supplying a key or a codec would fix it.
-    pub(crate) fn told(self) -> PluginError {
+    pub(crate) fn into_plugin_error(self) -> PluginError {
         match self {
             Self::UnknownKey { .. }
             | Self::OtherKey { .. }

@@ -14,7 +14,7 @@ use super::figures::Figures;
 use crate::output::Output;
 
 /// Shows the progress of `figures` repeatedly, until it is dropped.
-pub(super) async fn tell(
+pub(super) async fn show(
     phase: &str,
     figures: &Mutex<Figures>,
     started: Instant,

@@ -58,7 +58,7 @@ async fn produce_all(
     let connections: FuturesUnordered<_> =
         (0..args.connections).map(|index| produce::connection(&load, args, index)).collect();
     let interrupted = tokio::select! {
-        never = live::tell("produce", &figures, started, out) => match never {},
+        never = live::show("produce", &figures, started, out) => match never {},
         (_, interrupted) = all(connections, &stop) => interrupted,
     };
     let took = started.elapsed();
@@ -82,7 +82,7 @@ async fn drain_all(args: &BenchArgs, client: &Client, out: &mut Output) -> Resul
     let connections: FuturesUnordered<_> =
         (0..args.connections).map(|_| drain::connection(client, &args.topic, &figures, &stop)).collect();
     let (last, interrupted) = tokio::select! {
-        never = live::tell("consume", &figures, started, out) => match never {},
+        never = live::show("consume", &figures, started, out) => match never {},
         ended = all(connections, &stop) => ended,
     };
     // Do not count the last wait, which found no more messages.

@@ -107,7 +107,7 @@ impl Otlp {
         let Some(target) = self.metrics.take() else { return };
         let transport = match Transport::new(&target) {
             Ok(transport) => transport,
-            Err(reason) => return tell(&[Unusable { name: "metrics over OTLP".to_owned(), reason }]),
+            Err(reason) => return warn_of(&[Unusable { name: "metrics over OTLP".to_owned(), reason }]),
         };
         let writer = Writer::new(of_series(self.attributes()));
         let (mut ending, every) = (self.ending.subscribe(), self.interval);
@@ -157,7 +157,7 @@ fn of_series(attributes: ResourceAttributesWithSchema) -> opentelemetry_proto::t
 }
 
 /// Logs the settings that cannot be used. Their telemetry is not sent.
-pub(crate) fn tell(unusable: &[Unusable]) {
+pub(crate) fn warn_of(unusable: &[Unusable]) {
     for Unusable { name, reason } in unusable {
         tracing::error!(path = %name, %reason, "this setting of telemetry cannot be used");
     }

@@ -13,5 +13,5 @@ mod settings;
 mod traces;
 mod transport;
 
-pub(super) use self::export::{Otlp, tell};
+pub(super) use self::export::{Otlp, warn_of};
 pub(crate) use self::settings::{Targets, Unusable, targets};
