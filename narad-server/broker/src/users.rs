@@ -289,7 +289,7 @@ fn may_give(caller: &Caller, grants: &[Grant]) -> Result<(), BrokerError> {
 pub(super) fn check_may_let_in(caller: &Caller, user: &User) -> Result<(), BrokerError> {
     let is_admin = user.root || has_admin(&user.grants);
     if caller.has_token() && (is_admin || caller.is(&user.name)) {
-        let reason = "a token cannot make passwords and tokens for its own user and for admins: log in with the password";
+        let reason = "log in with the password, not a token, to set a password or create a token for yourself or an admin";
         return Err(forbidden(reason));
     }
     Ok(())

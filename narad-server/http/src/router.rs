@@ -158,11 +158,12 @@ where
     head::check(app, &request).map_err(ApiError::into_response)?;
     let caller = admit::check(app, access, path, &mut request).await?;
     let session = app.broker().session(caller).at(peer.0);
+    // Even an empty body can arrive late, in chunks.
+    let may_change = access == Access::Users && !request.body().is_end_stream();
     let collected = body::collect(app, path, &session, &mut request).await;
     let (parts, _) = request.into_parts();
     let (body, held) = collected.map_err(ApiError::into_response)?;
-    let may_have_changed = access == Access::Users && !body.is_empty();
-    let session = if may_have_changed { admit::renew(app, session).await? } else { session };
+    let session = if may_change { admit::renew(app, session).await? } else { session };
     let query = Query::parse(parts.uri.query().unwrap_or_default());
     query::check(path, &parts.method, &query).map_err(ApiError::into_response)?;
     Ok(Admitted { parts, query, session, body, held })

@@ -84,16 +84,13 @@ async fn what_is_no_user_is_refused_and_named() {
     narad.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn rights_count_when_the_body_is_there_and_not_when_it_was_announced() {
-    let narad = Secured::start().await;
+/// Sends the head of a request as an admin, replaces that admin, and then sends the body. Returns the answer.
+async fn finish_as_a_deleted_admin(narad: &Secured, request: &str, framing: &str, body: &str) -> String {
     narad.user("boss", PASSWORD, json!([{"action": "admin"}])).await;
-    let body = json!({"username": "new", "password": "p"}).to_string();
     let credentials = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, format!("boss:{PASSWORD}"));
     let head = format!(
-        "POST /v1/users HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {credentials}\r\nConnection: close\r\n\
-         Expect: 100-continue\r\nContent-Length: {}\r\n\r\n",
-        body.len()
+        "{request} HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {credentials}\r\nConnection: close\r\n\
+         Expect: 100-continue\r\n{framing}\r\n\r\n"
     );
     let mut stream = TcpStream::connect(narad.server().addr()).await.unwrap();
     stream.write_all(head.as_bytes()).await.unwrap();
@@ -108,8 +105,33 @@ async fn rights_count_when_the_body_is_there_and_not_when_it_was_announced() {
 
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rights_count_when_the_body_is_there_and_not_when_it_was_announced() {
+    let narad = Secured::start().await;
+    let body = json!({"username": "new", "password": "p"}).to_string();
+    let length = format!("Content-Length: {}", body.len());
+
+    let answer = finish_as_a_deleted_admin(&narad, "POST /v1/users", &length, &body).await;
+
     assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
     narad.root(Method::GET, "/v1/users/new", &Value::Null).await.error(404);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rights_are_checked_again_after_an_empty_body_in_chunks() {
+    let narad = Secured::start().await;
+    narad.user("ann", PASSWORD, json!([])).await;
+
+    let answer =
+        finish_as_a_deleted_admin(&narad, "DELETE /v1/users/ann", "Transfer-Encoding: chunked", "0\r\n\r\n")
+            .await;
+
+    assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
+    narad.root(Method::GET, "/v1/users/ann", &Value::Null).await.is(200);
     narad.stop().await;
 }
 
