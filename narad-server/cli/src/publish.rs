@@ -82,10 +82,9 @@ pub struct PubArgs {
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024),
         conflicts_with_all = ["message", "file"])]
     in_flight: u16,
-    /// With --lines: most retries of a line
-    #[arg(long, value_name = "N", default_value_t = Retry::DEFAULT_LIMIT,
-        conflicts_with_all = ["message", "file"])]
-    retries: u32,
+    /// With --lines: most retries of a line [default: 6, or no limit with --wait]
+    #[arg(long, value_name = "N", conflicts_with_all = ["message", "file"])]
+    retries: Option<u32>,
     /// With --lines: save every line that was refused or got no answer in this file, replacing it
     #[arg(long, value_name = "FILE", requires = "lines", conflicts_with_all = ["message", "file"])]
     failed: Option<PathBuf>,
@@ -103,9 +102,10 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
         deliver_at: args.deliver_at,
         idempotency_key: args.idempotency_key,
     };
+    let retries = args.retries.unwrap_or(if args.wait.is_some() { u32::MAX } else { Retry::DEFAULT_LIMIT });
     if let Some(path) = args.lines {
         let in_flight = usize::from(args.in_flight);
-        let options = lines::Options { in_flight, retries: args.retries, wait: args.wait };
+        let options = lines::Options { in_flight, retries, wait: args.wait };
         let source = lines::Source::open(&path)?;
         let failed = lines::FailedFile::create(args.failed.as_deref(), &path)?;
         return lines::publish(client, &target, source, options, failed, out).await;
@@ -122,11 +122,8 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
         (None, None) => read_whole(Path::new("-"))?,
     };
     let (bytes, message) = (message.len(), Bytes::from(message));
-    let retry = match args.wait {
-        Some(_) => Retry { limit: u32::MAX, within: args.wait, ..Retry::BUSY },
-        None => Retry::BUSY,
-    };
-    retry.run(|| client.produce(&target, message.clone())).await.0?;
+    let retry = Retry { limit: retries, within: args.wait, ..Retry::BUSY };
+    retry.produce(client, &target, &message).await.0?;
     if out.is_json() {
         out.object(&json!({ "topic": target.topic, "accepted": 1, "bytes": bytes }))?;
     } else {

@@ -9,11 +9,12 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::client::ClientError;
+use crate::client::{Client, ClientError, Target};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
@@ -68,6 +69,21 @@ impl Retry {
             tokio::time::sleep(pause).await;
             repeated += 1;
         }
+    }
+
+    /// Produces a message as [`run`](Self::run) does. Each attempt waits for its answer only for the time that is left.
+    pub(crate) async fn produce(
+        self,
+        client: &Client,
+        target: &Target,
+        payload: &Bytes,
+    ) -> (Result<(), ClientError>, u32) {
+        let begun = Instant::now();
+        self.run(|| async move {
+            let left = self.within.map(|within| within.saturating_sub(begun.elapsed()));
+            client.within(left).produce(target, payload.clone()).await
+        })
+        .await
     }
 
     /// Returns how long to wait before a retry after `error`, or `None` if a retry would be useless or unsafe.

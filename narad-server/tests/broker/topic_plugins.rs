@@ -310,7 +310,8 @@ async fn a_broker_without_the_plugin_serves_the_others_says_what_it_needs_and_to
     for topic in ["coded", "kept"] {
         for path in ["consume", "consume?wait=10s", "consume?partition=0&offset=0", "consume?max=5"] {
             let refused = narad.get(&format!("/v1/topics/{topic}/{path}")).await;
-            assert!(refused.headers.contains_key("retry-after"));
+            // The command does not wait for more than 30 seconds.
+            assert_eq!(refused.headers["retry-after"], "60");
             assert!(refused.error(503).contains("is not served"), "{path}");
         }
         narad.post(&format!("/v1/topics/{topic}/produce"), "lost?").await.error(503);

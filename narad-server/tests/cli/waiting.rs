@@ -44,3 +44,16 @@ async fn wait_bounds_the_time_for_a_broker_that_hangs() {
         assert!(ran.status == 1 && ran.stderr.contains("no answer"), "{}", ran.stderr);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_lifts_the_limit_of_retries() {
+    for command in [&["pub", "t", "hello", "--wait", "1m"][..], &["pub", "t", "--lines", "-", "--wait", "1m"]]
+    {
+        let stub = Stub::start(|_| Answer::status(202)).await;
+        stub.script("produce", [(); 10].map(|()| Answer(429, Some(0), r#"{"error":"too fast"}"#.to_owned())));
+
+        let ran = stub.narad(command, b"hello\n").await;
+
+        assert_eq!((ran.status, stub.asked().len()), (0, 11), "{}", ran.stderr);
+    }
+}

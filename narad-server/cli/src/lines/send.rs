@@ -128,7 +128,7 @@ async fn send(
     accepted_before: u64,
 ) -> Sent {
     let begun = Instant::now();
-    let (result, repeated) = retry.run(|| client.produce(target, payload.clone())).await;
+    let (result, repeated) = retry.produce(client, target, &payload).await;
     let timed_out = result.as_ref().is_err_and(ClientError::is_lost) && begun.elapsed() >= client.timeout;
     Sent { number, payload, repeated, accepted_before, timed_out, result }
 }
