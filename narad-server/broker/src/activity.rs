@@ -6,7 +6,7 @@
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use narad_core::identity::Incarnation;
@@ -64,7 +64,13 @@ pub struct ActivitySample {
 
 /// The samples of the last hour.
 #[derive(Debug, Default)]
-pub(super) struct ActivityLog(Mutex<Samples>);
+pub(super) struct ActivityLog {
+    samples: Mutex<Samples>,
+    /// The lags by topic, and when their scan began. Locked during a scan.
+    last_scan: tokio::sync::Mutex<Option<(Instant, Arc<Lags>)>>,
+}
+
+type Lags = HashMap<Arc<str>, u64>;
 
 #[derive(Debug, Default)]
 struct Samples {
@@ -135,12 +141,11 @@ impl TopicSamples {
 impl Broker {
     /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that `caller` may see.
     pub(crate) async fn activity(&self, caller: &Caller, since: i64) -> Activity {
-        let entries = self.0.catalog.entries();
-        let seen = entries.iter().filter(|entry| caller.may_see(&entry.topic));
+        let mut topics = self.activity_now().await;
+        let seen = self.0.catalog.entries().into_iter().filter(|entry| caller.may_see(&entry.topic));
         let seen: HashSet<_> = seen.map(|entry| entry.topic.id).collect();
-        let mut topics = self.activity_now(entries).await;
         topics.retain(|(id, _)| seen.contains(id));
-        let samples = self.0.activity.0.lock();
+        let samples = self.0.activity.samples.lock();
         let count = samples.later_than(since);
         let times = samples.times.iter().skip(samples.times.len().saturating_sub(count)).copied().collect();
         for (id, topic) in &mut topics {
@@ -152,8 +157,8 @@ impl Broker {
 
     /// Takes a sample of each topic. The broker does this every 30 seconds by itself.
     pub async fn sample_activity(&self) {
-        let now = self.activity_now(self.0.catalog.entries()).await;
-        self.0.activity.0.lock().add(self.0.runtime.clock().unix_ms(), &now);
+        let now = self.activity_now().await;
+        self.0.activity.samples.lock().add(self.0.runtime.clock().unix_ms(), &now);
     }
 
     /// Takes samples until the broker is dropped.
@@ -169,11 +174,8 @@ impl Broker {
     }
 
     /// Returns the totals and the lag of each topic, without samples.
-    async fn activity_now(&self, entries: Vec<Arc<TopicEntry>>) -> Vec<(Incarnation, TopicActivity)> {
-        let logs = self.0.runtime.metrics().logs();
-        // Ages are not needed, so no record is read.
-        let gauges = self.0.partition_gauges.look(&self.0, entries.clone(), &logs, Duration::ZERO).await;
-        let lags = lags(&gauges);
+    async fn activity_now(&self) -> Vec<(Incarnation, TopicActivity)> {
+        let lags = self.lags().await;
         let of = |entry: Arc<TopicEntry>| {
             let (mut produced, mut consumed) = (0u64, 0u64);
             for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
@@ -183,19 +185,34 @@ impl Broker {
             let lag = lags.get(&*topic).copied();
             (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
         };
-        entries.into_iter().map(of).collect()
+        self.0.catalog.entries().into_iter().map(of).collect()
+    }
+
+    /// Scans all partitions for their lags. Requests that wait share the next scan, so that many of them cannot keep
+    /// a scrape of the metrics waiting.
+    async fn lags(&self) -> Arc<Lags> {
+        let asked = Instant::now();
+        let mut last_scan = self.0.activity.last_scan.lock().await;
+        if let Some((_, lags)) = last_scan.as_ref().filter(|(begun, _)| *begun > asked) {
+            return Arc::clone(lags);
+        }
+        let (begun, entries, logs) =
+            (Instant::now(), self.0.catalog.entries(), self.0.runtime.metrics().logs());
+        // Ages are not needed, so no record is read.
+        let gauges = self.0.partition_gauges.look(&self.0, entries, &logs, Duration::ZERO).await;
+        Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
     }
 }
 
 /// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
-fn lags(gauges: &[PartitionGauges]) -> HashMap<&str, u64> {
+fn lags(gauges: &[PartitionGauges]) -> Lags {
     let topics = gauges.chunk_by(|one, next| one.topic == next.topic).filter_map(|partitions| {
         let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
         let sum = partitions.iter().try_fold(0_u64, |sum, partition| {
             let of_default = if uses_default_group { partition.lag? } else { 0 };
             Some(sum.saturating_add(partition.group_lag?.max(of_default)))
         });
-        Some((&*partitions.first()?.topic, sum?))
+        Some((Arc::clone(&partitions.first()?.topic), sum?))
     });
     topics.collect()
 }

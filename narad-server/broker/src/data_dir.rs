@@ -62,7 +62,7 @@ impl DataDir {
         if due {
             let (disk, dir, looked) =
                 (Arc::clone(runtime.disk()), self.dir.clone(), Arc::clone(&self.looked));
-            let look = runtime.run_blocking("metrics", move || {
+            let look = runtime.run_blocking("broker/metrics", move || {
                 let mut seen = Seen::default();
                 walk(&*disk, &dir, &mut seen);
                 let mut looked = looked.lock();

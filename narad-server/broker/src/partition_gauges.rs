@@ -16,7 +16,7 @@ use narad_core::{
     store::{PartitionStats, Store, TopicSpec},
 };
 use narad_queue::leases::{QueueStats, Queues};
-use parking_lot::Mutex;
+use tokio::{sync::Mutex, time::timeout};
 
 use crate::{
     broker::Inner,
@@ -84,20 +84,22 @@ impl PartitionGaugeCache {
         let (store, queues, known) = (broker.store.clone(), Arc::clone(&broker.queues), Arc::clone(&self.0));
         let groups = Arc::clone(&broker.groups);
         let now_ms = broker.runtime.clock().unix_ms();
-        let look = move || {
-            // Another scan may be stuck on the disk. Return nothing then, so that a second worker does not hang too.
-            let Some(mut known) = known.try_lock_for(PATIENCE) else { return Vec::new() };
+        let look = move |known: &mut Known| {
             let until = Instant::now() + reading;
             let mut look = Look { store: &store, queues: &queues, groups: &groups, now_ms, opens, until };
-            let before = std::mem::take(&mut *known);
+            let before = std::mem::take(known);
             let mut found = Vec::new();
             for entry in &entries {
-                look.topic(entry, &before, &mut known, &mut found);
+                look.topic(entry, &before, known, &mut found);
             }
             found
         };
-        let looked = broker.runtime.run_blocking("metrics", look);
-        tokio::time::timeout(PATIENCE, looked).await.unwrap_or_default()
+        let looked = async {
+            // Locked before a worker is asked, so that scans take at most one worker, even if the disk hangs.
+            let mut known = known.lock_owned().await;
+            broker.runtime.run_blocking("broker/metrics", move || look(&mut known)).await
+        };
+        timeout(PATIENCE, looked).await.unwrap_or_default()
     }
 }
 

@@ -158,7 +158,7 @@ impl Broker {
 
     async fn available_bytes(&self) -> Option<u64> {
         let (disk, dir) = (Arc::clone(self.0.runtime.disk()), self.0.store.meta_dir());
-        let look = self.0.runtime.run_blocking("metrics", move || disk.available_bytes(&dir));
+        let look = self.0.runtime.run_blocking("broker/metrics", move || disk.available_bytes(&dir));
         tokio::time::timeout(PATIENCE, look).await.ok()?.ok()
     }
 }

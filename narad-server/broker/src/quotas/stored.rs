@@ -30,6 +30,6 @@ impl Broker {
             let stored = topics.iter().map(|spec| store.stored_bytes(spec).unwrap_or_default());
             stored.fold(0, u64::saturating_add)
         };
-        timeout(PATIENCE, self.0.runtime.run_blocking("quotas", look)).await.ok()
+        timeout(PATIENCE, self.0.runtime.run_blocking("broker/quotas", look)).await.ok()
     }
 }
