@@ -35,7 +35,9 @@ export async function refresh() {
         topic.history[kind] = [...kept, ...samples]
       }
       topic[kind] = kind === "lag" ? found.lag_messages : rateOf(topic, kind, found[`${kind}_total`], answer.now) ?? samples.at(-1)?.[1] ?? 0
-      topic.history[kind].push([answer.now, topic[kind] ?? 0])
+      // An unknown lag gets no plot.
+      if (topic[kind] === undefined) topic.history[kind] = []
+      else topic.history[kind].push([answer.now, topic[kind]])
     }
     topics.set(found.name, topic)
   }
@@ -51,12 +53,13 @@ function rateOf(topic, kind, total, now) {
 
 const perSecond = (messages, ms) => (ms > 0 ? (messages * 1000) / ms : 0)
 
-/** Adds up the history of all topics. */
+/** Adds up the history of all topics. `isPartial` is true if the value of a topic is unknown. */
 export function total(kind) {
   const sums = new Map()
   for (const topic of topics.values()) {
     for (const [time, value] of topic.history[kind]) sums.set(time, (sums.get(time) ?? 0) + value)
   }
   const history = [...sums].sort(([one], [other]) => one - other)
-  return { now: history.at(-1)?.[1] ?? 0, history }
+  const isPartial = [...topics.values()].some((topic) => topic[kind] === undefined)
+  return { now: history.at(-1)?.[1] ?? 0, history, isPartial }
 }

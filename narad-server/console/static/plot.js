@@ -16,7 +16,7 @@ export function plot(kind) {
   picture.setAttribute("aria-hidden", "true")
   picture.append(area, line)
   const draw = (points) => {
-    if (points.length === 0) return
+    if (points.length === 0) return [line, area].forEach((path) => path.removeAttribute("d"))
     const now = points.at(-1)[0]
     if (span(points) === 0) points = [[now - 1, points[0][1]], ...points]
     const most = highest(points)

@@ -13,8 +13,8 @@ export function charts(of) {
   const tiles = KINDS.map(([kind, name, format]) => {
     const [now, most, { picture, draw }] = [h("strong"), h("small"), plot(kind)]
     const update = () => {
-      const { now: value, history } = of(kind)
-      setText(now, value === undefined ? "?" : format(value))
+      const { now: value, history, isPartial } = of(kind)
+      setText(now, value === undefined ? "?" : (isPartial ? "≥ " : "") + format(value))
       const seconds = Math.round(span(history) / 1000)
       const last = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
       setText(most, seconds > 0 ? `peak ${format(highest(history))} in the last ${last}` : "no history yet")
@@ -67,7 +67,7 @@ export function topicsPage() {
     const wanted = filter.value.toLowerCase()
     const by = order.value
     const names = [...topics.keys()].filter((name) => name.toLowerCase().includes(wanted))
-    names.sort((a, b) => (by === "name" ? 0 : topics.get(b)[by] - topics.get(a)[by]) || (a < b ? -1 : 1))
+    names.sort((a, b) => (by === "name" ? 0 : (topics.get(b)[by] ?? -1) - (topics.get(a)[by] ?? -1)) || (a < b ? -1 : 1))
     const shown = names.map((name) => rows.get(name))
     const isSame = shown.length === list.children.length && shown.every((row, index) => row === list.children[index])
     // A row must not move away under the user's finger.
