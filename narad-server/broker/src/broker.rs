@@ -30,6 +30,7 @@ use crate::{
     metrics::ExtraSeries,
     partition_gauges::PartitionGaugeCache,
     readiness::Startup,
+    security::audit::RefusalLimit,
     security::{
         Access, Authenticator, PasswordFile,
         quotas::{InFlightLimit, UserQuotas},
@@ -69,6 +70,7 @@ pub(crate) struct Inner {
     pub(crate) defaults: TopicDefaults,
     /// See [`BrokerSettings::audit_topic`].
     pub(crate) audit_topic: Option<String>,
+    pub(crate) audited_refusals: RefusalLimit,
     /// The default durability of new topics. Used only with a bucket.
     pub(crate) durability: Durability,
     pub(crate) node_id: String,
@@ -185,6 +187,7 @@ impl Broker {
             consumes: InFlightLimit::new(settings.max_consumes_in_flight),
             defaults: settings.topic,
             audit_topic: settings.audit_topic.filter(|topic| !topic.is_empty()),
+            audited_refusals: RefusalLimit::default(),
             durability: settings.storage.durability,
             node_id: settings.node.id,
             startup,

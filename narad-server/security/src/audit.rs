@@ -1,17 +1,37 @@
 //! The audit log: records each change with its caller, address and outcome. It never contains passwords, tokens or
 //! plugin options, which can be secret.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use narad_meta::GivenSettings;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::Caller;
+use crate::{Caller, quotas::Bucket};
 
 /// The maximum length of a name, an error, or the details of a refused change, in bytes. Clients can send text of any
 /// length.
 const MAX_TEXT: usize = 512;
+/// How many forbidden changes the audit topic gets in a second.
+const REFUSALS_PER_SECOND: u64 = 10;
+
+/// Limits the forbidden changes in the audit topic. Otherwise a user without grants could fill the disk with them.
+#[derive(Debug)]
+pub struct RefusalLimit(Option<Bucket>);
+
+impl Default for RefusalLimit {
+    fn default() -> Self {
+        Self(Bucket::new(REFUSALS_PER_SECOND))
+    }
+}
+
+impl RefusalLimit {
+    /// Returns true if the topic may get another refusal at the monotonic time `now`, and counts it.
+    pub fn admits(&self, now: Duration) -> bool {
+        let open = self.0.as_ref().filter(|bucket| bucket.time_until_available(now).is_zero());
+        open.inspect(|bucket| bucket.take(1, now)).is_some()
+    }
+}
 
 /// A change that a caller asks for.
 #[derive(Debug, Serialize)]
@@ -79,4 +99,17 @@ impl Change {
 
 fn shortened(text: &str) -> &str {
     text.split_at(text.floor_char_boundary(MAX_TEXT)).0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ten_refusals_pass_in_each_second() {
+        let limit = RefusalLimit::default();
+        let admitted = |second| (0..100).filter(|_| limit.admits(Duration::from_secs(second))).count();
+
+        assert_eq!([admitted(5), admitted(5), admitted(6)], [10, 0, 10]);
+    }
 }

@@ -11,6 +11,7 @@ mod http_support;
 mod secured;
 
 mod activity;
+mod audit;
 mod auth;
 mod children;
 mod children_users;

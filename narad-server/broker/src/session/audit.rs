@@ -15,11 +15,28 @@ impl Session {
         T: Send + 'static,
         F: Future<Output = Result<T, BrokerError>> + Send + 'static,
     {
+        self.audited_with(change, |change, _| change, run).await
+    }
+
+    /// Like [`audited`](Self::audited), and `describe` adds details from the result of a change that succeeded.
+    pub(super) async fn audited_with<T, F>(
+        &self,
+        change: Change,
+        describe: fn(Change, &T) -> Change,
+        run: impl FnOnce(Self) -> F,
+    ) -> Result<T, BrokerError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, BrokerError>> + Send + 'static,
+    {
         // Boxed: these futures are large.
         let (session, run) = (self.clone(), Box::pin(run(self.clone())));
         run_to_completion(async move {
             let outcome = run.await;
-            session.record(change, outcome.as_ref().err()).await;
+            match &outcome {
+                Ok(result) => session.record(describe(change, result), None).await,
+                Err(error) => session.record(change, Some(error)).await,
+            }
             outcome
         })
         .await
@@ -38,9 +55,16 @@ impl Session {
     }
 
     async fn record(&self, change: Change, error: Option<&BrokerError>) {
+        let is_forbidden = matches!(error, Some(BrokerError::Forbidden(_)));
         let error = error.map(ToString::to_string);
         let line = change.log(self.broker.now(), &self.caller, self.address, error.as_deref());
         let Some(topic) = &self.broker.0.audit_topic else { return };
+        if is_forbidden && !self.broker.0.audited_refusals.admits(self.broker.0.runtime.clock().monotonic()) {
+            return tracing::warn!(
+                topic,
+                "too many forbidden changes for the audit topic; some are only in this log"
+            );
+        }
         let message = Message { payload: line.into(), ..Message::default() };
         if let Err(error) = self.broker.produce(topic, message, None, Payer::Broker).await {
             tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");

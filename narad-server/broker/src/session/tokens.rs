@@ -19,7 +19,10 @@ impl Session {
     pub async fn create_token(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
         let user = name.to_owned();
         let change = Change::new("user.create_token", name).with("description", &new.description);
-        self.audited(change, |session| async move {
+        let describe = |change: Change, (_, token): &(Secret, Token)| {
+            change.with("id", token.id()).with("expires_at_ms", token.expires_at_ms)
+        };
+        self.audited_with(change, describe, |session| async move {
             session.broker.create_token(&session.caller, &user, new).await
         })
         .await

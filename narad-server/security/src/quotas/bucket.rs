@@ -16,7 +16,7 @@ const SECOND: u64 = 1_000_000_000;
 
 /// A token bucket. Time is that of a monotonic clock.
 #[derive(Debug)]
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     per_second: NonZeroU64,
     /// When the bucket is full again, in nanoseconds.
     full_at: AtomicU64,
@@ -24,22 +24,22 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// Creates a full bucket; `None` for 0, which means no limit.
-    pub(super) fn new(per_second: u64) -> Option<Self> {
+    pub(crate) fn new(per_second: u64) -> Option<Self> {
         NonZeroU64::new(per_second).map(|per_second| Self { per_second, full_at: AtomicU64::new(0) })
     }
 
-    pub(super) fn per_second(&self) -> u64 {
+    pub(crate) fn per_second(&self) -> u64 {
         self.per_second.get()
     }
 
     /// Returns the time until one unit is available; zero if one is available now.
-    pub(super) fn time_until_available(&self, now: Duration) -> Duration {
+    pub(crate) fn time_until_available(&self, now: Duration) -> Duration {
         let one_at = self.full_at.load(Ordering::Relaxed).saturating_add(self.time_of(1));
         Duration::from_nanos(one_at.saturating_sub(nanos(now).saturating_add(SECOND)))
     }
 
     /// Takes `units`, even if the bucket has fewer.
-    pub(super) fn take(&self, units: u64, now: Duration) {
+    pub(crate) fn take(&self, units: u64, now: Duration) {
         let (now, time) = (nanos(now), self.time_of(units));
         let taken = |full_at: u64| Some(full_at.max(now).saturating_add(time));
         // It always succeeds.

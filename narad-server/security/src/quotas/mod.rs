@@ -9,6 +9,7 @@ mod rates;
 mod storage;
 mod users;
 
+pub(crate) use bucket::Bucket;
 pub(crate) use exceeded::whole_seconds;
 pub use exceeded::{Exceeded, Scope};
 pub use in_flight::{Identity, InFlightLimit, Slot, TooManyInFlight};
