@@ -8,6 +8,7 @@ use std::{
 };
 
 use narad_broker::{
+    BrokerError,
     backup::{BackupDir, Manifest, Restored, restore, separate_topic},
     check_plugins,
     settings::BrokerSettings,
@@ -104,7 +105,10 @@ pub(super) fn run(
 
 /// Returns true if a broker uses the data directory.
 fn is_in_use(data_dir: &Path) -> bool {
-    OsDisk.lock(&data_dir.join("LOCK")).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    let lock = data_dir.join("LOCK");
+    // Locking creates the file. If root created it, the broker's user could not open it.
+    OsDisk.metadata(&lock).is_ok()
+        && OsDisk.lock(&lock).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 /// Opens a backup and reads its manifest.
@@ -205,17 +209,18 @@ impl OneTopic<'_> {
         let settings = settings(scratch, config, &builder)?;
         let restored = block_in_place(|| {
             let (backup, manifest) = open(from)?;
-            if !manifest.topics.iter().any(|name| name == self.topic) {
-                let reason = format!("the backup has no topic {}", self.topic);
-                return Err(cannot_read(from)(io::Error::new(io::ErrorKind::NotFound, reason)));
-            }
             fill_new_directory(scratch, || {
                 let wants = |path: &Path| self.wants(path);
                 restore(&backup, &manifest, wants, &OsDisk, scratch).map_err(cannot_read(from))
             })
         })?;
         let separated = separate_topic(builder.into_registry(), settings, self.topic).await;
-        separated.map_err(|error| CliError::Other(error.into()))?;
+        separated.map_err(|error| match error {
+            BrokerError::NoTopic(name) => {
+                cannot_read(from)(io::Error::other(format!("the backup has no topic {name}")))
+            }
+            error => CliError::Other(error.into()),
+        })?;
         block_in_place(|| {
             let found = scratch.join("topics").join(self.topic);
             if self.is_copy {

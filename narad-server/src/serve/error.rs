@@ -21,7 +21,7 @@ pub enum ServeError {
     #[error("cannot open the data directory: {}", why_not_open(.0))]
     Open(#[source] BrokerError),
     /// The data directory is a copy of a bucket, and no bucket is given. The copy may lack files.
-    #[error("{} is a copy of a bucket and can lack files: start it with --bucket. If a download or a restore was interrupted, delete it and repeat that", .0.display())]
+    #[error("{} can lack files. If a restore or a download was interrupted, delete it and repeat that. If it is the copy of a bucket, start with --bucket", .0.display())]
     IsCopy(PathBuf),
     /// The bucket cannot be used.
     #[error("cannot use the bucket: {0}")]

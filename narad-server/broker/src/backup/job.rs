@@ -176,9 +176,9 @@ impl Broker {
         }
         target.claim().map_err(named(Path::new(&job.to)))?;
         let reserve = self.reserve(&*disk, &target);
-        let topics = self.0.catalog.entries().iter().map(|entry| entry.topic.name.to_string()).collect();
-        let about = Manifest::new(self.0.runtime.clock().unix_ms(), topics);
         let written = self.snapshot().and_then(|snapshot| {
+            let topics = self.0.catalog.entries().iter().map(|entry| entry.topic.name.to_string()).collect();
+            let about = Manifest::new(self.0.runtime.clock().unix_ms(), topics);
             let paused = snapshot.paused();
             let Manifest { topics, left_out, .. } = write(snapshot, about, &target, reserve, &job.progress)?;
             Ok(Written { topics: topics.len(), left_out: left_out.len(), paused })
