@@ -10,6 +10,7 @@ use std::{
 use clap::Args;
 use console::Term;
 use narad_core::units::secret::Secret;
+use zeroize::Zeroizing;
 
 use crate::{error::CliError, lines::input_error, terminal::stdin_is_terminal};
 
@@ -93,7 +94,7 @@ pub(super) fn first_line(path: &Path) -> Result<Secret, CliError> {
     } else {
         Box::new(fs::File::open(path).map_err(|source| input_error(path, source))?)
     };
-    let mut line = String::new();
+    let mut line = Zeroizing::new(String::new());
     let read = BufReader::new(input.take(MAX_LINE)).read_line(&mut line);
     read.map_err(|source| input_error(path, source))?;
     let password = line.trim_end_matches(['\r', '\n']);

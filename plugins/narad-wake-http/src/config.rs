@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, env, sync::Arc, time::Duration};
 use narad_core::{
     origin,
     plugin::{Registry, RegistryError},
-    units::duration::WithUnits,
+    units::{duration::WithUnits, secret::Secret},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -161,13 +161,13 @@ fn check_time(
     Err(HttpWakeError::OutOfBounds { setting, value: WithUnits(time).to_string(), bounds })
 }
 
-fn token(name: String) -> Result<String, HttpWakeError> {
+fn token(name: String) -> Result<Secret, HttpWakeError> {
     let token = match env::var(&name) {
         Ok(token) if !token.is_empty() => token,
         _ => return Err(HttpWakeError::Token { name, reason: "is not set" }),
     };
     if token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Ok(token);
+        return Ok(token.into());
     }
     Err(HttpWakeError::Token { name, reason: "holds more than printable ASCII" })
 }

@@ -2,6 +2,7 @@
 
 use std::{fmt, io, time::Duration};
 
+use narad_core::units::secret::Secret;
 use ureq::{
     Agent, Body, Error,
     http::{Response, StatusCode, header::CONTENT_TYPE},
@@ -14,7 +15,7 @@ const READ_LIMIT: u64 = 4 << 10;
 pub(crate) struct Poster {
     agent: Agent,
     url: String,
-    token: Option<String>,
+    token: Option<Secret>,
 }
 
 /// The result of a post.
@@ -36,7 +37,7 @@ impl fmt::Debug for Poster {
 
 impl Poster {
     /// Creates a poster for `url`. Each step of a request, such as connecting, takes at most `timeout`.
-    pub(crate) fn new(url: String, token: Option<String>, timeout: Duration) -> Self {
+    pub(crate) fn new(url: String, token: Option<Secret>, timeout: Duration) -> Self {
         // With a timeout for name lookup or for the whole request, ureq starts a thread for each lookup.
         let agent = Agent::config_builder()
             .timeout_connect(Some(timeout))
@@ -60,7 +61,7 @@ impl Poster {
 
     pub(crate) fn post(&self, body: &[u8]) -> Outcome {
         let mut request = self.agent.post(&self.url).header(CONTENT_TYPE, "application/json");
-        if let Some(token) = &self.token {
+        if let Some(token) = self.token.as_ref().and_then(Secret::expose_text) {
             request = request.header("Authorization", format!("Bearer {token}"));
         }
         match request.send(body) {
