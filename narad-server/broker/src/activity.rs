@@ -58,7 +58,7 @@ pub struct ActivitySample {
     pub produced: u64,
     /// Messages given to consumers since the previous sample.
     pub consumed: u64,
-    /// The lag, as defined for [`TopicActivity::lag`].
+    /// The lag, as defined for [`TopicActivity::lag`]. If it was unknown, the last known lag.
     pub lag: u64,
 }
 

@@ -30,9 +30,9 @@ use crate::{
     metrics::ExtraSeries,
     partition_gauges::PartitionGaugeCache,
     readiness::Startup,
-    security::audit::RefusalLimit,
     security::{
         Access, Authenticator, PasswordFile,
+        audit::RefusalLimit,
         quotas::{InFlightLimit, UserQuotas},
     },
     settings::{BrokerSettings, Storage, TopicDefaults},

@@ -295,6 +295,25 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_of_one_topic_names_a_missing_one_and_creates_no_lock_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backup, restored) = (dir.path().join("backup"), dir.path().join("restored"));
+    let broker = Broker::start(&dir.path().join("data")).await;
+    broker.create_topic("orders").await;
+    said(&narad(&broker, &["backup", text(&backup)]).await, 0);
+    let restore = ["restore", text(&backup), "--data-dir", text(&restored)];
+    said(&narad(&broker, &restore).await, 0);
+
+    let copy = narad(&broker, &[&restore[..], &["--topic", "orders", "--as", "copy"]].concat()).await;
+    let missing = narad(&broker, &[&restore[..], &["--topic", "other"]].concat()).await;
+
+    assert!(said(&copy, 0).contains("no broker uses"));
+    assert!(said(&missing, 1).contains("the backup has no topic other"));
+    // If root had created it, the broker's user could not open it.
+    assert!(!restored.join("LOCK").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_topic_keeps_its_owner_but_not_a_later_user_of_that_name() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = crate::clean_env::narad();

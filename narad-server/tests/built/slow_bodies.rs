@@ -13,13 +13,6 @@ const MIB: usize = 1 << 20;
 const SLOW: usize = 150;
 const SENT: usize = 2 * MIB;
 
-/// Returns the most memory that the process has used, in bytes.
-fn peak(pid: u32) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
-}
-
 /// Connects from an address of this machine. While security is off, each address counts as a caller of its own.
 fn connect(from: [u8; 4], to: SocketAddr) -> TcpStream {
     use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
@@ -60,7 +53,7 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
     broker.create_topic("t").await;
     let address: SocketAddr = broker.url().replace("http://", "").parse().unwrap();
     assert_eq!(send_batch(connect([127, 0, 0, 1], address), 8 * MIB), "202");
-    let before = peak(broker.pid());
+    let before = broker.peak_memory();
 
     let part = vec![b' '; SENT];
     let send_slowly = || {
@@ -86,7 +79,7 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
         send_batch(connect([127, 0, 0, 1], address), 8 * MIB)
     });
     assert!(tries.any(|status| status == "503"), "the slow ones hold the half of their caller");
-    let grown = peak(broker.pid()) - before;
+    let grown = broker.peak_memory() - before;
     eprintln!("{SLOW} bodies of {SENT} bytes: {} MiB more", grown / MIB);
     // The budget of 64 MiB, 64 KiB and a buffer for each connection, and the batches of the others.
     assert!(grown < 160 * MIB, "{grown}");

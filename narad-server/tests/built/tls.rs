@@ -13,7 +13,7 @@ use std::{
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::real_broker::{Broker, Ended, serve};
 
@@ -127,12 +127,17 @@ fn clients_need_a_certificate_if_the_broker_asks_for_one() {
     assert!(error.contains("client.pem"), "no key: {error}");
 }
 
-/// Sends one request over a connection of its own, and returns the answer.
-async fn ask_once(addr: &str, ca: &Path, request: &str, body: &str, closes_properly: bool) -> String {
+/// Connects and completes the handshake.
+async fn connect(addr: &str, ca: &Path) -> TlsStream<tokio::net::TcpStream> {
     let config = narad_tls::client(narad_tls::Trust::File(ca), None).unwrap();
     let stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     let name = rustls::pki_types::ServerName::try_from("127.0.0.1").unwrap();
-    let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap()
+}
+
+/// Sends one request over a connection of its own, and returns the answer.
+async fn ask_once(addr: &str, ca: &Path, request: &str, body: &str, closes_properly: bool) -> String {
+    let mut stream = connect(addr, ca).await;
     let request =
         format!("{request} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -289,4 +294,50 @@ fn a_client_that_makes_no_handshake_is_cut_off() {
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         assert_eq!(stream.read(&mut [0; 16]).unwrap_or_default(), 0);
     }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    Authority::new(dir.path(), "a").issue(dir.path(), "server");
+    let mut command = secured(dir.path());
+    command.env("NARAD_HTTP_READ_HEADER_TIMEOUT", "1s").env("NARAD_HTTP_READ_TIMEOUT", "1s");
+    let broker = Broker::spawn(command).unwrap();
+    let (url, ca) = (broker.url(), dir.path().join("a-ca.pem"));
+    let addr = url.strip_prefix("https://").unwrap();
+    let padded = |start: &[u8], length: usize| [start, &vec![b'x'; length]].concat();
+    let instead_of_a_handshake = [
+        b"SSH-2.0-scanner\r\n".to_vec(),
+        padded(b"\x16\x03\x01\xff\xff", 1000),
+        // A ClientHello that announces 60,000 bytes and ends within its first record.
+        padded(b"\x16\x03\x01\x40\x00\x01\x00\xea\x60", 16_000),
+    ];
+    let after_the_handshake = [
+        padded(b"\0\xff", 100),
+        padded(b"GET /healthz HTTP/1.1\r\nunfinished: ", 8000),
+        padded(b"POST /v1/topics HTTP/1.1\r\nhost: localhost\r\ncontent-length: 200000\r\n\r\n", 100_000),
+    ];
+    let descriptors = || fs::read_dir(format!("/proc/{}/fd", broker.pid())).unwrap().count();
+    until("the start", || list_topics(&url, &[&ca]).is_ok());
+    let idle = descriptors();
+
+    let mut peaks = Vec::new();
+    for _ in 0..10 {
+        let mut clients = Vec::new();
+        for (raw, encrypted) in instead_of_a_handshake.iter().zip(&after_the_handshake).cycle().take(120) {
+            let (mut scanner, mut slow) = (TcpStream::connect(addr).unwrap(), connect(addr, &ca).await);
+            // The broker may have closed the connection already.
+            _ = scanner.write_all(raw);
+            _ = slow.write_all(encrypted).await;
+            clients.push((scanner, slow));
+        }
+        assert!(ask_once(addr, &ca, "GET /healthz", "", true).await.contains(" 200 "));
+        until("the broker closes all connections", || descriptors() <= idle);
+        peaks.push(broker.peak_memory());
+    }
+
+    // The last eight rounds have sent 40 MB that the broker had to buffer.
+    assert!(peaks[9] - peaks[1] < 20 << 20, "{peaks:?}");
+    assert!(broker.terminate().await.success());
 }

@@ -115,6 +115,13 @@ impl Broker {
         self.child.id()
     }
 
+    /// Returns the most memory that the process has used, in bytes. Needs Linux.
+    pub fn peak_memory(&self) -> usize {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
+    }
+
     /// Returns what the broker has written to standard error so far.
     pub fn said(&self) -> String {
         self.said.lock().clone()
