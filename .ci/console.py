@@ -1,7 +1,7 @@
 """Clicks through the web console in Chromium. Fails if a step does not work, if the browser reports an error or a violation of
 the Content-Security-Policy, or if the page asks another host for anything.
 
-Run it with .ci/console. The arguments are the broker's address, its admin and the admin's password.
+Run it with .ci/console. The arguments are the broker's address, its admin, the admin's password and its process id.
 """
 
 import base64
@@ -19,7 +19,7 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.ui import Select, WebDriverWait
 
-URL, ADMIN, PASSWORD = sys.argv[1:]
+URL, ADMIN, PASSWORD, PID = sys.argv[1:]
 SHOTS = os.environ.get("SHOTS")
 DESKTOP, TELEPHONE = (1280, 900), (390, 844)
 # If the page treated data as HTML, this would run and be reported as a violation.
@@ -302,6 +302,38 @@ def keyboard():
     sees("The topic by-hand is created.")
 
 
+def many_topics():
+    """Shows 1,000 topics. Prints the longest task of the page while it scrolls and updates."""
+    for number in range(1000):
+        request("POST", "/v1/topics", {"name": f"many-{number:04}", "partitions": 1})
+    go("", "Topics")
+    rows = "return document.querySelectorAll('.topics tbody tr').length"
+    until(lambda: browser.execute_script(rows) > 1000, "the page does not list all topics")
+    browser.execute_script("""window.longest = 0
+        new PerformanceObserver((tasks) => tasks.getEntries().forEach((task) => (longest = Math.max(longest, task.duration))))
+            .observe({ type: "longtask" })""")
+    for _ in range(40):
+        browser.execute_script("scrollBy(0, 1200)")
+        time.sleep(0.15)
+    longest = browser.execute_script("return longest")
+    print(f"console: the longest task with 1,000 topics took {f'{longest:.0f}' if longest else 'less than 50'} ms")
+    plots = browser.execute_script("return document.querySelectorAll('.topics .plot').length")
+    assert 0 < plots < 3 * 1000, f"{plots} plots: only rows that came into view should have some"
+
+
+def unwatched():
+    """Measures the processor time of the broker while no page is open, over one period of its samples."""
+    def seconds():
+        fields = pathlib.Path(f"/proc/{PID}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    before = seconds()
+    time.sleep(30)
+    share = (seconds() - before) / 30
+    print(f"console: unwatched, the broker uses {share:.2%} of a core")
+    assert share < 0.01
+
+
 def sign_out():
     button("Sign out")
     sees("Password")
@@ -316,7 +348,7 @@ try:
             break
         except OSError:
             time.sleep(0.1)
-    for step in [sign_in, topics, messages, dead_letters, one_topic, health, users, keyboard, token]:
+    for step in [sign_in, topics, messages, dead_letters, one_topic, health, users, keyboard, many_topics, token]:
         step()
         found = problems()
         assert not found, f"{step.__name__}: {found}"
@@ -324,3 +356,4 @@ try:
     sign_out()
 finally:
     browser.quit()
+unwatched()
