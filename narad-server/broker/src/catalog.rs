@@ -16,6 +16,7 @@ use std::{
 
 use async_trait::async_trait;
 use dashmap::{DashMap, Entry};
+use foldhash::fast::RandomState;
 use narad_core::{
     identity::{Incarnation, PartitionId},
     log::Log,
@@ -104,7 +105,7 @@ pub(super) struct Catalog {
     version: watch::Receiver<u64>,
     store: Store,
     plugins: Arc<Plugins>,
-    entries: DashMap<Arc<str>, Cached>,
+    entries: DashMap<Arc<str>, Cached, RandomState>,
 }
 
 impl Catalog {

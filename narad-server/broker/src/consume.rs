@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -56,7 +57,7 @@ impl Broker {
     ) -> Result<Vec<Delivery>, BrokerError> {
         let entry = self.0.catalog.topic(topic).await?;
         let span = spans::messaging(Operation::Receive, &entry.topic.name);
-        let deliveries = self.consume_of(&entry, group, request).instrument(span.clone()).await?;
+        let deliveries = pin!(self.consume_of(&entry, group, request)).instrument(span.clone()).await?;
         let sizes = deliveries.iter().map(|one| (one.partition.0, one.record.payload.len()));
         spans::messages(&span, sizes);
         if !span.is_disabled() {

@@ -1,6 +1,6 @@
 //! Produces messages: picks a partition by number, by key or round-robin, and writes to the produce log.
 
-use std::{cell::LazyCell, ops::Range, sync::Arc, time::Duration};
+use std::{cell::LazyCell, ops::Range, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
@@ -153,7 +153,7 @@ impl Broker {
         if let Some(first_run) = &first_run {
             staged.push(first_run.note(local.is_some())?);
         }
-        let taken = log.produce(staged).instrument(span).await;
+        let taken = pin!(log.produce(staged)).instrument(span).await;
         match &taken {
             Ok(()) => first_run.into_iter().for_each(|first_run| first_run.accepted()),
             Err(error) => entry.life.reject(reason(error), sizes.len() as u64),

@@ -15,9 +15,10 @@
 //!
 //! The CRC of the frame protects these bytes.
 
-use std::{collections::HashMap, io::Write, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use narad_core::identity::{Incarnation, PartitionId};
 
 use crate::Staged;
@@ -90,6 +91,14 @@ pub(crate) fn stored_len(message: &Staged) -> usize {
     FIXED_LEN + message.topic.len() + message.parts().size()
 }
 
+/// Returns the digits that `Display` writes, without its cost for each message.
+fn hexadecimal(id: Incarnation) -> [u8; INCARNATION_LEN] {
+    std::array::from_fn(|place| match (id.get() >> (60 - 4 * place)) as u8 & 0xf {
+        digit @ 0..10 => b'0' + digit,
+        digit => b'a' + digit - 10,
+    })
+}
+
 /// Writes the key field of the message's produce log record into `out`, which is cleared first. Returns `None` if the
 /// topic's name does not fit.
 pub(crate) fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
@@ -104,7 +113,7 @@ pub(crate) fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
         (None, true, false) => NULL_KEY_MOVABLE,
         (None, true, true) => NULL_KEY_PINNED,
     });
-    write!(out, "{}", message.id).ok()?;
+    out.extend_from_slice(&hexadecimal(message.id));
     out.extend_from_slice(&message.partition.0.to_be_bytes());
     out.extend_from_slice(&topic_len.to_be_bytes());
     out.extend_from_slice(message.topic.as_bytes());

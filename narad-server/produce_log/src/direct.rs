@@ -174,16 +174,16 @@ impl Direct {
         Some(Claim(Some(Arc::clone(self))))
     }
 
-    /// Commits a lone message to its partition if no other direct commit runs. `is_idle` is called after other direct
+    /// Commits a lone message to its partition if no other direct commit runs. `is_idle` is called again after other direct
     /// commits are locked out.
     pub(crate) async fn try_commit(
         self: &Arc<Self>,
         messages: &[Staged],
         partitions: &dyn Partitions,
-        is_idle: impl FnOnce() -> bool,
+        is_idle: impl Fn() -> bool,
     ) -> Tried {
         let [message] = messages else { return Tried::No };
-        if message.payload.len() + message.headers.size() > MOST_BYTES {
+        if message.payload.len() + message.headers.size() > MOST_BYTES || !is_idle() {
             return Tried::No;
         }
         let Some(claim) = self.claim().filter(|_| is_idle()) else { return Tried::No };

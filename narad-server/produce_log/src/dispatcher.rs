@@ -7,12 +7,9 @@
 //! next working one. A message is in one lane and in at most one commit at any time. So none is committed twice, unless
 //! a failed commit turns out to be on disk after a crash.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    pin::Pin,
-    sync::Arc,
-};
+use std::{collections::VecDeque, pin::Pin, sync::Arc};
 
+use foldhash::HashMap;
 use narad_core::{
     Error,
     format::{Offset, Record},
@@ -115,10 +112,10 @@ impl Dispatcher {
             advanced,
             progress,
             routes: Routes::default(),
-            lanes: HashMap::new(),
+            lanes: HashMap::default(),
             turns: VecDeque::new(),
             jobs: JoinSet::new(),
-            commits: HashMap::new(),
+            commits: HashMap::default(),
             failing: Failing::default(),
             reads: Reads::default(),
             held: (0, 0),

@@ -316,8 +316,9 @@ impl Inner {
     /// Returns true if the broker is idle apart from a producer that holds `held` permits: no other producer is in
     /// flight, every record is dispatched, and the produce log and all partitions work.
     fn is_idle_but_for(&self, held: usize) -> bool {
-        self.is_sound()
-            && self.pending.available_permits() + held >= self.options.pending_bytes as usize
+        // Under load, the first test fails, and it takes no lock.
+        self.pending.available_permits() + held >= self.options.pending_bytes as usize
+            && self.is_sound()
             && self.produce_log.committing_for().is_none()
             && self.backlog.len(self.produce_log.high_watermark()) == 0
     }

@@ -4,8 +4,7 @@
 //! The answer errs on the safe side. Only records below the checkpoint are known to be dispatched. So one old record
 //! makes every partition with a later record look busy.
 
-use std::collections::HashMap;
-
+use foldhash::HashMap;
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
@@ -34,7 +33,7 @@ struct Ends {
 impl Unfinished {
     /// Creates the tracker, assuming that the records below `end` may belong to any partition.
     pub(crate) fn new(end: Offset) -> Self {
-        Self { ends: Mutex::new(Ends { others: end, by_partition: HashMap::new() }) }
+        Self { ends: Mutex::new(Ends { others: end, by_partition: HashMap::default() }) }
     }
 
     /// Notes that the produce log holds these messages, below `end`. Call this before acknowledging them. Everything

@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use dashmap::DashMap;
+use foldhash::fast::RandomState;
 use narad_core::{clock::Clock, units::secret::Secret};
 use narad_meta::{MetaError, MetaStore, PasswordHash, User, UserName};
 use sha2::{Digest as _, Sha256};
@@ -52,7 +53,7 @@ struct Inner {
     hasher: Hasher,
     /// The key of the digests, made at random when the process starts.
     key: [u8; 32],
-    known: DashMap<Arc<str>, Known>,
+    known: DashMap<Arc<str>, Known, RandomState>,
 }
 
 impl std::fmt::Debug for Inner {

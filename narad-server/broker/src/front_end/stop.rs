@@ -1,6 +1,12 @@
 //! Tells front ends that the server shuts down.
 
-use tokio::{sync::watch, time::Instant};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    task::{Poll, Waker},
+};
+
+use tokio::{sync::watch, task::unconstrained, time::Instant};
 
 /// Tells a front end when the server shuts down. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -19,9 +25,19 @@ impl Stop {
     /// Waits for the shutdown. Returns its deadline: requests that are not finished by then are cut off.
     pub async fn begun(&self) -> Instant {
         let mut deadline = self.0.clone();
-        if let Ok(deadline) = deadline.wait_for(Option::is_some).await
-            && let Some(deadline) = *deadline
-        {
+        // Unconstrained, so that `Pending` always means that the channel has the waker.
+        let mut waiting = pin!(unconstrained(async move { *deadline.wait_for(Option::is_some).await.ok()? }));
+        let mut registered: Option<Waker> = None;
+        let changed = poll_fn(|cx| {
+            // Each event of a connection polls this future, and polling `waiting` takes a lock that all of them share.
+            let is_registered = registered.as_ref().is_some_and(|waker| waker.will_wake(cx.waker()));
+            if is_registered && matches!(self.0.has_changed(), Ok(false)) {
+                return Poll::Pending;
+            }
+            registered = Some(cx.waker().clone());
+            waiting.as_mut().poll(cx)
+        });
+        if let Some(deadline) = changed.await {
             return deadline;
         }
         std::future::pending().await

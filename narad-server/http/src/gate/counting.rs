@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,6 +17,7 @@ use axum::{
     response::Response,
 };
 use dashmap::DashMap;
+use foldhash::fast::RandomState;
 use narad_broker::{Broker, metric_names};
 use narad_core::metrics::{
     Histogram, WAIT_BOUNDS,
@@ -36,7 +38,7 @@ struct Beside(MatchedPath);
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounts {
     /// How long requests took: by route, then by method and status.
-    routes: DashMap<String, BTreeMap<(&'static str, u16), Histogram>>,
+    routes: DashMap<String, BTreeMap<(&'static str, u16), Histogram>, RandomState>,
     in_flight: AtomicU64,
 }
 
@@ -102,7 +104,8 @@ pub(crate) async fn count<B, A: Future<Output = Response>>(
     let _in_flight = InFlight::new(&counts.in_flight);
     let (method, since) = (known(request.method()), Instant::now());
     let span = span(app, method, route, &request);
-    let mut response = answer(request).instrument(span.clone()).await;
+    // Pinned first, so that the large future is not copied into the instrumented one.
+    let mut response = pin!(answer(request)).instrument(span.clone()).await;
     // For a custom route, only its own router knows which route matched.
     let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();
     let found = found.as_ref().map_or(NO_ROUTE, |Beside(matched)| matched.as_str());

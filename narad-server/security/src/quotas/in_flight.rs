@@ -3,6 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use dashmap::DashMap;
+use foldhash::fast::RandomState;
 
 use crate::Caller;
 
@@ -34,7 +35,7 @@ pub struct TooManyInFlight {
 #[derive(Debug, Clone)]
 pub struct InFlightLimit {
     limit: u32,
-    taken: Arc<DashMap<Identity, u32>>,
+    taken: Arc<DashMap<Identity, u32, RandomState>>,
 }
 
 /// A request in flight. It ends when this is dropped.
