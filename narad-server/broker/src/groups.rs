@@ -172,7 +172,8 @@ impl Broker {
 
     async fn describe_group(&self, entry: &TopicEntry, group: &KnownGroup) -> ConsumerGroup {
         let lag = self.look_at(&entry.topic, None, Some(group)).await;
-        let lag = lag.ok().map(|(_, partitions)| partitions.iter().map(PartitionReport::lag).sum());
+        let known = |partition: &PartitionReport| partition.stats.is_some().then(|| partition.lag());
+        let lag = lag.ok().and_then(|(_, partitions)| partitions.iter().map(known).sum());
         ConsumerGroup {
             name: Arc::clone(&group.record.name),
             start: group.record.start,

@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use serde_json::Value;
+
 use crate::{
     client::{Client, Replayed, model::PartitionStats},
     error::{CliError, Outcome},
@@ -51,6 +53,11 @@ pub(super) async fn run(
     let stats = client.topic(topic, partition).await?.partition_stats;
     let mut places: VecDeque<Place> = stats.iter().map(Place::new).collect();
     let (mut shown, mut complete) = (0, true);
+    for stats in stats.iter().filter(|stats| stats.status.as_deref() == Some("unavailable")) {
+        let reason = stats.rest.get("reason").and_then(Value::as_str).unwrap_or("it is unavailable");
+        out.complain(format_args!("partition {} cannot be read: {reason}", stats.index));
+        complete = false;
+    }
     while let (true, Some(mut place)) = (shown < max, places.pop_front()) {
         let found = if place.next < place.end {
             Retry::BUSY.run(|| client.replay(topic, place.partition, place.next)).await.0?

@@ -360,12 +360,12 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
             [
                 stats.index.to_string(),
                 // The broker reports all of these values or none.
-                known(stats.high_watermark.map(|_| stats.segments)),
+                known(stats.high_watermark.and(stats.segments)),
                 known(stats.oldest_offset),
                 known(stats.next_offset),
                 known(stats.high_watermark),
                 known(stats.lag_messages),
-                stats.high_watermark.map_or_else(|| "-".to_owned(), |_| human_bytes(stats.size_bytes)),
+                stats.high_watermark.and(stats.size_bytes).map_or_else(|| "-".to_owned(), human_bytes),
                 stats.status.clone().unwrap_or_default(),
             ]
         })

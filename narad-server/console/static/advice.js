@@ -26,7 +26,7 @@ export async function health() {
   }
   const problems = (answer.degraded ?? []).map((text) => {
     const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? "The broker's log says more."
-    const topic = /^([\w.-]+)(\/\d+)?: /.exec(text)?.[1]
+    const topic = (/^([\w.-]+)(\/\d+)?: /.exec(text) ?? /^topic ([\w.-]+) is not served/.exec(text))?.[1]
     return { text, advice, topic: ["bucket", "metadata"].includes(topic) ? undefined : topic }
   })
   return { ready: true, problems }

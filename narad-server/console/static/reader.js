@@ -44,6 +44,8 @@ class Cursor {
 /** Yields the messages of a topic: the newest first, the oldest first, or from a time on. */
 export async function* messages(topic, { partition, start, time, signal }) {
   const described = await get(["v1", "topics", topic], { query: { partition }, signal })
+  const unavailable = described.partition_stats.find((one) => one.status === "unavailable")
+  if (unavailable) throw new Error(`Partition ${unavailable.index} cannot be read: ${unavailable.reason ?? "it is unavailable"}`)
   const known = described.partition_stats.filter((one) => one.high_watermark > one.oldest_offset)
   const cursors = await Promise.all(known.map(async (one) => {
     if (start !== "time") return new Cursor(topic, one, start === "newest")

@@ -25,11 +25,17 @@ export function table(caption, heads, rows) {
 function partitions(topic) {
   return table("Partitions", ["Name", "Messages", "Lag", "Size", "State"], topic.partition_stats.map((partition) => {
     const kept = partition.high_watermark - partition.oldest_offset
-    const state = partition.status === "ok" ? "ok" : h("strong", { class: "bad" }, partition.reason ?? partition.status)
+    const state = partition.status === "ok" ? "ok" : h("strong", { class: "bad" }, partition.status)
     const name = `Partition ${partition.index}`
     if (partition.high_watermark === undefined) return [name, "–", "–", "–", state]
     return [name, count(kept), count(partition.lag_messages), bytes(partition.size_bytes), state]
   }))
+}
+
+/** Says why partitions are not served. Each reason appears once. */
+function reasons(topic) {
+  const all = new Set(topic.partition_stats.map(({ reason }) => reason).filter(Boolean))
+  return [...all].map((reason) => h("p", { class: "callout" }, reason))
 }
 
 function groups(name, found, update) {
@@ -51,7 +57,8 @@ function groups(name, found, update) {
 async function children(name) {
   const found = await get(["v1", "topics", name, "children"])
   return table("Child topics", ["Name", "Delay", "Not copied yet"], found.children.map((child) =>
-    [h("a", { href: link(child.name) }, child.name), child.delay_ms ? duration(child.delay_ms) : "none", count(child.lag_messages)]))
+    [h("a", { href: link(child.name) }, child.name), child.delay_ms ? duration(child.delay_ms) : "none",
+      (child.lag_complete ? "" : "at least ") + count(child.lag_messages)]))
 }
 
 function facts(topic) {
@@ -71,16 +78,17 @@ function facts(topic) {
 
 export function topicPage(name) {
   const hour = charts((kind) => ({ now: topics.get(name)?.[kind], history: topics.get(name)?.history[kind] ?? [] }))
-  const [about, who] = [h("div"), h("div")]
+  const [trouble, about, who] = [h("div"), h("div"), h("div")]
   const showGroups = async () => fill(who, await readGroups(name, showGroups))
   const update = async () => {
     const [topic] = await Promise.all([get(["v1", "topics", name]), refresh()])
     hour.update()
+    fill(trouble, reasons(topic))
     fill(about, facts(topic), partitions(topic), topic.children && (await children(name)))
     // A button that has the focus, or gets it back from a dialog, must not be replaced.
     if (!who.matches(":focus-within") && !document.querySelector("dialog")) await showGroups()
   }
-  return { title: name, view: h("div", {}, tabs(name, ""), hour.view, about, who), update }
+  return { title: name, view: h("div", {}, tabs(name, ""), trouble, hour.view, about, who), update }
 }
 
 async function readGroups(name, update) {

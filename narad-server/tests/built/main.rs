@@ -34,3 +34,5 @@ mod system_calls_at_start;
 #[cfg(target_os = "linux")]
 mod system_calls_by_number;
 mod tls;
+#[cfg(feature = "codec-aead")]
+mod unserved;

@@ -79,8 +79,8 @@ pub(crate) struct PartitionStats {
     /// The partition's number.
     pub(crate) index: u32,
     /// The number of segment files.
-    #[serde(default)]
-    pub(crate) segments: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) segments: Option<u64>,
     /// The oldest offset that is still stored.
     #[serde(default)]
     pub(crate) oldest_offset: Option<u64>,
@@ -97,8 +97,8 @@ pub(crate) struct PartitionStats {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lag_messages: Option<u64>,
     /// The size of all segment files in bytes.
-    #[serde(default)]
-    pub(crate) size_bytes: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) size_bytes: Option<u64>,
     /// The partition's condition.
     #[serde(default)]
     pub(crate) status: Option<String>,

@@ -63,6 +63,7 @@ pub(crate) async fn report(names: bool, client: &Client, out: &mut Output) -> Re
 fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
     let known =
         |fact: &Option<u64>, shown: fn(u64) -> String| fact.map_or_else(|| "unknown".to_owned(), shown);
+    let at_least = if facts.totals_complete { "" } else { "at least " };
     let lines = [
         ("command", facts.command_version.to_owned()),
         ("server", facts.server_version.clone().unwrap_or_else(|| "unknown".to_owned())),
@@ -71,9 +72,9 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
         ("ready", facts.ready.clone()),
         ("topics", facts.topics.len().to_string()),
         ("partitions", facts.partitions.to_string()),
-        ("data in topics", human_bytes(facts.topic_bytes)),
+        ("data in topics", format!("{at_least}{}", human_bytes(facts.topic_bytes))),
         ("disk left", known(&facts.available_bytes, human_bytes)),
-        ("lag", known(&facts.lag_messages, |number| number.to_string())),
+        ("lag", facts.lag_messages.map_or_else(|| "unknown".to_owned(), |lag| format!("{at_least}{lag}"))),
         ("not yet dispatched", known(&facts.backlog_records, |number| number.to_string())),
         (
             "produce log",
@@ -109,6 +110,7 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
     if facts.topics.is_empty() {
         return Ok(());
     }
+    let cell = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     let rows: Vec<[String; 7]> = facts
         .topics
         .iter()
@@ -116,10 +118,10 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
             [
                 topic.name.clone(),
                 topic.partitions.to_string(),
-                topic.segments.to_string(),
-                topic.messages.to_string(),
-                topic.lag_messages.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
-                human_bytes(topic.size_bytes),
+                cell(topic.segments),
+                cell(topic.messages),
+                cell(topic.lag_messages),
+                topic.size_bytes.map_or_else(|| "-".to_owned(), human_bytes),
                 topic.not_ok.join(", "),
             ]
         })

@@ -34,6 +34,8 @@ pub(super) struct Facts {
     pub(super) degraded: Vec<String>,
     pub(super) partitions: u64,
     pub(super) topic_bytes: u64,
+    /// False if the size and the lag leave out partitions that could not be read.
+    pub(super) totals_complete: bool,
     /// The number of unacked messages; unknown if no partition reports it.
     pub(super) lag_messages: Option<u64>,
     /// Says if the following fields are known.
@@ -83,11 +85,14 @@ pub(super) struct TopicFacts {
     pub(super) name: String,
     pub(super) partitions: u32,
     pub(super) retention_ms: u64,
-    pub(super) segments: u64,
+    pub(super) segments: Option<u64>,
     /// The number of stored messages, consumed or not.
-    pub(super) messages: u64,
+    pub(super) messages: Option<u64>,
     pub(super) lag_messages: Option<u64>,
-    pub(super) size_bytes: u64,
+    pub(super) size_bytes: Option<u64>,
+    /// True if the numbers cover all partitions.
+    #[serde(skip)]
+    is_complete: bool,
     /// Partitions with problems, and their condition.
     pub(super) not_ok: Vec<String>,
 }
@@ -135,7 +140,8 @@ impl Facts {
             is_ready,
             degraded,
             partitions: topics.iter().map(|topic| u64::from(topic.partitions)).sum(),
-            topic_bytes: topics.iter().map(|topic| topic.size_bytes).sum(),
+            topic_bytes: topics.iter().filter_map(|topic| topic.size_bytes).sum(),
+            totals_complete: topics.iter().all(|topic| topic.is_complete),
             lag_messages: sum(topics.iter().map(|topic| topic.lag_messages)),
             metrics,
             available_bytes: gauge(&text, "narad_data_dir_available_bytes"),
@@ -157,9 +163,8 @@ impl Facts {
 impl TopicFacts {
     fn new(topic: Topic) -> Self {
         let stats = &topic.partition_stats;
-        let messages = stats
-            .iter()
-            .map(|one| one.high_watermark.unwrap_or(0).saturating_sub(one.oldest_offset.unwrap_or(0)));
+        let messages =
+            stats.iter().map(|one| Some(one.high_watermark?.saturating_sub(one.oldest_offset.unwrap_or(0))));
         let not_ok = stats.iter().filter_map(|one| {
             let status = one.status.as_deref().filter(|status| *status != "ok")?;
             Some(format!("{} {status}", one.index))
@@ -167,10 +172,11 @@ impl TopicFacts {
         Self {
             partitions: topic.partitions,
             retention_ms: topic.retention_ms,
-            segments: stats.iter().map(|one| one.segments).sum(),
-            messages: messages.sum(),
+            segments: sum(stats.iter().map(|one| one.segments)),
+            messages: sum(messages),
             lag_messages: sum(stats.iter().map(|one| one.lag_messages)),
-            size_bytes: stats.iter().map(|one| one.size_bytes).sum(),
+            size_bytes: sum(stats.iter().map(|one| one.size_bytes)),
+            is_complete: stats.iter().all(|one| one.high_watermark.is_some()),
             not_ok: not_ok.collect(),
             name: topic.name,
         }
