@@ -31,6 +31,8 @@ use crate::{
 };
 
 const NAME_TAKEN: &str = "the topic exists; restore a copy with --as NEW";
+const NO_COPY: &str = "the topic is encrypted, or a plugin of it is missing here. A copy could not read encrypted messages, \
+    because they belong to the topic's id. Restore it without --as, or to another broker";
 
 /// What to restore, and where to.
 #[derive(Debug, clap::Args)]
@@ -215,12 +217,15 @@ impl OneTopic<'_> {
             })
         })?;
         let separated = separate_topic(builder.into_registry(), settings, self.topic).await;
-        separated.map_err(|error| match error {
+        let is_plain = separated.map_err(|error| match error {
             BrokerError::NoTopic(name) => {
                 cannot_read(from)(io::Error::other(format!("the backup has no topic {name}")))
             }
             error => CliError::Other(error.into()),
         })?;
+        if self.is_copy && !is_plain {
+            return Err(CliError::Other(format!("{}: {NO_COPY}", self.topic).into()));
+        }
         block_in_place(|| {
             let found = scratch.join("topics").join(self.topic);
             if self.is_copy {

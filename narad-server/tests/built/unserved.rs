@@ -52,3 +52,34 @@ async fn no_command_shows_the_topic_as_empty() {
     let (status, _, errors) = narad(&broker, &["sub", "secret", "--peek"]);
     assert!(status == 1 && errors.contains("NARAD_AEAD_KEYS"), "{status}: {errors}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_copy_is_restored_that_could_not_read_its_messages() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
+    let broker = with_a_secret(&data).await;
+    assert_eq!(narad(&broker, &["backup", backup.to_str().unwrap()]).0, 0);
+
+    for keys in [None, Some(KEYS)] {
+        let mut restore = crate::clean_env::narad();
+        restore.args([
+            "--server",
+            &broker.url(),
+            "restore",
+            "--topic",
+            "secret",
+            "--as",
+            "copy",
+            "--data-dir",
+        ]);
+        let output = restore
+            .arg(&data)
+            .arg(&backup)
+            .envs(keys.map(|keys| ("NARAD_AEAD_KEYS", keys)))
+            .output()
+            .unwrap();
+
+        assert!(!output.status.success() && !data.join("topics/copy").exists(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("the topic is encrypted"), "{output:?}");
+    }
+}

@@ -23,7 +23,7 @@ const PAGE: usize = 1000;
 /// messages, consumer positions, consumer groups and settings.
 ///
 /// The data directory in `settings` must contain `meta`, the produce logs and `topics/<name>`, and no other topic.
-/// Afterwards, only the topic's directory is usable.
+/// Afterwards, only the topic's directory is usable. Returns true if its codec is available and does not encrypt.
 ///
 /// # Errors
 /// `NoTopic`; `Waiting` if messages do not reach their partitions, for example because an encryption key is missing;
@@ -32,7 +32,7 @@ pub async fn separate_topic(
     registry: Registry,
     mut settings: BrokerSettings,
     name: &str,
-) -> Result<(), BrokerError> {
+) -> Result<bool, BrokerError> {
     let runtime = Runtime::default();
     let (disk, data_dir) = (Arc::clone(runtime.disk()), settings.storage.data_dir.clone());
     let record = {
@@ -46,6 +46,8 @@ pub async fn separate_topic(
     settings.storage.wake = Value::from("silent");
     settings.audit_topic = None;
     let broker = Broker::open(runtime, registry, settings).await?;
+    let entry = broker.0.catalog.topic(name).await;
+    let is_plain = entry.is_ok_and(|entry| entry.spec().is_ok_and(|spec| !spec.codec.encrypts()));
     let moved = broker.empty_produce_logs().await;
     broker.close(PATIENCE).await?;
     moved?;
@@ -55,7 +57,8 @@ pub async fn separate_topic(
         disk.create_dir_all_durable(&dir)?;
         record.write(&*disk, &dir)
     };
-    blocking(write).await?.map_err(|error| narad_core::Error::io("write", data_dir, error).into())
+    blocking(write).await?.map_err(|error| narad_core::Error::io("write", data_dir, error))?;
+    Ok(is_plain)
 }
 
 /// Deletes all other topics from the metadata and returns the record of this one. Also sets its retention to `forever`.
