@@ -113,6 +113,17 @@ fn is_in_use(data_dir: &Path) -> bool {
         && OsDisk.lock(&lock).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
+/// Locks the folder `topics` until the result is dropped. Otherwise one restore could delete the unfinished files of
+/// another, which would then install only a part of its topic.
+fn lock_out_other_restores(topics: &Path) -> Result<fs::File, CliError> {
+    let locked = fs::File::open(topics).and_then(|folder| match folder.try_lock() {
+        Ok(()) => Ok(folder),
+        Err(fs::TryLockError::WouldBlock) => Err(io::Error::other("another restore is running: wait for it")),
+        Err(fs::TryLockError::Error(error)) => Err(error),
+    });
+    locked.map_err(|source| CliError::CannotWrite { path: topics.to_owned(), source })
+}
+
 /// Opens a backup and reads its manifest.
 fn open(from: &str) -> Result<(BackupDir, Manifest), CliError> {
     let backup = if from.contains("://") {
@@ -128,10 +139,20 @@ fn cannot_read(from: &str) -> impl Fn(io::Error) -> CliError {
     move |source| CliError::Input { name: from.to_owned(), source }
 }
 
+/// Blames `to` for errors that only a write can cause, and the backup for all others.
+fn cannot_copy(from: &str, to: &Path) -> impl Fn(io::Error) -> CliError {
+    move |source| match source.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            CliError::CannotWrite { path: to.to_owned(), source }
+        }
+        _ => cannot_read(from)(source),
+    }
+}
+
 fn restore_all(from: &str, data_dir: &Path, out: &mut Output) -> Result<Outcome, CliError> {
     let (backup, manifest) = open(from)?;
     let Restored { files, bytes, unchecked } = fill_new_directory(data_dir, || {
-        restore(&backup, &manifest, |_| true, &OsDisk, data_dir).map_err(cannot_read(from))
+        restore(&backup, &manifest, |_| true, &OsDisk, data_dir).map_err(cannot_copy(from, data_dir))
     })?;
     let topics = manifest.topics.len();
     if out.is_json() {
@@ -185,8 +206,14 @@ impl OneTopic<'_> {
         let no_name = |_| CliError::Usage(format!("\"{}\" cannot be the name of a topic", self.name));
         TopicName::new(self.name).map_err(no_name)?;
         let scratch = topics.join(format!("{RESTORING}{}", self.name));
+        let _lock = lock_out_other_restores(&topics)?;
         // An earlier attempt may have been killed.
-        _ = block_in_place(|| fs::remove_dir_all(&scratch));
+        if let Err(error) = block_in_place(|| fs::remove_dir_all(&scratch))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            let reason = format!("an interrupted restore left it: delete it ({error})");
+            return Err(CliError::CannotWrite { path: scratch, source: io::Error::other(reason) });
+        }
         let restored = self.restore_in(&scratch, &topics.join(self.name), from, config, builder).await;
         _ = block_in_place(|| fs::remove_dir_all(&scratch));
         restored
@@ -213,7 +240,7 @@ impl OneTopic<'_> {
             let (backup, manifest) = open(from)?;
             fill_new_directory(scratch, || {
                 let wants = |path: &Path| self.wants(path);
-                restore(&backup, &manifest, wants, &OsDisk, scratch).map_err(cannot_read(from))
+                restore(&backup, &manifest, wants, &OsDisk, scratch).map_err(cannot_copy(from, self.data_dir))
             })
         })?;
         let separated = separate_topic(builder.into_registry(), settings, self.topic).await;

@@ -295,7 +295,7 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_of_one_topic_names_a_missing_one_and_creates_no_lock_file() {
+async fn a_restore_of_one_topic_runs_alone_names_a_missing_topic_and_leaves_no_lock_file() {
     let dir = tempfile::tempdir().unwrap();
     let (backup, restored) = (dir.path().join("backup"), dir.path().join("restored"));
     let broker = Broker::start(&dir.path().join("data")).await;
@@ -307,6 +307,11 @@ async fn a_restore_of_one_topic_names_a_missing_one_and_creates_no_lock_file() {
     let copy = narad(&broker, &[&restore[..], &["--topic", "orders", "--as", "copy"]].concat()).await;
     let missing = narad(&broker, &[&restore[..], &["--topic", "other"]].concat()).await;
 
+    let other_restore = fs::File::open(restored.join("topics")).unwrap();
+    other_restore.lock().unwrap();
+    let second = narad(&broker, &[&restore[..], &["--topic", "orders", "--as", "second"]].concat()).await;
+
+    assert!(said(&second, 1).contains("another restore is running"));
     assert!(said(&copy, 0).contains("no broker uses"));
     assert!(said(&missing, 1).contains("the backup has no topic other"));
     // If root had created it, the broker's user could not open it.
