@@ -140,20 +140,23 @@ impl Broker {
     }
 
     /// Scans an adopted topic in the background, and marks it if it has records that older programs cannot read.
+    /// Opens every partition in any case, because the files of a killed broker do not state where it ends.
     fn find_full_records(&self, entry: Arc<TopicEntry>) {
         let broker = Arc::downgrade(&self.0);
         tokio::spawn(async move {
+            let mut is_marked = false;
             for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
                 let mut next = Offset::ZERO;
                 while let Some(broker) = broker.upgrade().map(Self) {
                     let Ok(spec) = entry.spec() else { return };
                     let Ok(log) = broker.0.store.log_async(spec, partition).await else { break };
                     match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
+                        _ if is_marked => break,
                         Ok(batch) if batch.records.iter().any(|record| record.parts().is_full()) => {
                             if let Err(error) = broker.note_record_version(&entry).await {
                                 tracing::warn!(topic = %entry.topic.name, %error, "the version of its records is not noted");
                             }
-                            return;
+                            is_marked = true;
                         }
                         Ok(batch) if batch.next > next => next = batch.next,
                         Err(Error::Expired { oldest, .. }) if oldest > next => next = oldest,

@@ -319,6 +319,26 @@ async fn a_restore_of_one_topic_runs_alone_names_a_missing_topic_and_leaves_no_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_topic_shows_all_its_messages_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
+    let broker = Broker::start(&data).await;
+    said(&narad(&broker, &["topic", "add", "orders", "--partitions", "40"]).await, 0);
+    let client = broker.client("orders");
+    for partition in 0..40 {
+        assert_eq!(client.produce(&format!("?partition={partition}"), "x").await.status, 202);
+    }
+    client.settled().await;
+    said(&narad(&broker, &["backup", text(&backup)]).await, 0);
+
+    let restore = ["restore", text(&backup), "--data-dir", text(&data), "--topic", "orders", "--as", "copy"];
+    said(&narad(&broker, &restore).await, 0);
+
+    let copy = client.get("/v1/topics/copy").await.body;
+    assert_eq!(copy.matches("\"high_watermark\":1,").count(), 40, "{copy}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_topic_keeps_its_owner_but_not_a_later_user_of_that_name() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = crate::clean_env::narad();

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_backup::TopicRecord;
-use narad_core::{disk::DiskExt, plugin::Registry, runtime::Runtime};
+use narad_core::{disk::DiskExt, plugin::Registry, runtime::Runtime, store::TopicSpec};
 use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -46,8 +46,11 @@ pub async fn separate_topic(
     settings.storage.wake = Value::from("silent");
     settings.audit_topic = None;
     let broker = Broker::open(runtime, registry, settings).await?;
-    let entry = broker.0.catalog.topic(name).await;
-    let is_plain = entry.is_ok_and(|entry| entry.spec().is_ok_and(|spec| !spec.codec.encrypts()));
+    let spec = broker.0.catalog.topic(name).await?.spec().ok().map(|spec| TopicSpec::clone(spec));
+    let (store, is_plain) =
+        (broker.0.store.clone(), spec.as_ref().is_some_and(|spec| !spec.codec.encrypts()));
+    // The files state a partition's high watermark only after it was opened and closed.
+    blocking(move || store.open_all(spec.as_slice(), None)).await?;
     let moved = broker.empty_produce_logs().await;
     broker.close(PATIENCE).await?;
     moved?;
