@@ -12,10 +12,10 @@ use crate::{Caller, quotas::Bucket};
 /// The maximum length of a name, an error, or the details of a refused change, in bytes. Clients can send text of any
 /// length.
 const MAX_TEXT: usize = 512;
-/// How many forbidden changes the audit topic gets in a second.
+/// How many refused changes the audit topic gets in a second.
 const REFUSALS_PER_SECOND: u64 = 10;
 
-/// Limits the forbidden changes in the audit topic. Otherwise a user without grants could fill the disk with them.
+/// Limits the refused changes in the audit topic. Otherwise a user without grants could fill the disk with them.
 #[derive(Debug)]
 pub struct RefusalLimit(Option<Bucket>);
 

@@ -60,13 +60,17 @@ async fn the_audit_says_what_was_changed_and_names_plugins_without_their_options
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_forbidden_changes_does_not_fill_the_audit_topic() {
+async fn a_flood_of_refused_changes_does_not_fill_the_audit_topic() {
     let narad = Secured::start_with(|config| config.security.audit_topic = Some("audit".to_owned())).await;
     narad.user("ann", PASSWORD, json!([])).await;
     narad.root(Method::POST, "/v1/topics", &json!({"name": "audit", "partitions": 1})).await.is(201);
     let begun = std::time::Instant::now();
 
-    for _ in 0..200 {
+    for _ in 0..100 {
+        narad
+            .ask("ann", PASSWORD, Method::DELETE, "/v1/users/ann/tokens/none", &Value::Null)
+            .await
+            .error(404);
         narad.ask("ann", PASSWORD, Method::DELETE, "/v1/users/admin", &Value::Null).await.error(403);
     }
     let most = 10 * (begun.elapsed().as_secs() + 2);

@@ -55,14 +55,15 @@ impl Session {
     }
 
     async fn record(&self, change: Change, error: Option<&BrokerError>) {
-        let is_forbidden = matches!(error, Some(BrokerError::Forbidden(_)));
         let error = error.map(ToString::to_string);
         let line = change.log(self.broker.now(), &self.caller, self.address, error.as_deref());
         let Some(topic) = &self.broker.0.audit_topic else { return };
-        if is_forbidden && !self.broker.0.audited_refusals.admits(self.broker.0.runtime.clock().monotonic()) {
+        if error.is_some()
+            && !self.broker.0.audited_refusals.admits(self.broker.0.runtime.clock().monotonic())
+        {
             return tracing::warn!(
                 topic,
-                "too many forbidden changes for the audit topic; some are only in this log"
+                "too many refused changes for the audit topic; some are only in this log"
             );
         }
         let message = Message { payload: line.into(), ..Message::default() };
