@@ -5,7 +5,8 @@
 //! | `none` | 0 | |
 //! | `zstd` | 1 | `level`: 1 (fastest, the default) to 22 (smallest) |
 //!
-//! A log can hold frames of both: the header of a frame names its codec. [`register`] adds them to a [`Registry`]:
+//! A log can hold frames of both: the header of a frame names its codec. [`register`] adds them to a
+//! [`Registry`](narad_core::plugin::Registry):
 //!
 //! ```
 //! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};
