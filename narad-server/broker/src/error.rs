@@ -284,7 +284,7 @@ pub enum ErrorKind {
     TooLarge,
     /// The caller tries too often, has too many requests in flight, or a quota is used up.
     TooMany,
-    /// The same request may succeed later.
+    /// A retry of the request may succeed later.
     Unavailable,
     /// The broker failed.
     Failed,
