@@ -150,8 +150,10 @@ impl Broker {
                 while let Some(broker) = broker.upgrade().map(Self) {
                     let Ok(spec) = entry.spec() else { return };
                     let Ok(log) = broker.0.store.log_async(spec, partition).await else { break };
+                    if is_marked {
+                        break;
+                    }
                     match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
-                        _ if is_marked => break,
                         Ok(batch) if batch.records.iter().any(|record| record.parts().is_full()) => {
                             if let Err(error) = broker.note_record_version(&entry).await {
                                 tracing::warn!(topic = %entry.topic.name, %error, "the version of its records is not noted");
