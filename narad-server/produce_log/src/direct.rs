@@ -174,8 +174,8 @@ impl Direct {
         Some(Claim(Some(Arc::clone(self))))
     }
 
-    /// Commits a lone message to its partition if no other direct commit runs. `is_idle` is called again after other direct
-    /// commits are locked out.
+    /// Commits a lone message to its partition if no other direct commit runs. `is_idle` is called again after other
+    /// direct commits are locked out.
     pub(crate) async fn try_commit(
         self: &Arc<Self>,
         messages: &[Staged],
