@@ -91,15 +91,12 @@ pub struct Golden {
     pub dir: PathBuf,
 }
 
-/// Returns every golden directory in the repository, and those of a shared folder next to it if there is one.
+/// Returns every golden directory in the repository, and those in `$NARAD_SAMPLES/golden` if that is set.
 pub fn golden() -> Vec<Golden> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/golden");
-    let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden");
     let mut found = golden_in(&own);
-    if shared.is_dir() {
-        found.extend(golden_in(&shared));
-    } else {
-        eprintln!("notice: no ../shared/golden; using the repository's own fixtures alone");
+    if let Some(samples) = std::env::var_os("NARAD_SAMPLES") {
+        found.extend(golden_in(&Path::new(&samples).join("golden")));
     }
     assert!(found.len() >= 30, "{} golden directories", found.len());
     found

@@ -21,16 +21,12 @@ fn measure(name: &str, records: &[Record]) {
 
 #[test]
 fn real_records_a_frame_each_take_half_of_what_plain_zstd_takes() {
-    let shared = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/data");
-    let mut found = 0;
-    for file in ["flights.jsonl", "earthquakes.jsonl"] {
-        let Ok(lines) = std::fs::read_to_string(format!("{shared}/{file}")) else { continue };
-        let lines = lines.lines().zip(0..).map(|(line, n)| record(n, line.as_bytes().to_vec()));
-        measure(file, &lines.collect::<Vec<_>>());
-        found += 1;
-    }
-    if found == 0 {
-        eprintln!("notice: no ../shared/data; records that are made here are measured alone");
+    if let Ok(samples) = std::env::var("NARAD_SAMPLES") {
+        for file in ["flights.jsonl", "earthquakes.jsonl"] {
+            let lines = std::fs::read_to_string(format!("{samples}/data/{file}")).unwrap();
+            let lines = lines.lines().zip(0..).map(|(line, n)| record(n, line.as_bytes().to_vec()));
+            measure(file, &lines.collect::<Vec<_>>());
+        }
     }
     measure("records made here", &support::records("order", 0..3000));
 }
