@@ -67,7 +67,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the disk fails or has damaged messages"
-          description: "Run `narad log verify` on the data directory; docs/operations.md says what to do."
+          description: "Run `narad log verify` on the data directory; docs/troubleshooting.md says what to do."
       - alert: NaradBucketAway
         expr: narad_bucket_away_seconds > 30
         labels: {severity: critical}

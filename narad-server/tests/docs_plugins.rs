@@ -1,4 +1,4 @@
-//! Checks the error messages quoted in docs/plugins.md. Its Rust code runs as documentation tests.
+//! Checks the error messages quoted in docs/plugin-errors.md.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{
@@ -27,13 +27,13 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt},
 };
 
-const GUIDE: &str = include_str!("../../docs/plugins.md");
+const GUIDE: &str = include_str!("../../docs/plugin-errors.md");
 
 /// Asserts that the guide quotes this message in its own block.
 #[track_caller]
 fn is_told(said: &str) {
     let block = format!("```text\n{said}\n```\n");
-    assert!(GUIDE.contains(&block), "docs/plugins.md does not have\n{block}");
+    assert!(GUIDE.contains(&block), "docs/plugin-errors.md does not have\n{block}");
 }
 
 /// The retention policy from the guide.

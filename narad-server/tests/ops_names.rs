@@ -19,20 +19,22 @@ fn names_in(text: &str) -> BTreeSet<&str> {
 }
 
 fn exists(series: &str) -> bool {
-    metric_names::ALL.iter().any(|metric| match metric.kind {
-        Kind::Histogram => {
-            let suffix = series.strip_prefix(metric.name);
-            suffix.is_some_and(|suffix| ["", "_bucket", "_sum", "_count"].contains(&suffix))
-        }
-        Kind::Counter | Kind::Gauge => metric.name == series,
-    })
+    // A standby has no broker, so its only series is not in the broker's list.
+    series == "narad_standby"
+        || metric_names::ALL.iter().any(|metric| match metric.kind {
+            Kind::Histogram => {
+                let suffix = series.strip_prefix(metric.name);
+                suffix.is_some_and(|suffix| ["", "_bucket", "_sum", "_count"].contains(&suffix))
+            }
+            Kind::Counter | Kind::Gauge => metric.name == series,
+        })
 }
 
 #[test]
 fn every_series_that_is_named_exists() {
-    for file in
-        ["ops/alerts.yml", "ops/grafana-dashboard.json", "docs/observability.md", "docs/operations.md"]
-    {
+    let pages = ["backup", "limits", "metrics", "observability", "shared-storage", "troubleshooting"];
+    let pages = pages.map(|page| format!("docs/{page}.md"));
+    for file in pages.iter().map(String::as_str).chain(["ops/alerts.yml", "ops/grafana-dashboard.json"]) {
         let text = read(file);
         let unknown: Vec<_> = names_in(&text).into_iter().filter(|series| !exists(series)).collect();
         assert!(unknown.is_empty(), "{file} names {unknown:?}");
@@ -41,10 +43,10 @@ fn every_series_that_is_named_exists() {
 
 #[test]
 fn every_series_is_documented_and_shown() {
-    let (docs, dashboard) = (read("docs/observability.md"), read("ops/grafana-dashboard.json"));
+    let (docs, dashboard) = (read("docs/metrics.md"), read("ops/grafana-dashboard.json"));
     let in_dashboard = names_in(&dashboard);
     for metric in metric_names::ALL {
-        assert!(names_in(&docs).contains(metric.name), "docs/observability.md does not name {}", metric.name);
+        assert!(names_in(&docs).contains(metric.name), "docs/metrics.md does not name {}", metric.name);
         let shown = in_dashboard.iter().any(|series| {
             series
                 .strip_prefix(metric.name)

@@ -1,4 +1,4 @@
-//! Runs every example in docs/http-api.md with curl and compares the answers. Every route must have an example.
+//! Runs every example in docs/api with curl and compares the answers. Every route must have an example.
 //!
 //! `documented/mod.rs` describes the format of the examples.
 
@@ -9,7 +9,13 @@ use crate::{
     http_support::{Narad, contract},
 };
 
-const MANUAL: &str = include_str!("../../../docs/http-api.md");
+/// The pages, in the order in which their examples build on each other.
+const PAGES: [&str; 4] = [
+    include_str!("../../../docs/api/README.md"),
+    include_str!("../../../docs/api/topics.md"),
+    include_str!("../../../docs/api/messages.md"),
+    include_str!("../../../docs/api/admin.md"),
+];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_gets_the_answer_that_it_states() {
@@ -24,7 +30,7 @@ async fn every_example_gets_the_answer_that_it_states() {
     let (address, dir) = (narad.server.addr().to_string(), tempfile::tempdir().unwrap());
     tokio::task::spawn_blocking(move || {
         let mut known = BTreeMap::new();
-        for example in examples(MANUAL) {
+        for example in PAGES.into_iter().flat_map(examples) {
             example.check(&address, dir.path(), &mut known);
         }
     })
@@ -35,15 +41,15 @@ async fn every_example_gets_the_answer_that_it_states() {
 
 #[test]
 fn every_curl_in_the_manual_is_an_example() {
-    let plain = blocks(MANUAL, "").into_iter().filter(|(_, text)| text.contains("curl "));
-    let lines: Vec<usize> = plain.map(|(line, _)| line).collect();
-    assert!(lines.is_empty(), "blocks at lines {lines:?} have no answers: make them console blocks");
+    let plain = PAGES.into_iter().flat_map(|page| blocks(page, ""));
+    let plain: Vec<_> = plain.filter(|(_, text)| text.contains("curl ")).collect();
+    assert!(plain.is_empty(), "these blocks have no answers, make them console blocks: {plain:?}");
 }
 
 #[test]
 fn every_route_has_an_example() {
     let shown: BTreeSet<(String, String)> =
-        examples(MANUAL).iter().map(crate::documented::Example::request).collect();
+        PAGES.into_iter().flat_map(examples).map(|example| example.request()).collect();
     let missing: Vec<String> = routes()
         .into_iter()
         .filter(|(method, route)| {
@@ -51,7 +57,7 @@ fn every_route_has_an_example() {
         })
         .map(|(method, route)| format!("{method} {route}"))
         .collect();
-    assert!(missing.is_empty(), "docs/http-api.md has no example of {missing:#?}");
+    assert!(missing.is_empty(), "docs/api has no example of {missing:#?}");
 }
 
 /// Returns the method and path of every route.
