@@ -44,6 +44,7 @@ mod results;
 mod retain;
 mod roll;
 mod stored_codecs;
+mod stored_frames;
 mod tail;
 mod view;
 mod watermark;
@@ -63,4 +64,5 @@ pub use self::{
 pub(crate) use self::{
     files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, segment_base, segment_path},
     stored_codecs::KnownCodecs,
+    stored_frames::visit_frames,
 };

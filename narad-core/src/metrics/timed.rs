@@ -88,6 +88,10 @@ impl Codec for TimedCodec {
         self.inner.encrypts()
     }
 
+    fn check_keys(&self, frames: &dyn crate::plugin::StoredFrames) -> Result<(), PluginError> {
+        self.inner.check_keys(frames)
+    }
+
     fn wants_sample(&self) -> bool {
         self.inner.wants_sample()
     }

@@ -49,6 +49,18 @@ impl<'a> Sample<'a> {
     }
 }
 
+/// Frames that a codec has written for a topic, for [`Codec::check_keys`].
+pub trait StoredFrames {
+    /// Calls `each` with the context and the stored bytes of frames, as [`Codec::decode`] gets them. Their checksums
+    /// are valid. This reads files, so call it only if the codec has no quicker evidence.
+    ///
+    /// A store shows all frames of the two newest segments of each partition, and the first frame of each older one.
+    ///
+    /// # Errors
+    /// Some files are missing or cannot be read. `each` has seen the frames of the others.
+    fn visit(&self, each: &mut dyn FnMut(&FrameContext<'_>, &[u8])) -> Result<()>;
+}
+
 /// Transforms the records of a frame on their way to disk and back, for example by compression or encryption.
 ///
 /// # Contract
@@ -62,7 +74,7 @@ impl<'a> Sample<'a> {
 ///    because a frame outlives the process that wrote it. `encode` can draw random numbers (a nonce) if it stores
 ///    what decoding needs.
 /// 6. The engine calls a codec from many threads at once, and holds no lock that readers of the log need. Only
-///    `maintain` does I/O.
+///    `maintain` and `check_keys` do I/O.
 /// 7. `maintain` only changes how later frames are encoded. Earlier frames still decode, also with a codec that is
 ///    built later from the same configuration and directory. So make the files that decoding needs durable
 ///    ([`PluginDir::write`](super::PluginDir::write)) before you encode the first frame with them.
@@ -161,6 +173,21 @@ pub trait Codec: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Checks that the codec has the keys that the topic was written with, and not other keys under the same names.
+    /// With such a key, the topic would accept messages that cannot be read once the right key is back.
+    ///
+    /// The broker calls it before the codec encodes its first frame for a topic: at each start, and when the topic is
+    /// created or gets this codec. The codec can judge by `frames`, or by what it has noted in its
+    /// [`PluginDir`](super::PluginDir). A key that is only missing is no reason to fail: `decode` reports that. A codec
+    /// that wraps another forwards the call, with the frames as the inner codec wrote them.
+    ///
+    /// # Errors
+    /// If a key is wrong. The error names it. The broker then refuses the change, or does not serve the topic.
+    fn check_keys(&self, frames: &dyn StoredFrames) -> Result<(), PluginError> {
+        _ = frames;
+        Ok(())
+    }
+
     /// Returns true if the codec wants a sample of recent records now. The engine asks before it takes one. A codec
     /// that wraps another returns the inner codec's answer.
     fn wants_sample(&self) -> bool {
@@ -171,8 +198,8 @@ pub trait Codec: Debug + Send + Sync + 'static {
     /// waits for this call, so it can take seconds.
     ///
     /// The engine calls it about once a minute, from one thread at a time, while [`wants_sample`](Self::wants_sample)
-    /// returns true and new records arrive. A codec may do I/O only here and in its constructor, and only in its
-    /// [`PluginDir`](super::PluginDir). A codec that wraps another forwards the call.
+    /// returns true and new records arrive. A codec may do I/O only here, in `check_keys` and in its constructor, and
+    /// only in its [`PluginDir`](super::PluginDir). A codec that wraps another forwards the call.
     ///
     /// # Errors
     /// If something went wrong. The engine tries again after a minute.

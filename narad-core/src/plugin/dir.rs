@@ -79,8 +79,8 @@ pub trait PluginFiles: std::fmt::Debug + Send + Sync + 'static {
 ///
 /// It is for a few small files, such as dictionaries: at most 256 ([`MAX_PLUGIN_FILES`]) of at most 4 MiB each
 /// ([`MAX_PLUGIN_FILE_BYTES`]). A file name has 1 to 100 of `A-Z a-z 0-9 . _ -`, begins with a letter or digit and
-/// does not end in `.tmp`. Every method does file I/O and can block. Call it only in a constructor and in
-/// [`Codec::maintain`](super::Codec::maintain).
+/// does not end in `.tmp`. Every method does file I/O and can block. Call it only in a constructor, in
+/// [`Codec::maintain`](super::Codec::maintain) and in [`Codec::check_keys`](super::Codec::check_keys).
 ///
 /// The directory belongs to the topic: it is deleted, set aside and backed up with it. Plugins of the same name in
 /// one topic share it.

@@ -77,6 +77,14 @@ pub enum RegistryError {
         /// The constructor's error.
         source: PluginError,
     },
+    /// The codec has another key than the one that the topic was written with. Give it the right key.
+    #[error("codec \"{name}\" has a wrong key: {source}")]
+    WrongKey {
+        /// The codec's name.
+        name: String,
+        /// The error of [`Codec::check_keys`](super::Codec::check_keys).
+        source: PluginError,
+    },
 }
 
 fn listed(known: &[String]) -> String {

@@ -2,8 +2,8 @@
 //!
 //! Plugins make decisions, and the engine carries them out. A plugin answers each call from its arguments alone. It
 //! does no I/O and takes no lock of the engine. The engine checks every answer. A plugin that keeps files, such as
-//! dictionaries, reads and writes them in a [`PluginDir`], and only in its constructor and in [`Codec::maintain`],
-//! which are off the message path.
+//! dictionaries, reads and writes them in a [`PluginDir`], and only in its constructor, in [`Codec::maintain`] and
+//! in [`Codec::check_keys`], which are off the message path.
 
 mod codec;
 mod context;
@@ -22,7 +22,7 @@ mod wake;
 // Re-exported at their former path, so that existing plugins still build.
 #[doc(hidden)]
 pub use crate::identity::{Incarnation, LogIdentity, PartitionId};
-pub use codec::{Codec, CodecSet, FrameContext, Sample};
+pub use codec::{Codec, CodecSet, FrameContext, Sample, StoredFrames};
 pub use context::{MAX_NESTING, PluginContext};
 pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir, PluginFiles, PluginPlace, Visit};
 pub use error::{PluginError, RegistryError};

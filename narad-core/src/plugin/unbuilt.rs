@@ -37,4 +37,9 @@ impl Codec for Unbuilt {
     fn decode(&self, _: &FrameContext<'_>, _: &[u8], _: &mut Vec<u8>) -> Result<(), PluginError> {
         Err(MissingResource::new(Arc::clone(&self.reason)).into())
     }
+
+    /// The codec may lack its keys, so callers must assume that it encrypts.
+    fn encrypts(&self) -> bool {
+        true
+    }
 }

@@ -50,6 +50,7 @@ mod followers;
 mod handle;
 mod history;
 mod incarnation;
+mod key_check;
 mod layout;
 mod lock;
 mod logs;

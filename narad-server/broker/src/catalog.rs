@@ -321,6 +321,11 @@ impl Catalog {
         unserved
     }
 
+    /// Returns true if `matches` is true for a known topic. It must not use the catalog's topics itself.
+    pub(super) fn any(&self, mut matches: impl FnMut(&TopicEntry) -> bool) -> bool {
+        self.entries.iter().any(|cached| matches(&cached.entry))
+    }
+
     /// Returns every known topic, sorted by name: those found at startup and those used since.
     pub(super) fn entries(&self) -> Vec<Arc<TopicEntry>> {
         let mut entries: Vec<_> = self.entries.iter().map(|cached| Arc::clone(&cached.entry)).collect();

@@ -21,6 +21,7 @@ pub mod front_end;
 mod groups;
 mod headers;
 mod idempotency;
+mod keys;
 mod links;
 mod loss;
 pub mod metric_names;

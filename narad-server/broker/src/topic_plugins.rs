@@ -69,7 +69,7 @@ impl Plugins {
     /// reused if their settings have not changed, so that a codec keeps its in-memory state.
     ///
     /// # Errors
-    /// A plugin is missing or cannot be built.
+    /// A plugin is missing or cannot be built, or the codec has a wrong key.
     pub(super) fn spec(
         &self,
         topic: &Topic,
@@ -84,12 +84,16 @@ impl Plugins {
         let same_codecs = |earlier: &Topic| {
             (&earlier.settings.codec, &earlier.former_codecs) == (&topic.settings.codec, &topic.former_codecs)
         };
-        let (codec, readable) = match before.filter(|(earlier, _)| same_codecs(earlier)) {
+        let checked = before.filter(|(earlier, _)| same_codecs(earlier));
+        let (codec, readable) = match checked {
             Some((_, spec)) => (Arc::clone(&spec.codec), spec.readable.clone()),
             None => self.codecs(topic, &context)?,
         };
         let mut spec = TopicSpec::new(Arc::clone(&topic.name), topic.id, topic.settings.partitions, codec);
         spec.readable = readable;
+        if let (Some(store), None) = (&self.store, checked) {
+            store.check_keys(&spec)?;
+        }
         let same_retention = |earlier: &Topic| {
             let (earlier, now) = (&earlier.settings, &topic.settings);
             (&earlier.retention, earlier.retention_ms) == (&now.retention, now.retention_ms)
@@ -145,7 +149,8 @@ impl Plugins {
         names.filter(is_unused).map(str::to_owned).collect()
     }
 
-    fn codec_of<'a>(&'a self, topic: &'a Topic) -> &'a Value {
+    /// Returns the configuration of the codec for the topic's new frames.
+    pub(super) fn codec_of<'a>(&'a self, topic: &'a Topic) -> &'a Value {
         topic.settings.codec.as_ref().unwrap_or(&self.settings.codec)
     }
 

@@ -82,6 +82,7 @@ impl Broker {
         self.check_dead_letter(caller, &new.name, &new.settings, &TopicSettings::default(), above).await?;
         let id = Incarnation::new(rand::random());
         let topic = self.new_topic(caller, id, &new.name, new.settings).await?;
+        self.check_keys_of_others(topic.settings.codec.as_ref())?;
         let text = schema.map(|schema| Arc::clone(schema.text()));
         if let Some(parent) = parent {
             self.check_child_of_dead_letters(&parent.parent.name, &topic.name, parent.delay_ms).await?;
@@ -264,7 +265,11 @@ impl Broker {
         let durability = self.checked_durability(Some(topic), given.durability)?;
         let given = GivenSettings { durability, ..given };
         let mut change = TopicChange::from(self.checked(caller, given, &topic.settings).await?);
-        if change.settings.codec.is_some() {
+        if let Some(codec) = &change.settings.codec {
+            // The current codec is not built again, so its keys stay as they are.
+            if topic.settings.codec.as_ref() != Some(codec) {
+                self.check_keys_for(topic, codec).await?;
+            }
             change.default_codec = Some(self.0.catalog.plugins().default_codec().clone());
         }
         match &edit.schema {

@@ -31,7 +31,7 @@ use crate::{
 };
 
 const NAME_TAKEN: &str = "the topic exists; restore a copy with --as NEW";
-const NO_COPY: &str = "the topic is encrypted, or a plugin of it is missing here. A copy could not read encrypted messages, \
+const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or file of it is missing here. A copy could not read encrypted messages, \
     because they belong to the topic's id. Restore it without --as, or to another broker";
 
 /// What to restore, and where to.

@@ -15,6 +15,8 @@ mod codec_plugins;
 mod durations;
 mod first_password;
 mod front_ends;
+#[cfg(feature = "codec-aead")]
+mod keys;
 mod metadata_comes_back;
 mod metrics;
 mod race_links;

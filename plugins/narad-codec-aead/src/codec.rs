@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use narad_core::{
     format::{CodecNumber, EXTENDED_CODEC, read_extended_codec, write_extended_codec},
-    plugin::{Codec, CodecSet, FrameContext, PluginError, Sample},
+    plugin::{Codec, CodecSet, FrameContext, PluginError, Sample, StoredFrames},
 };
 use zeroize::Zeroize;
 
 use crate::{
-    cipher::Cipher, error::AeadError, files::SealedFiles, key::KeyRing, layout::bound_to, safe::Safe,
+    cipher::Cipher, error::AeadError, files::SealedFiles, fingerprints, key::KeyRing, layout::bound_to,
+    safe::Safe,
 };
 
 /// Encrypts the output of another codec, and binds each frame to its place in its log.
@@ -113,6 +114,11 @@ impl Codec for Aead {
         true
     }
 
+    fn check_keys(&self, frames: &dyn StoredFrames) -> Result<(), PluginError> {
+        fingerprints::check(self.safe.keys(), self.files.as_deref().map(SealedFiles::dir), frames)?;
+        self.nested.check_keys(&NestedFrames { aead: self, frames })
+    }
+
     fn wants_sample(&self) -> bool {
         self.files_to_renew().is_some() || self.nested.wants_sample()
     }
@@ -125,6 +131,25 @@ impl Codec for Aead {
             }
         }
         self.nested.maintain(sample)
+    }
+}
+
+/// The frames of the nested codec, as far as the keys can decrypt them.
+struct NestedFrames<'a> {
+    aead: &'a Aead,
+    frames: &'a dyn StoredFrames,
+}
+
+impl StoredFrames for NestedFrames<'_> {
+    fn visit(&self, each: &mut dyn FnMut(&FrameContext<'_>, &[u8])) -> narad_core::Result<()> {
+        self.frames.visit(&mut |frame, stored| {
+            if let Ok(clear) = self.aead.safe.open(stored, |prefix| bound_to(prefix, frame))
+                && let Some((number, inner)) = read_number(&clear)
+                && number == self.aead.nested.number()
+            {
+                each(frame, inner);
+            }
+        })
     }
 }
 

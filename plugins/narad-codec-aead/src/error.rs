@@ -63,6 +63,14 @@ pub enum AeadError {
     /// The frame is too long for the cipher.
     #[error("the cipher refused")]
     Refused,
+    /// The topic has used another key of the same number, so this one must not encrypt or decrypt for it.
+    #[error(
+        "key {id} is not the key {id} that the topic has used: put that one back, or give this one a new number"
+    )]
+    NumberTaken {
+        /// The number that both keys have.
+        id: u32,
+    },
 }
 
 impl AeadError {

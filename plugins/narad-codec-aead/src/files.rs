@@ -31,6 +31,10 @@ impl SealedFiles {
         Self { dir, safe, log, is_of_before: AtomicBool::new(false) }
     }
 
+    pub(crate) fn dir(&self) -> &PluginDir {
+        &self.dir
+    }
+
     /// Returns true if [`renew`](Self::renew) has a file to encrypt again.
     pub(crate) fn wants_renewal(&self) -> bool {
         self.is_of_before.load(Ordering::Relaxed)

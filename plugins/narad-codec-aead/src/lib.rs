@@ -63,6 +63,7 @@ mod codec;
 mod config;
 mod error;
 mod files;
+mod fingerprints;
 mod key;
 mod layout;
 mod safe;

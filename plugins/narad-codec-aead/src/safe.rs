@@ -22,6 +22,10 @@ impl Safe {
         Self { keys, cipher }
     }
 
+    pub(crate) fn keys(&self) -> &KeyRing {
+        &self.keys
+    }
+
     /// Encrypts the bytes that `fill` appends, and binds them to the result of `bound`. After an error, `out` may
     /// contain bytes in clear.
     pub(crate) fn seal(

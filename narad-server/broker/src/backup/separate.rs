@@ -6,7 +6,12 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_backup::TopicRecord;
-use narad_core::{disk::DiskExt, plugin::Registry, runtime::Runtime, store::TopicSpec};
+use narad_core::{
+    disk::DiskExt,
+    plugin::Registry,
+    runtime::Runtime,
+    store::{Store, TopicSpec},
+};
 use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -23,7 +28,8 @@ const PAGE: usize = 1000;
 /// messages, consumer positions, consumer groups and settings.
 ///
 /// The data directory in `settings` must contain `meta`, the produce logs and `topics/<name>`, and no other topic.
-/// Afterwards, only the topic's directory is usable. Returns true if its codec is available and does not encrypt.
+/// Afterwards, only the topic's directory is usable. Returns true if its codecs are available and none of its frames is
+/// encrypted.
 ///
 /// # Errors
 /// `NoTopic`; `Waiting` if messages do not reach their partitions, for example because an encryption key is missing;
@@ -47,11 +53,12 @@ pub async fn separate_topic(
     settings.audit_topic = None;
     let broker = Broker::open(runtime, registry, settings).await?;
     let spec = broker.0.catalog.topic(name).await?.spec().ok().map(|spec| TopicSpec::clone(spec));
-    let (store, is_plain) =
-        (broker.0.store.clone(), spec.as_ref().is_some_and(|spec| !spec.codec.encrypts()));
+    let (store, opened) = (broker.0.store.clone(), spec.clone());
     // The files state a partition's high watermark only after it was opened and closed.
-    blocking(move || store.open_all(spec.as_slice(), None)).await?;
+    blocking(move || store.open_all(opened.as_slice(), None)).await?;
     let moved = broker.empty_produce_logs().await;
+    let store = broker.0.store.clone();
+    let is_plain = blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await;
     broker.close(PATIENCE).await?;
     moved?;
     let dir = data_dir.join("topics").join(name);
@@ -61,7 +68,13 @@ pub async fn separate_topic(
         record.write(&*disk, &dir)
     };
     blocking(write).await?.map_err(|error| narad_core::Error::io("write", data_dir, error))?;
-    Ok(is_plain)
+    is_plain
+}
+
+/// Returns true if it is certain that no frame of the topic is encrypted, whatever codec the topic has today.
+fn has_only_plain_frames(store: &Store, spec: &TopicSpec) -> bool {
+    let is_plain = |number| spec.readable.get(number).is_some_and(|codec| !codec.encrypts());
+    store.codecs_in_use(spec).ok().flatten().is_some_and(|used| used.into_iter().all(is_plain))
 }
 
 /// Deletes all other topics from the metadata and returns the record of this one. Also sets its retention to `forever`.

@@ -1,0 +1,55 @@
+//! Reads a sample of a partition's frames without decoding them. The log can be open or closed.
+
+use std::{io, path::Path, sync::Arc};
+
+use super::recover::list_segments;
+use crate::{
+    disk::{File, FileExt, OpenMode, ThrottledFile},
+    error::{Error, Result},
+    format::{FrameHeader, HEADER_LEN, Offset},
+    runtime::Runtime,
+    segment::{Bounds, Place, Step, Walk},
+};
+
+/// How many of the newest segments are read to their end. The newest one may have no frame yet.
+const WHOLE_SEGMENTS: usize = 2;
+
+/// Calls `each` with the header and the stored bytes of the sound frames in the newest segments of `dir`, and of the
+/// first sound frame in each older segment.
+pub(crate) fn visit_frames(
+    runtime: &Runtime,
+    dir: &Path,
+    each: &mut dyn FnMut(&FrameHeader, &[u8]),
+) -> Result<()> {
+    let disk = &**runtime.disk();
+    let segments = list_segments(disk, dir)?;
+    let mut stored = Vec::new();
+    for (index, segment) in segments.iter().enumerate() {
+        let file: Arc<dyn File> = match disk.open(&segment.path, OpenMode::Read) {
+            Ok(file) => Arc::new(ThrottledFile::new(file.into(), Arc::clone(runtime.read_throttle()))),
+            // Retention has just deleted it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => return Err(Error::io("open", &segment.path, error)),
+        };
+        let read = |error| Error::io("read", &segment.path, error);
+        let next = segments.get(index + 1);
+        let bounds = next.map_or(Bounds::active(Offset::ZERO), |next| Bounds::sealed(next.base));
+        let len = segment.len.min(file.len().map_err(read)?);
+        let mut walk = Walk::new(Arc::clone(&file), len, Place { pos: 0, expected: segment.base }, bounds);
+        loop {
+            match walk.step().map_err(read)? {
+                Step::Frame { pos, header } => {
+                    stored.resize(header.stored_len as usize, 0);
+                    file.read_exact_at(&mut stored, pos + HEADER_LEN as u64).map_err(read)?;
+                    each(&header, &stored);
+                    if index + WHOLE_SEGMENTS < segments.len() {
+                        break;
+                    }
+                }
+                Step::Damage { .. } | Step::Misplaced { .. } => {}
+                Step::Torn { .. } | Step::End => break,
+            }
+        }
+    }
+    Ok(())
+}

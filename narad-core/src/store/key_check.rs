@@ -1,0 +1,66 @@
+//! Lets a topic's codec compare its keys with the frames on disk.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::{Inner, Store, TopicSpec};
+use crate::{
+    Result,
+    format::read_extended_codec,
+    identity::{LogIdentity, PartitionId},
+    log::visit_frames,
+    plugin::{FrameContext, RegistryError, StoredFrames},
+};
+
+impl Store {
+    /// Calls [`Codec::check_keys`](crate::plugin::Codec::check_keys) of the topic's codec. Call it before a log writes
+    /// with that codec. Opens no log. Blocking.
+    ///
+    /// # Errors
+    /// `WrongKey` if the codec fails or panics.
+    pub fn check_keys(&self, spec: &TopicSpec) -> Result<(), RegistryError> {
+        let frames = TopicFrames { store: &self.inner, spec };
+        catch_unwind(AssertUnwindSafe(|| spec.codec.check_keys(&frames)))
+            .unwrap_or_else(|_| Err("its check panicked".into()))
+            .map_err(|source| RegistryError::WrongKey { name: spec.codec.name().to_owned(), source })
+    }
+}
+
+/// The frames that the codec of `spec` has written.
+struct TopicFrames<'a> {
+    store: &'a Inner,
+    spec: &'a TopicSpec,
+}
+
+impl StoredFrames for TopicFrames<'_> {
+    fn visit(&self, each: &mut dyn FnMut(&FrameContext<'_>, &[u8])) -> Result<()> {
+        let mut outcome = Ok(());
+        for partition in (0..self.spec.partitions).map(PartitionId) {
+            outcome = outcome.and(self.visit_partition(partition, each));
+        }
+        outcome
+    }
+}
+
+impl TopicFrames<'_> {
+    fn visit_partition(
+        &self,
+        partition: PartitionId,
+        each: &mut dyn FnMut(&FrameContext<'_>, &[u8]),
+    ) -> Result<()> {
+        let Self { store, spec } = *self;
+        store.check_open()?;
+        let topic = store.topics.get_or_create(&spec.name)?;
+        let paths = topic.directory.lock().existing(store, spec.incarnation, partition)?;
+        let Some(paths) = paths else { return Ok(()) };
+        let log = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);
+        let number = spec.codec.number();
+        visit_frames(&store.runtime, paths.dir(), &mut |header, stored| {
+            if header.codec_number(stored) != Some(number) {
+                return;
+            }
+            let after_number = read_extended_codec(stored).filter(|_| number.is_extended());
+            let frame = FrameContext::new(&log, header.base, header.count, header.uncompressed_len);
+            each(&frame, after_number.map_or(stored, |(_, rest)| rest));
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! Another key under a used number is refused before it encrypts a message.
+
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+
+use narad_server::broker::{backup::separate_topic, default_plugins};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::http_support::{self, Narad};
+
+const ONE: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";
+const OTHER_ONE: &str = "1:b3RoZXJvdGhlcm90aGVyb3RoZXJvdGhlcm90aGVyb3Q=";
+const TWO: &str = "2:dHdvdHdvdHdvdHdvdHdvdHdvdHdvdHdvdHdvdHdvdHc=";
+const FINGERPRINTS: &str = "topics/secrets/plugins/aead/fingerprints";
+
+/// Writes a key file, and returns the codec that uses it.
+fn codec(file: &Path, keys: &[&str]) -> Value {
+    fs::write(file, keys.join("\n")).unwrap();
+    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap();
+    json!({ "name": "aead", "keys": { "file": file } })
+}
+
+async fn start(dir: tempfile::TempDir) -> Narad {
+    let narad = Narad::start_in(dir, |_| ()).await;
+    narad.ready().await;
+    narad
+}
+
+/// Starts a broker whose topic `secrets` has these messages in its partition.
+async fn with_topic(codec: &Value, messages: &[&'static str]) -> Narad {
+    let narad = start(tempfile::tempdir().unwrap()).await;
+    let topic = json!({ "name": "secrets", "partitions": 1, "codec": codec });
+    narad.post("/v1/topics", topic.to_string()).await.is(201);
+    for (offset, message) in messages.iter().enumerate() {
+        narad.post("/v1/topics/secrets/produce", *message).await.is(202);
+        let path = format!("/v1/topics/secrets/consume?partition=0&offset={offset}");
+        narad.until(&path, |answer| answer.status == 200).await;
+    }
+    narad
+}
+
+async fn set_codec(narad: &Narad, codec: &Value) -> http_support::Answer {
+    narad.send(Method::PATCH, "/v1/topics/secrets", json!({ "codec": codec }).to_string()).await
+}
+
+async fn assert_refuses_key_1(narad: &Narad) {
+    let refused = narad.post("/v1/topics/secrets/produce", "meanwhile").await;
+    assert!(refused.status.is_server_error() && refused.text.contains("key 1 is not"), "{refused:?}");
+    assert!(narad.get("/readyz").await.text.contains("key 1 is not"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_with_another_key_accepts_nothing_until_the_right_one_is_back() {
+    struct Case {
+        messages: &'static [&'static str],
+        /// Older versions kept no fingerprints.
+        has_fingerprints: bool,
+        wrong: &'static [&'static str],
+    }
+    for case in [
+        Case { messages: &["before"], has_fingerprints: true, wrong: &[OTHER_ONE] },
+        Case { messages: &["before"], has_fingerprints: false, wrong: &[OTHER_ONE] },
+        Case { messages: &["before"], has_fingerprints: false, wrong: &[OTHER_ONE, TWO] },
+        Case { messages: &[], has_fingerprints: true, wrong: &[OTHER_ONE] },
+    ] {
+        let keys = tempfile::NamedTempFile::new().unwrap();
+        let dir = with_topic(&codec(keys.path(), &[ONE]), case.messages).await.stop().await;
+        if !case.has_fingerprints {
+            fs::remove_file(dir.path().join(FINGERPRINTS)).unwrap();
+        }
+
+        let wrong = codec(keys.path(), case.wrong);
+        let narad = start(dir).await;
+
+        assert_refuses_key_1(&narad).await;
+        let new = narad.post("/v1/topics", json!({ "name": "new", "codec": wrong }).to_string()).await;
+        assert!(new.error(400).contains("key 1 is not"));
+        narad.create("plain").await;
+        let dir = narad.stop().await;
+        codec(keys.path(), &[ONE]);
+        let narad = start(dir).await;
+        narad.post("/v1/topics/secrets/produce", "after").await.is(202);
+        for message in case.messages.iter().chain(&["after"]) {
+            assert_eq!(narad.get("/v1/topics/secrets/consume?wait=10s").await.json()["payload"], *message);
+        }
+        narad.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_to_another_key_is_refused_and_a_rotation_is_not() {
+    let keys = tempfile::tempdir().unwrap();
+    let narad = with_topic(&codec(&keys.path().join("right"), &[ONE]), &["before"]).await;
+    let wrong = codec(&keys.path().join("wrong"), &[OTHER_ONE]);
+
+    assert!(set_codec(&narad, &wrong).await.error(400).contains("key 1 is not"));
+    set_codec(&narad, &json!("zstd")).await.is(200);
+    assert!(set_codec(&narad, &wrong).await.error(400).contains("key 1 is not"));
+    set_codec(&narad, &codec(&keys.path().join("rotated"), &[ONE, TWO])).await.is(200);
+
+    narad.post("/v1/topics/secrets/produce", "after").await.is(202);
+    for message in ["before", "after"] {
+        assert_eq!(narad.get("/v1/topics/secrets/consume?wait=10s").await.json()["payload"], message);
+    }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_created_again_may_have_another_key() {
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    let narad = with_topic(&codec(keys.path(), &[ONE]), &["before"]).await;
+    narad.send(Method::DELETE, "/v1/topics/secrets", "").await.is(204);
+
+    let topic = json!({ "name": "secrets", "codec": codec(keys.path(), &[OTHER_ONE]) });
+    narad.post("/v1/topics", topic.to_string()).await.is(201);
+
+    narad.post("/v1/topics/secrets/produce", "after").await.is(202);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_judges_by_the_frames_whether_a_topic_can_be_copied() {
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    let (aead, zstd) = (codec(keys.path(), &[ONE]), json!("zstd"));
+    for (written_with, today, can_be_copied) in [(&aead, &zstd, false), (&zstd, &aead, true)] {
+        let narad = with_topic(written_with, &["before"]).await;
+        set_codec(&narad, today).await.is(200);
+        let dir = narad.stop().await;
+
+        let settings = (&http_support::config(dir.path())).into();
+        let separate = Box::pin(separate_topic(default_plugins().unwrap(), settings, "secrets"));
+        let is_plain = tokio::time::timeout(Duration::from_secs(60), separate).await.unwrap().unwrap();
+
+        assert_eq!(is_plain, can_be_copied, "written with {written_with}");
+    }
+}

@@ -1,0 +1,80 @@
+//! Notes which key each number stands for in a topic, and refuses another key under that number.
+//!
+//! The file has one line for each key: its number, a colon, and its fingerprint in hexadecimal digits. Frames hold the
+//! same two values in clear. So a topic without the file is judged by its frames.
+
+use std::collections::BTreeSet;
+
+use narad_core::plugin::{PluginDir, PluginError, StoredFrames};
+
+use crate::{error::AeadError, key::KeyRing, layout::take_apart};
+
+/// The name has no full stop, so no file of a nested codec can have it.
+const FILE: &str = "fingerprints";
+
+/// Pairs of a key's number and its fingerprint. A number has several if frames were written with a wrong key before
+/// there was a check. Each of these keys is accepted, so that all frames stay readable.
+#[derive(Debug, Default)]
+struct Fingerprints(BTreeSet<(u32, u32)>);
+
+impl Fingerprints {
+    /// Skips lines that are damaged.
+    fn parse(bytes: &[u8]) -> Self {
+        let pair = |line: &str| {
+            let (id, fingerprint) = line.split_once(':').filter(|(_, digits)| digits.len() == 8)?;
+            Some((id.parse().ok()?, u32::from_str_radix(fingerprint, 16).ok()?))
+        };
+        Self(String::from_utf8_lossy(bytes).lines().filter_map(pair).collect())
+    }
+
+    fn text(&self) -> String {
+        self.0
+            .iter()
+            .map(|(id, fingerprint)| format!("{id}:{fingerprint:08x}\n"))
+            .collect::<Vec<_>>()
+            .concat()
+    }
+
+    fn knows(&self, id: u32) -> bool {
+        self.0.iter().any(|(known, _)| *known == id)
+    }
+
+    fn check(&self, keys: &KeyRing) -> Result<(), AeadError> {
+        let is_wrong =
+            |id: &u32| self.knows(*id) && pair(keys, *id).is_some_and(|key| !self.0.contains(&key));
+        keys.ids().find(is_wrong).map_or(Ok(()), |id| Err(AeadError::NumberTaken { id }))
+    }
+}
+
+fn pair(keys: &KeyRing, id: u32) -> Option<(u32, u32)> {
+    keys.get(id).map(|key| (id, u32::from_be_bytes(key.fingerprint())))
+}
+
+/// Checks every key that the topic has used, and notes the active one.
+pub(crate) fn check(
+    keys: &KeyRing,
+    dir: Option<&PluginDir>,
+    frames: &dyn StoredFrames,
+) -> Result<(), PluginError> {
+    let file = dir.map(|dir| dir.read(FILE)).transpose()?.flatten();
+    let mut known = Fingerprints::parse(&file.unwrap_or_default());
+    known.check(keys)?;
+    if known.knows(keys.active()) {
+        return Ok(());
+    }
+    let visited = frames.visit(&mut |_, stored| {
+        if let Ok(parts) = take_apart(stored) {
+            known.0.insert((parts.prefix.key_id, u32::from_be_bytes(parts.prefix.fingerprint)));
+        }
+    });
+    let checked = known.check(keys);
+    if checked.is_ok() {
+        known.0.extend(pair(keys, keys.active()));
+    }
+    // Frames that could not be read may have other keys, so nothing is noted then.
+    if let (Some(dir), Ok(())) = (dir, visited) {
+        // A full disk must not stop consumers. Without the file, the next check reads the frames again.
+        _ = dir.write(FILE, known.text().as_bytes());
+    }
+    Ok(checked?)
+}
