@@ -8,6 +8,7 @@
 //!          backup.json    the manifest, written last
 //! ```
 
+mod linked;
 mod manifest;
 mod report;
 mod restore;
@@ -16,6 +17,7 @@ mod topic_record;
 mod write;
 
 pub use self::{
+    linked::damaged_segments,
     manifest::{FileRecord, Manifest},
     report::{BackupReport, BackupState},
     restore::{Restored, restore},

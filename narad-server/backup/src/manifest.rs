@@ -1,13 +1,15 @@
 //! The manifest of a backup: which files it has, and their checksums.
 
 use std::{
+    collections::HashSet,
     fmt::Write as _,
     io,
-    path::{Component, Path},
+    path::{Component, Path, PathBuf},
 };
 
-use narad_core::disk::{Disk, File, FileExt, OpenMode};
+use narad_core::disk::{Disk, File, FileExt, FileKind, OpenMode, named};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 /// The folder in a backup that holds the files.
 pub(crate) const DATA: &str = "data";
@@ -36,6 +38,15 @@ pub struct Manifest {
     pub left_out: Vec<String>,
 }
 
+/// The content of the manifest's file.
+#[derive(Serialize, Deserialize)]
+struct Stored<M> {
+    #[serde(flatten)]
+    manifest: M,
+    /// The checksum of all other fields. Older backups have none.
+    sha256: Option<String>,
+}
+
 /// A file in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRecord {
@@ -60,7 +71,7 @@ impl Manifest {
     /// Reads the manifest of the backup at `dir`.
     ///
     /// # Errors
-    /// There is no complete backup, it is of a newer version, or a path in it leads elsewhere.
+    /// There is no complete backup, it is of a newer version, the manifest is damaged, or a path in it leads elsewhere.
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
         let file = disk.open(&dir.join(MANIFEST), OpenMode::Read).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => {
@@ -72,15 +83,56 @@ impl Manifest {
         let bytes = read_to_end(&*file)?;
         let invalid =
             |reason: String| io::Error::new(io::ErrorKind::InvalidData, format!("{MANIFEST}: {reason}"));
-        let manifest: Self = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        let Stored::<Self> { manifest, sha256 } =
+            serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
         if manifest.format > FORMAT {
             return Err(invalid(format!("narad {} wrote it, which is newer", manifest.narad)));
         }
         let paths = manifest.files.iter().map(|file| &file.path).chain(&manifest.dirs);
-        match paths.into_iter().find(|path| !is_below(path)) {
-            Some(path) => Err(invalid(format!("{path:?} is not below the data directory"))),
-            None => Ok(manifest),
+        if let Some(path) = paths.into_iter().find(|path| !is_below(path)) {
+            return Err(invalid(format!("{path:?} is not below the data directory")));
         }
+        let damage = match sha256 {
+            Some(stated) => (stated != manifest.checksum()?).then(|| "its checksum is wrong".to_owned()),
+            None => manifest
+                .unlisted(disk, &dir.join(DATA))?
+                .map(|path| format!("{} is not listed", path.display())),
+        };
+        damage.map_or(Ok(manifest), |damage| Err(invalid(format!("the backup is damaged: {damage}"))))
+    }
+
+    /// Returns the content of the manifest's file.
+    pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
+        Ok(serde_json::to_vec(&Stored { manifest: self, sha256: Some(self.checksum()?) })?)
+    }
+
+    /// Covers the values and not the text, so a manifest stays valid if a tool formats it.
+    fn checksum(&self) -> io::Result<String> {
+        Ok(hex(&Sha256::digest(serde_json::to_vec(self)?)))
+    }
+
+    /// Returns a file below `data` that the manifest does not list. Skips the hidden files that other programs leave.
+    fn unlisted(&self, disk: &dyn Disk, data: &Path) -> io::Result<Option<PathBuf>> {
+        let listed: HashSet<&Path> = self.files.iter().map(|file| Path::new(&file.path)).collect();
+        let mut dirs = vec![PathBuf::new()];
+        while let Some(dir) = dirs.pop() {
+            let full: PathBuf = data.components().chain(dir.components()).collect();
+            let entries = match disk.list(&full) {
+                // The restore names the files that are missing.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                entries => entries.map_err(named(&full))?,
+            };
+            for entry in entries {
+                let (path, is_hidden) =
+                    (dir.join(&entry.name), entry.name.as_encoded_bytes().starts_with(b"."));
+                match entry.kind {
+                    FileKind::Directory => dirs.push(path),
+                    FileKind::File if !is_hidden && !listed.contains(&*path) => return Ok(Some(path)),
+                    _ => {}
+                }
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -79,7 +79,7 @@ pub fn write(
         // Makes the name of `data` durable before there is a manifest.
         disk.sync_dir(dir)?;
         let file = disk.open(&dir.join(MANIFEST), OpenMode::CreateNew)?;
-        write_all(&*file, &serde_json::to_vec(&manifest)?, 0)?;
+        write_all(&*file, &manifest.encode()?, 0)?;
         file.sync_data()?;
         disk.sync_dir(dir)
     };

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use narad_backup::{BackupDir, Manifest, Progress, Restored, restore, write};
+use narad_backup::{BackupDir, Manifest, Progress, Restored, damaged_segments, restore, write};
 use narad_core::{
     disk::DiskExt,
     format::Batch,
@@ -169,6 +169,68 @@ fn a_damaged_backup_is_not_restored() {
     disk.alter(path, |bytes| bytes.truncate(700));
     let damaged = put_back(&target, "/again").unwrap_err().to_string();
     assert!(damaged.contains("has 700 bytes"), "{damaged}");
+}
+
+/// Changes the manifest, which stays JSON.
+fn edit_manifest(disk: &SimDisk, edit: impl FnOnce(&mut serde_json::Value)) {
+    disk.alter("/backup/backup.json", |bytes| {
+        let mut manifest = serde_json::from_slice(bytes).unwrap();
+        edit(&mut manifest);
+        *bytes = serde_json::to_vec_pretty(&manifest).unwrap();
+    });
+}
+
+#[test]
+fn a_manifest_that_has_lost_an_entry_is_refused() {
+    let source = Source::new();
+    for list in ["files", "dirs", "topics"] {
+        let (disk, target) = target(1);
+        source.back_up(&target, 0).unwrap();
+        edit_manifest(&disk, |_| ());
+        put_back(&target, "/formatted").unwrap();
+
+        edit_manifest(&disk, |manifest| drop(manifest[list].as_array_mut().unwrap().pop()));
+
+        let refused = put_back(&target, "/restored").unwrap_err().to_string();
+        assert!(refused.contains("backup.json: the backup is damaged"), "{list}: {refused}");
+    }
+}
+
+#[test]
+fn an_older_manifest_has_no_checksum_and_is_compared_with_the_files() {
+    let source = Source::new();
+    let (disk, target) = target(1);
+    let lost = source.back_up(&target, 0).unwrap().files.pop().unwrap().path;
+    edit_manifest(&disk, |manifest| drop(manifest.as_object_mut().unwrap().remove("sha256").unwrap()));
+    disk.plant("/backup/data/topics/.DS_Store", "of a file manager");
+    put_back(&target, "/restored").unwrap();
+    source.is_restored(&disk, "/restored");
+
+    edit_manifest(&disk, |manifest| drop(manifest["files"].as_array_mut().unwrap().pop()));
+
+    let refused = put_back(&target, "/again").unwrap_err().to_string();
+    assert!(refused.contains(&format!("the backup is damaged: {lost} is not listed")), "{refused}");
+}
+
+#[test]
+fn damage_in_a_linked_segment_is_found_by_the_checksums_of_its_frames() {
+    let segment = "topics/orders/p00000/00000000000000000001.log";
+    let damages: [fn(&mut Vec<u8>); 3] =
+        [|bytes| bytes[700] ^= 1, |bytes| bytes[0] ^= 1, |bytes| bytes.fill(0)];
+    for damage in damages {
+        let source = Source::new();
+        let target = BackupDir { disk: Arc::new(source.disk.clone()), dir: "/backup".into(), can_link: true };
+        let manifest = source.back_up(&target, 0).unwrap();
+        let damaged_in = |to: &str| {
+            put_back(&target, to).unwrap();
+            damaged_segments(&manifest, |_| true, &source.disk, Path::new(to)).unwrap()
+        };
+        assert_eq!(damaged_in("/whole"), [""; 0]);
+
+        source.disk.alter(Path::new("/backup/data").join(segment), damage);
+
+        assert_eq!(damaged_in("/damaged"), [segment]);
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::{
 
 use narad_broker::{
     BrokerError,
-    backup::{BackupDir, Manifest, Restored, restore, separate_topic},
+    backup::{BackupDir, Manifest, Restored, damaged_segments, restore, separate_topic},
     check_plugins,
     settings::BrokerSettings,
 };
@@ -78,7 +78,7 @@ pub(super) fn run(
     {
         return Err(CliError::Other(format!("{name} on {broker}: {NAME_TAKEN}. {other_broker}").into()));
     }
-    let (path, restored) = block_on(async {
+    let (path, damaged) = block_on(async {
         let one = OneTopic { topic: &topic, name, is_copy: new_name.is_some(), data_dir: &data_dir };
         one.restore(&from, config, builder).await
     })?;
@@ -88,7 +88,7 @@ pub(super) fn run(
         out.line(format!("restored topic {topic} to {}", path.display()))?;
     }
     out.flush()?;
-    report_unchecked(restored.unchecked, &data_dir, out);
+    let outcome = report_damage(&damaged, &data_dir, out);
     if is_in_use(&data_dir) {
         let adopted = narad_cli::adopt(target, name, out);
         if adopted.is_err() {
@@ -96,13 +96,13 @@ pub(super) fn run(
                 "its files are in place: `narad topic adopt {name}` lets the broker serve them. {other_broker}"
             ));
         }
-        return adopted;
+        return adopted.map(|adopted| if damaged.is_empty() { adopted } else { outcome });
     }
     out.remark(format!(
         "no broker uses {}: start one, and run `narad topic adopt {name}`",
         data_dir.display()
     ));
-    Ok(Outcome::Complete)
+    Ok(outcome)
 }
 
 /// Returns true if a broker uses the data directory.
@@ -151,8 +151,8 @@ fn cannot_copy(from: &str, to: &Path) -> impl Fn(io::Error) -> CliError {
 
 fn restore_all(from: &str, data_dir: &Path, out: &mut Output) -> Result<Outcome, CliError> {
     let (backup, manifest) = open(from)?;
-    let Restored { files, bytes, unchecked } = fill_new_directory(data_dir, || {
-        restore(&backup, &manifest, |_| true, &OsDisk, data_dir).map_err(cannot_copy(from, data_dir))
+    let (Restored { files, bytes, .. }, damaged) = fill_new_directory(data_dir, || {
+        copy_and_check(&backup, &manifest, |_| true, data_dir).map_err(cannot_copy(from, data_dir))
     })?;
     let topics = manifest.topics.len();
     if out.is_json() {
@@ -168,17 +168,29 @@ fn restore_all(from: &str, data_dir: &Path, out: &mut Output) -> Result<Outcome,
             data_dir.display()
         ))?;
     }
-    report_unchecked(unchecked, data_dir, out);
-    Ok(Outcome::Complete)
+    Ok(report_damage(&damaged, data_dir, out))
 }
 
-fn report_unchecked(unchecked: u64, data_dir: &Path, out: &Output) {
-    if unchecked > 0 {
-        out.remark(format!(
-            "{unchecked} files were links and have no checksum in the backup: `narad log verify {}` checks their messages",
+/// Copies files out of the backup. Also returns the linked segments with damaged frames.
+fn copy_and_check(
+    backup: &BackupDir,
+    manifest: &Manifest,
+    wants: impl Fn(&Path) -> bool,
+    to: &Path,
+) -> io::Result<(Restored, Vec<String>)> {
+    let restored = restore(backup, manifest, &wants, &OsDisk, to)?;
+    Ok((restored, damaged_segments(manifest, &wants, &OsDisk, to)?))
+}
+
+/// Names the damaged segments. They stay restored, because the broker may have had the same damage before the backup.
+fn report_damage(damaged: &[String], data_dir: &Path, out: &Output) -> Outcome {
+    for path in damaged {
+        out.complain(format_args!(
+            "{path} is damaged in the backup, and is restored as it is: `narad log verify {}` names the lost messages",
             data_dir.display()
         ));
     }
+    Outcome::of(damaged.is_empty())
 }
 
 /// Restores one topic to the data directory of a broker, which can be running.
@@ -197,7 +209,7 @@ impl OneTopic<'_> {
         from: &str,
         config: Option<PathBuf>,
         builder: Builder,
-    ) -> Result<(PathBuf, Restored), CliError> {
+    ) -> Result<(PathBuf, Vec<String>), CliError> {
         let topics = self.data_dir.join("topics");
         if OsDisk.metadata(&topics).is_err() {
             let reason = "it is not the data directory of a broker: it has no folder `topics`".to_owned();
@@ -227,7 +239,7 @@ impl OneTopic<'_> {
         from: &str,
         config: Option<PathBuf>,
         builder: Builder,
-    ) -> Result<(PathBuf, Restored), CliError> {
+    ) -> Result<(PathBuf, Vec<String>), CliError> {
         let cannot_write = |path: &Path| {
             let path = path.to_owned();
             move |source| CliError::CannotWrite { path, source }
@@ -236,11 +248,11 @@ impl OneTopic<'_> {
             return Err(cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, NAME_TAKEN)));
         }
         let settings = settings(scratch, config, &builder)?;
-        let restored = block_in_place(|| {
+        let (_, damaged) = block_in_place(|| {
             let (backup, manifest) = open(from)?;
             fill_new_directory(scratch, || {
                 let wants = |path: &Path| self.wants(path);
-                restore(&backup, &manifest, wants, &OsDisk, scratch).map_err(cannot_copy(from, self.data_dir))
+                copy_and_check(&backup, &manifest, wants, scratch).map_err(cannot_copy(from, self.data_dir))
             })
         })?;
         let separated = separate_topic(builder.into_registry(), settings, self.topic).await;
@@ -264,7 +276,7 @@ impl OneTopic<'_> {
             OsDisk.sync_dir(parent_of(to))
         })
         .map_err(cannot_write(to))?;
-        Ok((to.to_owned(), restored))
+        Ok((to.to_owned(), damaged))
     }
 
     /// Returns true if restoring the topic needs `path`. It needs the topic's directory, the metadata, and the produce

@@ -186,6 +186,12 @@ async fn sealed_segments_are_linked_or_copied_and_a_full_target_harms_nothing() 
     }
     assert_eq!(client.produce("", "still here").await.status, 202);
     assert!(!client.get("/readyz").await.body.contains("degraded"));
+
+    let segment = fs::File::options().write(true).open(dir.path().join("linked").join(log)).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&segment, b"damage", 5000).unwrap();
+    let (from, to) = (dir.path().join("linked"), dir.path().join("restored"));
+    let restored = said(&narad(&broker, &["restore", text(&from), "--data-dir", text(&to)]).await, 1);
+    assert!(restored.contains("00000000000000000000.log is damaged in the backup"), "{restored}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,4 +6,4 @@ mod separate;
 pub(crate) use self::job::Backups;
 pub use self::separate::separate_topic;
 pub(crate) use narad_backup::without_password;
-pub use narad_backup::{BackupDir, BackupReport, BackupState, Manifest, Restored, restore};
+pub use narad_backup::{BackupDir, BackupReport, BackupState, Manifest, Restored, damaged_segments, restore};
