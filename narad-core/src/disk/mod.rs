@@ -26,5 +26,5 @@ pub(crate) use reclaim::{Doomed, Reclaimer};
 #[cfg(feature = "engine")]
 pub(crate) use snapshot::SnapshotDisk;
 #[cfg(feature = "engine")]
-pub use snapshot::{Snapshot, SnapshotFile, SnapshotReader};
+pub use snapshot::{Snapshot, SnapshotAbort, SnapshotFile, SnapshotReader};
 pub use traits::{Access, DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode, Replica};

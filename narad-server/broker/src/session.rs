@@ -326,6 +326,20 @@ impl Session {
         Ok(self.broker.backups())
     }
 
+    /// Cancels the backup `id`: it fails, and its files are removed. A backup that has ended stays as it is. Returns
+    /// the report.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoBackup`.
+    pub async fn cancel_backup(&self, id: &str) -> Result<BackupReport, BrokerError> {
+        let backup = id.to_owned();
+        self.audited(Change::new("backup.cancel", id), |session| async move {
+            admins_only(&session.caller)?;
+            session.broker.cancel_backup(&backup).await
+        })
+        .await
+    }
+
     /// Creates a user.
     ///
     /// # Errors

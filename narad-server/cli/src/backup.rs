@@ -19,17 +19,21 @@ const LOOK: Duration = Duration::from_millis(100);
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The broker writes the backup, and serves meanwhile. DIR is on its machine. `narad restore` puts a backup back. \
-    If this command is interrupted, the backup goes on."
+    If this command is interrupted, the backup goes on: --cancel stops it."
 )]
 pub struct BackupArgs {
     /// An empty or new directory, as an absolute path, or a URL such as s3://bucket/backups/monday
-    #[arg(value_name = "DIR|URL")]
-    to: String,
+    #[arg(value_name = "DIR|URL", required_unless_present = "cancel")]
+    to: Option<String>,
+    /// Cancel the backup that runs, and remove what it has written
+    #[arg(long, conflicts_with = "to")]
+    cancel: bool,
 }
 
 /// Runs the command.
 pub(super) async fn run(args: BackupArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
-    let mut backup = client.begin_backup(&args.to).await?;
+    let BackupArgs { to: Some(to), cancel: false } = args else { return cancel(client, out).await };
+    let mut backup = client.begin_backup(&to).await?;
     let bar = progress();
     while backup.state == "running" {
         bar.set_length(backup.total_bytes);
@@ -51,6 +55,16 @@ pub(super) async fn run(args: BackupArgs, client: &Client, out: &mut Output) -> 
     if let Some(error) = backup.error {
         out.flush()?;
         return Err(CliError::Other(format!("the backup failed: {error}").into()));
+    }
+    Ok(Outcome::Complete)
+}
+
+async fn cancel(client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
+    // The backup may have been completed just now.
+    match client.cancel_backup().await?.filter(|backup| backup.state != "done") {
+        None => return Err(CliError::Other("no backup is running".into())),
+        Some(backup) if out.is_json() => out.object(&backup)?,
+        Some(backup) => out.line(format_args!("cancelled the backup to {}", backup.to))?,
     }
     Ok(Outcome::Complete)
 }

@@ -62,6 +62,40 @@ async fn a_target_that_hangs_holds_up_nothing_but_the_next_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_backup_makes_way_for_the_next_although_its_target_hangs_and_leaves_no_files() {
+    let (target, gate) = (SimDisk::new(2), Gate::new());
+    target.inject(Fault::hold(CallKind::Write, &gate));
+    let broker = open(&target).await;
+    let session = session(&broker);
+    let begun = session.begin_backup("sim://one").await.unwrap();
+    let arrived = gate.clone();
+    tokio::task::spawn_blocking(move || arrived.wait_for(1)).await.unwrap();
+
+    let cancelled = session.cancel_backup(&begun.id).await.unwrap();
+
+    assert_eq!(cancelled.state, BackupState::Failed { error: "it was cancelled".to_owned() });
+    assert!(matches!(session.begin_backup("sim://one").await, Err(BrokerError::BackupRuns(_))));
+    let next = session.begin_backup("/elsewhere").await.unwrap();
+    until(|| session.backups().unwrap()[0].state != BackupState::Running).await;
+    let ended = session.cancel_backup(&next.id).await.unwrap();
+    assert!(matches!(ended.state, BackupState::Done { .. }), "{ended:?}");
+    gate.open();
+    until(|| target.paths().iter().all(|path| path.parent() != Some(Path::new("/backup")))).await;
+    assert_eq!(session.backups().unwrap()[1].state, cancelled.state);
+    assert!(matches!(session.cancel_backup("1").await, Err(BrokerError::NoBackup(_))));
+    broker.close(PATIENCE).await.unwrap();
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, wait).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_closes_while_the_target_of_a_backup_hangs() {
     let (target, gate) = (SimDisk::new(2), Gate::new());
     target.inject(Fault::hold(CallKind::Write, &gate));
@@ -85,6 +119,7 @@ async fn only_admins_make_backups() {
         (Method::POST, "/v1/backups", &to),
         (Method::GET, "/v1/backups", &Value::Null),
         (Method::GET, "/v1/backups/1", &Value::Null),
+        (Method::DELETE, "/v1/backups/1", &Value::Null),
     ] {
         narad.ask("ann", "p", method.clone(), path, body).await.error(403);
     }

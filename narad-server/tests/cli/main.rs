@@ -8,6 +8,7 @@ mod http_support;
 #[path = "../secured/mod.rs"]
 mod secured;
 
+mod backup;
 mod bench;
 mod config;
 mod groups;

@@ -19,4 +19,4 @@ mod state;
 mod walk;
 
 pub(crate) use disk::SnapshotDisk;
-pub use reader::{Snapshot, SnapshotFile, SnapshotReader};
+pub use reader::{Snapshot, SnapshotAbort, SnapshotFile, SnapshotReader};

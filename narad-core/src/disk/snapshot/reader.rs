@@ -3,7 +3,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -25,6 +25,20 @@ pub struct Snapshot {
     pub(super) files: Vec<SnapshotFile>,
     pub(super) others: Vec<PathBuf>,
     pub(super) paused: Duration,
+}
+
+/// Aborts a [`Snapshot`] from another thread, for example because its reader hangs.
+#[derive(Debug, Clone)]
+pub struct SnapshotAbort(Weak<SnapshotState>);
+
+impl SnapshotAbort {
+    /// Makes further reads of the snapshot fail with `reason`. No more old content is kept, and another snapshot can
+    /// be taken.
+    pub fn abort(&self, reason: &str) {
+        if let Some(taken) = self.0.upgrade() {
+            taken.give_up(reason);
+        }
+    }
 }
 
 /// A file in a [`Snapshot`].
@@ -66,6 +80,11 @@ impl Snapshot {
     /// Returns the paths of the directories, relative to the snapshot's root. Parents come before their children.
     pub fn dirs(&self) -> &[PathBuf] {
         &self.dirs
+    }
+
+    /// Returns a handle that aborts this snapshot.
+    pub fn abort_handle(&self) -> SnapshotAbort {
+        SnapshotAbort(Arc::downgrade(&self.taken))
     }
 
     /// Returns the regular files.

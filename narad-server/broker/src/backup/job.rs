@@ -15,17 +15,22 @@ use narad_backup::{
 };
 use narad_core::{
     Error,
-    disk::{Disk, Snapshot, named},
+    disk::{Disk, Snapshot, SnapshotAbort, named},
 };
 use parking_lot::Mutex;
+use tokio::{sync::watch, time::timeout};
 
-use crate::{Broker, BrokerError};
+use crate::{Broker, BrokerError, tasks::blocking};
 
 /// The maximum number of attempts to take a snapshot.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How many reports of earlier backups are kept.
 const KEPT: usize = 20;
+/// How long a cancellation waits until the backup has stopped and removed its files.
+const STOP_WAIT: Duration = Duration::from_secs(1);
+/// The error of a backup that was cancelled.
+const CANCELLED: &str = "it was cancelled";
 
 /// Opens the target of a backup in an object store by its URL. Fails with the reason.
 struct OpenTarget(Box<OpenTargetFn>);
@@ -52,7 +57,10 @@ struct Job {
     begun_at_ms: i64,
     begun: Duration,
     progress: Progress,
+    snapshot: OnceLock<SnapshotAbort>,
     outcome: Mutex<Option<Outcome>>,
+    /// True once its thread no longer touches the target. After a cancellation, that can be later than the outcome.
+    has_stopped: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -70,8 +78,12 @@ struct Written {
 }
 
 impl Job {
-    fn end(&self, ended: Duration, result: Result<Written, String>) {
-        *self.outcome.lock() = Some(Outcome { ended, result });
+    /// Sets the outcome. Returns false if there is one already, which stays.
+    fn end(&self, ended: Duration, result: Result<Written, String>) -> bool {
+        let mut outcome = self.outcome.lock();
+        let is_first = outcome.is_none();
+        outcome.get_or_insert(Outcome { ended, result });
+        is_first
     }
 
     fn report(&self, now: Duration) -> BackupReport {
@@ -132,14 +144,29 @@ impl Broker {
             begun_at_ms: clock.unix_ms(),
             begun: clock.monotonic(),
             progress: Progress::default(),
+            snapshot: OnceLock::new(),
             outcome: Mutex::default(),
+            has_stopped: watch::Sender::new(false),
         });
         {
             let mut jobs = self.0.backups.jobs.lock();
-            if let Some(running) = jobs.iter().find(|job| job.outcome.lock().is_none()) {
+            // A cancelled backup that hangs removes the files of its target when it wakes up.
+            let is_in_the_way = |job: &&Arc<Job>| match &*job.outcome.lock() {
+                None => true,
+                Some(Outcome { result, .. }) => {
+                    result.as_ref().is_err_and(|error| error == CANCELLED)
+                        && !*job.has_stopped.borrow()
+                        && Path::new(&job.to) == Path::new(to)
+                }
+            };
+            if let Some(running) = jobs.iter().find(is_in_the_way) {
                 return Err(BrokerError::BackupRuns(running.id.clone()));
             }
-            jobs.truncate(KEPT - 1);
+            while jobs.len() >= KEPT
+                && let Some(oldest) = jobs.iter().rposition(|job| *job.has_stopped.borrow())
+            {
+                jobs.remove(oldest);
+            }
             jobs.push_front(Arc::clone(&job));
         }
         let report = job.report(job.begun);
@@ -151,21 +178,22 @@ impl Broker {
             let result = catch_unwind(AssertUnwindSafe(|| broker.back_up(&running)))
                 .unwrap_or_else(|_| Err(io::Error::other("it panicked; the broker's log says where")))
                 .map_err(|error| error.to_string());
-            match &result {
-                Ok(Written { topics, left_out, .. }) => {
-                    tracing::info!(to = running.to, topics, left_out, "the backup is complete");
-                }
-                Err(error) => tracing::error!(to = running.to, error, "the backup failed"),
+            if let Err(error) = result
+                && running.end(broker.0.runtime.clock().monotonic(), Err(error.clone()))
+            {
+                tracing::error!(to = running.to, error, "the backup failed");
             }
-            running.end(broker.0.runtime.clock().monotonic(), result);
+            running.has_stopped.send_replace(true);
         });
         if let Err(error) = thread {
             job.end(clock.monotonic(), Err(error.to_string()));
+            job.has_stopped.send_replace(true);
         }
         Ok(report)
     }
 
-    fn back_up(&self, job: &Job) -> io::Result<Written> {
+    /// Writes the backup, and sets the outcome if it succeeds.
+    fn back_up(&self, job: &Job) -> io::Result<()> {
         let disk = Arc::clone(self.0.runtime.disk());
         let target = match self.0.backups.open.get().filter(|_| job.to.contains("://")) {
             Some(OpenTarget(open)) => open(&job.to).map_err(io::Error::other)?,
@@ -177,11 +205,21 @@ impl Broker {
         target.claim().map_err(named(Path::new(&job.to)))?;
         let reserve = self.reserve(&*disk, &target);
         let written = self.snapshot().and_then(|snapshot| {
+            _ = job.snapshot.set(snapshot.abort_handle());
+            // A cancellation may have come too early to abort the snapshot.
+            if job.outcome.lock().is_some() {
+                return Err(io::Error::other(CANCELLED));
+            }
             let topics = self.0.catalog.entries().iter().map(|entry| entry.topic.name.to_string()).collect();
             let about = Manifest::new(self.0.runtime.clock().unix_ms(), topics);
             let paused = snapshot.paused();
             let Manifest { topics, left_out, .. } = write(snapshot, about, &target, reserve, &job.progress)?;
-            Ok(Written { topics: topics.len(), left_out: left_out.len(), paused })
+            let (topics, left_out) = (topics.len(), left_out.len());
+            if !job.end(self.0.runtime.clock().monotonic(), Ok(Written { topics, left_out, paused })) {
+                return Err(io::Error::other(CANCELLED));
+            }
+            tracing::info!(to = job.to, topics, left_out, "the backup is complete");
+            Ok(())
         });
         written.inspect_err(|_| clean_up(&target))
     }
@@ -218,6 +256,26 @@ impl Broker {
     pub(crate) fn backups(&self) -> Vec<BackupReport> {
         let now = self.0.runtime.clock().monotonic();
         self.0.backups.jobs.lock().iter().map(|job| job.report(now)).collect()
+    }
+
+    /// Cancels a backup, unless it has ended. The next one can begin at once, even if the target of this one hangs.
+    ///
+    /// # Errors
+    /// `NoBackup`.
+    pub(crate) async fn cancel_backup(&self, id: &str) -> Result<BackupReport, BrokerError> {
+        let job = self.0.backups.jobs.lock().iter().find(|job| job.id == id).cloned();
+        let job = job.ok_or_else(|| BrokerError::NoBackup(id.to_owned()))?;
+        let now = self.0.runtime.clock().monotonic();
+        if job.end(now, Err(CANCELLED.to_owned())) {
+            tracing::info!(to = job.to, "the backup is cancelled");
+            job.progress.is_cancelled.store(true, Relaxed);
+            if let Some(snapshot) = job.snapshot.get().cloned() {
+                // This closes files.
+                blocking(move || snapshot.abort(CANCELLED)).await?;
+            }
+            _ = timeout(STOP_WAIT, job.has_stopped.subscribe().wait_for(|has_stopped| *has_stopped)).await;
+        }
+        Ok(job.report(now))
     }
 
     /// Asks a running backup to stop.

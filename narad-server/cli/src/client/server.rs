@@ -38,6 +38,17 @@ impl Client {
         self.json(self.request(Method::GET, &["backups", id])?).await
     }
 
+    /// Cancels the backup that runs, and returns it. `None` if none runs.
+    pub(crate) async fn cancel_backup(&self) -> Result<Option<Backup>> {
+        #[derive(serde::Deserialize)]
+        struct List {
+            backups: Vec<Backup>,
+        }
+        let List { backups } = self.json(self.request(Method::GET, &["backups"])?).await?;
+        let Some(running) = backups.iter().find(|backup| backup.state == "running") else { return Ok(None) };
+        self.json(self.request(Method::DELETE, &["backups", &running.id])?).await.map(Some)
+    }
+
     /// Returns the metrics as Prometheus text.
     pub(crate) async fn metrics(&self) -> Result<String> {
         let response = self.send(self.outside_v1(Method::GET, "metrics")?).await?;

@@ -1,4 +1,4 @@
-//! `/v1/backups`: starts backups and reports their progress.
+//! `/v1/backups`: starts and cancels backups, and reports their progress.
 
 use axum::{
     Extension, Json,
@@ -124,4 +124,11 @@ pub(crate) async fn describe(
         Some(backup) => Ok(Json(BackupObject::from(backup)).into_response()),
         None => Err(BrokerError::NoBackup(id).into()),
     }
+}
+
+pub(crate) async fn cancel(
+    Extension(session): Extension<Session>,
+    NamePath(id): NamePath,
+) -> Result<Response, ApiError> {
+    Ok(Json(BackupObject::from(session.cancel_backup(&id).await?)).into_response())
 }

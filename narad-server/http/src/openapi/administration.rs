@@ -169,16 +169,27 @@ pub(super) static ROUTES: &[Route] = &[
     },
     Route {
         path: "/v1/backups/{backup}",
-        handlers: || get(backups::describe),
-        operations: &[Operation {
-            id: "describeBackup",
-            summary: "Say how far a backup is",
-            answers: &[Answer::json(200, "The backup", |answers| {
-                answers.subschema_for::<backups::BackupObject>()
-            })],
-            errors: &[404],
-            ..GET
-        }],
+        handlers: || get(backups::describe).delete(backups::cancel),
+        operations: &[
+            Operation {
+                id: "describeBackup",
+                summary: "Say how far a backup is",
+                answers: &[Answer::json(200, "The backup", |answers| {
+                    answers.subschema_for::<backups::BackupObject>()
+                })],
+                errors: &[404],
+                ..GET
+            },
+            Operation {
+                id: "cancelBackup",
+                summary: "Cancel a backup that runs, and remove its files",
+                answers: &[Answer::json(200, "The backup; one that had ended is unchanged", |answers| {
+                    answers.subschema_for::<backups::BackupObject>()
+                })],
+                errors: &[404],
+                ..DELETE
+            },
+        ],
     },
     Route {
         path: "/v1/directories",
