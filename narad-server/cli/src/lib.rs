@@ -20,6 +20,7 @@ mod password;
 mod peek;
 mod publish;
 mod quotas;
+mod renewal;
 mod replay;
 mod retry;
 mod schema;

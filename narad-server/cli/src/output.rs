@@ -110,6 +110,13 @@ pub(crate) async fn stdout_closed() {
     }
 }
 
+/// Returns true if a write to standard output would have to wait for its reader.
+pub(crate) fn is_stdout_full() -> bool {
+    let stdout = io::stdout();
+    let at_once = rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 };
+    poll(&mut [PollFd::new(&stdout, PollFlags::OUT)], Some(&at_once)) == Ok(0)
+}
+
 /// Returns the program's name: `narad`, or the file name of a custom broker.
 pub fn program() -> String {
     let called =

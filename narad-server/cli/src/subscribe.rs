@@ -1,7 +1,7 @@
 //! `narad sub`: leases messages, writes them out, then acks them.
 //!
 //! A message is acked only after it was passed to the operating system. Messages that could not be written are released
-//! at once.
+//! at once. While a slow reader holds up the write, their leases are renewed.
 
 use std::{
     future::Future,
@@ -19,6 +19,7 @@ use crate::{
     error::{CliError, Outcome},
     output::{Output, stdout_closed},
     peek,
+    renewal::Renewal,
     replay::unix_ms,
     retry::Retry,
     style::Style,
@@ -33,6 +34,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TIME_TO_ACK: Duration = Duration::from_secs(10);
 /// The maximum number of messages in one consume call or batch ack.
 const LARGEST_BATCH: u64 = 100;
+/// How long the write of a batch should take at most. A slower reader gets smaller batches, so that other consumers
+/// can have the rest.
+const WRITE_TIME: Duration = Duration::from_secs(1);
 const NO_CONTENT: u16 = 204;
 
 /// What to consume, and when to stop.
@@ -45,7 +49,7 @@ const NO_CONTENT: u16 = 204;
         A message is acked once it was written out; a receipt that is gone by then (the lease ran out, so others may \
         get the message too) is reported and makes the exit status 1. What could not be written goes back to the \
         topic at once. Messages come in batches: to take a few and leave the rest, use --max and not a pipe to \
-        `head`.\n\
+        `head`. A slow reader gets smaller batches, and the leases of messages that wait for it are renewed.\n\
         \n\
         Once the broker has answered, a lost connection is tried again for some six seconds, as when the broker \
         restarts. What was leased and not acked by then is delivered again.\n\
@@ -95,12 +99,13 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let group = Group { name: args.group, start: args.start };
     create(client, &args.topic, &group, out).await?;
     let (mut written, mut receipts_gone) = (0, 0);
+    let mut batch_size = LARGEST_BATCH;
     let mut quiet_since = Instant::now();
     // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
     let mut retry = Retry::BUSY;
     let (mut interrupted, mut hung_up) = (pin!(interrupted()), pin!(stdout_closed()));
     while args.max.is_none_or(|max| written < max) {
-        let room = args.max.map_or(LARGEST_BATCH, |max| (max - written).min(LARGEST_BATCH));
+        let room = args.max.map_or(batch_size, |max| (max - written).min(batch_size));
         let left = args.wait.map(|wait| wait.saturating_sub(quiet_since.elapsed()));
         let wait = left.map_or(LONGEST_POLL, |left| left.min(LONGEST_POLL));
         let max = usize::try_from(room).unwrap_or(1);
@@ -126,7 +131,12 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
             }
             continue;
         }
-        if let Err(error) = write_out(&batch, style, out) {
+        let renewal = (!args.no_ack).then(|| Renewal::begin(client, &args.topic, &group, &receipts(&batch)));
+        let write_began = Instant::now();
+        let wrote = write_out(&batch, style, out);
+        batch_size = next_batch_size(batch_size, batch.len(), write_began.elapsed());
+        drop(renewal);
+        if let Err(error) = wrote {
             // The write error is the one to report. Leases that are not released here expire by themselves.
             let _ = client.settle(&args.topic, &group, Settle::Release, &receipts(&batch)).await;
             return Err(error.into());
@@ -141,6 +151,13 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         out.remark(counted(written, "message"));
     }
     Ok(Outcome::of(receipts_gone == 0))
+}
+
+/// Returns how many messages to ask for next, after the write of `count` messages took `took`. The size grows slowly,
+/// because a write into the free room of a pipe says nothing about the reader.
+fn next_batch_size(before: u64, count: usize, took: Duration) -> u64 {
+    let in_time = WRITE_TIME.as_micros() * count as u128 / took.as_micros().max(1);
+    u64::try_from(in_time).unwrap_or(u64::MAX).clamp(1, before.saturating_mul(2).min(LARGEST_BATCH))
 }
 
 /// Parses a group's start position into the form that the broker accepts.
@@ -215,4 +232,17 @@ async fn ack(
 
 fn receipts(batch: &[Message]) -> Vec<&str> {
     batch.iter().map(|message| message.receipt.as_deref().unwrap_or_default()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_what_the_reader_takes_in_a_second() {
+        assert_eq!(next_batch_size(100, 100, Duration::from_secs(4)), 25);
+        assert_eq!(next_batch_size(100, 3, Duration::from_secs(60)), 1);
+        assert_eq!(next_batch_size(25, 25, Duration::ZERO), 50);
+        assert_eq!(next_batch_size(100, 1, Duration::from_micros(50)), 100);
+    }
 }

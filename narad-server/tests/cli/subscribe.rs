@@ -162,6 +162,44 @@ async fn a_reader_that_goes_away_while_nothing_comes_ends_it() {
     assert!(ended.expect("the command ends when its reader is gone").success());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards() {
+    // No pipe has room for this.
+    let payload = "x".repeat(2 << 20);
+    let batch = format!(r#"{{"messages":[{}]}}"#, message(2).replace("hello", &payload));
+    let stub = Stub::start(move |asked| match &asked.request {
+        request if request.contains("/ack") => ack_all(asked, 204),
+        request if request.contains("/consume") => Answer::body(200, &batch),
+        request if request.contains("/groups/") => Answer::status(200),
+        _ => {
+            let topic = json!({"name": "t", "id": "00000000000000aa", "partitions": 1, "retention_ms": 0,
+                               "visibility_timeout_ms": 90, "created_at": 1_700_000_000});
+            Answer::body(200, &topic.to_string())
+        }
+    })
+    .await;
+    let mut narad = crate::clean_env::narad();
+    narad.args(["--server", stub.address(), "sub", "t", "--max", "1", "--group", "g"]);
+    let child = narad.stdout(std::process::Stdio::piped()).spawn().unwrap();
+
+    let renewed = async {
+        while acks(&stub).len() < 3 {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    let renewed = tokio::time::timeout(std::time::Duration::from_secs(30), renewed).await;
+    let while_waiting = acks(&stub);
+    let output = tokio::task::spawn_blocking(move || child.wait_with_output().unwrap()).await.unwrap();
+
+    renewed.expect("the leases are renewed again and again");
+    for renewal in while_waiting {
+        assert_eq!(renewal.request, "POST /v1/topics/t/ack?group=g&extend=true");
+        assert_eq!(receipts(&renewal), ["0:2:77"]);
+    }
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(0), payload.len() + 1));
+    assert!(acks(&stub).iter().any(|ack| ack.request == "POST /v1/topics/t/ack?group=g"));
+}
+
 /// Reads one request from `connection`. Returns its first line.
 fn read_request(connection: &std::net::TcpStream) -> String {
     use std::io::{BufRead, Read};

@@ -92,6 +92,8 @@ pub(crate) enum Settle {
     Ack,
     /// Give the messages back at once, for another consumer.
     Release,
+    /// Start the leases anew.
+    Extend,
 }
 
 impl Client {
@@ -209,8 +211,10 @@ impl Client {
         }
         let mut request =
             self.request(Method::POST, &["topics", topic, "ack"])?.query(group.to_settle().as_slice());
-        if how == Settle::Release {
-            request = request.query(&[("extend", "0")]);
+        match how {
+            Settle::Ack => {}
+            Settle::Release => request = request.query(&[("extend", "0")]),
+            Settle::Extend => request = request.query(&[("extend", "true")]),
         }
         let results: Results = self.json(request.json(&Receipts { receipt_handles: receipts })).await?;
         if results.results.len() != receipts.len() {
