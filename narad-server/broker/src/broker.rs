@@ -55,6 +55,8 @@ pub(crate) struct Inner {
     pub(crate) queues: Arc<Queues>,
     pub(crate) produce_logs: ProduceLogs,
     pub(crate) checkers: Checkers,
+    /// How often a schema was removed since the start.
+    pub(crate) schema_removals: std::sync::atomic::AtomicU64,
     /// Held while tokens are counted and changed.
     pub(super) token_changes: tokio::sync::Mutex<()>,
     pub(crate) produces: InFlightLimit,
@@ -182,6 +184,7 @@ impl Broker {
             queues,
             produce_logs,
             checkers: Checkers::default(),
+            schema_removals: 0.into(),
             token_changes: tokio::sync::Mutex::default(),
             produces: InFlightLimit::new(settings.max_produces_in_flight),
             consumes: InFlightLimit::new(settings.max_consumes_in_flight),

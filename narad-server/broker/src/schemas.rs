@@ -1,12 +1,12 @@
-//! Schemas of topics: adds new versions, and checks payloads.
+//! Schemas of topics: adds new versions, removes them, and checks payloads.
 //!
 //! Long work runs on the runtime's workers. All work on schemas together gets at most half of them. Compiled schemas
 //! are kept in bounded memory.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
-use narad_meta::{SchemaChange, SchemaVersion, Topic, TopicChange};
+use narad_meta::{MetaError, SchemaChange, SchemaVersion, Topic, TopicChange};
 use narad_produce_log::Staged;
 use narad_schema::{Checker, Schema};
 
@@ -46,8 +46,8 @@ impl Broker {
             return Err(BrokerError::SchemaConflict(reason));
         }
         let Some(new) = self.checked_schema(Some(text)).await? else { return Ok(change) };
-        if after > 0 {
-            let current = self.schema(topic, after).await?;
+        // If the schema was removed meanwhile, the metastore refuses the change.
+        if let Some(current) = self.schema(topic, after).await? {
             if current.is_same(&new) {
                 return Ok(change);
             }
@@ -63,6 +63,30 @@ impl Broker {
         }
         let schema = Some(SchemaChange { after, text: Arc::clone(new.text()) });
         Ok(TopicChange { schema, ..change })
+    }
+
+    /// Removes the schema of `topic` with all its versions, also from the children that have the same one. Does nothing
+    /// if there is none.
+    ///
+    /// # Errors
+    /// `NoTopic`; a failure of the metastore.
+    pub(crate) async fn remove_schema(&self, topic: &Topic) -> Result<Topic, BrokerError> {
+        loop {
+            let current = self.0.catalog.same(topic).await?.topic.clone();
+            if current.schema_version == 0 {
+                return Ok(current);
+            }
+            let schema = Some(SchemaChange::removal(current.schema_version));
+            let changed = self.change_topic(current, TopicChange { schema, ..TopicChange::default() }).await;
+            if matches!(changed, Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))) {
+                continue;
+            }
+            // The next schema has the same version numbers. Even a change that failed may have taken effect.
+            self.0.schema_removals.fetch_add(1, Ordering::SeqCst);
+            let children = changed.as_ref().unwrap_or(topic).children.iter().map(|child| child.id);
+            children.chain([topic.id]).for_each(|id| self.0.checkers.forget(id.get()));
+            return changed;
+        }
     }
 
     /// Returns the topic with every version of its schema, in order.
@@ -84,12 +108,10 @@ impl Broker {
         Ok(self.0.catalog.meta().schema(topic.id, topic.schema_version).await?)
     }
 
-    async fn schema(&self, topic: &Topic, version: u32) -> Result<Schema, BrokerError> {
+    /// Returns a version of the schema. `None` for version 0, and if the schema or its topic was removed meanwhile.
+    async fn schema(&self, topic: &Topic, version: u32) -> Result<Option<Schema>, BrokerError> {
         let text = self.0.catalog.meta().schema(topic.id, version).await?;
-        // Versions are deleted only with their topic.
-        let text = text.ok_or_else(|| BrokerError::NoTopic(topic.name.as_ref().to_owned()))?;
-        let schema = self.0.runtime.run_blocking(GROUP, move || Schema::new(&text)).await;
-        schema.map_err(|error| BrokerError::invalid("schema", error.to_string()))
+        self.checked_schema(text.as_deref()).await
     }
 
     /// Returns the first of `staged` that the topic's schema refuses, and why. Messages that the fan-out copies are not
@@ -126,10 +148,15 @@ impl Broker {
         if let Some(checker) = self.0.checkers.get(id, version) {
             return Ok(Some(checker));
         }
-        let schema = self.schema(topic, version).await?;
+        let removals = self.0.schema_removals.load(Ordering::SeqCst);
+        let Some(schema) = self.schema(topic, version).await? else { return Ok(None) };
         let checker = self.0.runtime.run_blocking(GROUP, move || schema.checker()).await;
         let checker = Arc::new(checker.map_err(|error| BrokerError::invalid("schema", error.to_string()))?);
         self.0.checkers.put(id, version, &checker);
+        if self.0.schema_removals.load(Ordering::SeqCst) != removals {
+            // This may be the removed schema, which must not pass for a later one with its number.
+            self.0.checkers.forget(id);
+        }
         Ok(Some(checker))
     }
 }

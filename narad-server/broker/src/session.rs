@@ -205,6 +205,20 @@ impl Session {
         .await
     }
 
+    /// Removes the schema of `topic` with all its versions, also from the children that have the same one. The topic
+    /// then accepts any payload, and its next schema is version 1. Does nothing if there is no schema.
+    ///
+    /// # Errors
+    /// `NoTopic`, `Forbidden`; a failure of the metastore.
+    pub async fn remove_schema(&self, topic: &Topic) -> Result<Topic, BrokerError> {
+        let topic = topic.clone();
+        self.audited(Change::new("topic.remove_schema", &topic.name), |session| async move {
+            session.check_still_owns(&topic).await?;
+            session.broker.remove_schema(&topic).await
+        })
+        .await
+    }
+
     /// Returns why `topic` is not served (a plugin that it needs is missing), or `None` if it is served.
     pub async fn why_unserved(&self, topic: &Topic) -> Option<String> {
         let entry = self.broker.0.catalog.same(topic).await.ok()?;

@@ -282,7 +282,7 @@ impl Broker {
         }
     }
 
-    async fn change_topic(&self, topic: Topic, change: TopicChange) -> Result<Topic, BrokerError> {
+    pub(super) async fn change_topic(&self, topic: Topic, change: TopicChange) -> Result<Topic, BrokerError> {
         let broker = self.clone();
         self.change(async move {
             let catalog = &broker.0.catalog;

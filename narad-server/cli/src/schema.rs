@@ -15,11 +15,18 @@ pub struct SchemaArgs {
     /// Show this version instead of the current one
     #[arg(long = "at", value_name = "VERSION")]
     at: Option<u32>,
+    /// Remove the schema with all its versions: the topic then accepts any message
+    #[arg(long, conflicts_with = "at")]
+    remove: bool,
 }
 
 /// Prints a version of the schema as it was given. With `--json`, prints all versions, or the requested one.
+/// With `--remove`, removes the schema first.
 pub(super) async fn show(args: &SchemaArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {
-    let SchemaArgs { topic, at } = args;
+    let SchemaArgs { topic, at, remove } = args;
+    if *remove {
+        client.remove_schema(topic).await?;
+    }
     let mut found = client.schemas(topic).await?;
     if let Some(version) = at {
         found.versions.retain(|one| one.version == *version);

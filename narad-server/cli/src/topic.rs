@@ -46,7 +46,7 @@ pub enum TopicCommand {
         #[arg(short, long, hide = true)]
         force: bool,
     },
-    /// Show a topic's JSON Schema
+    /// Show or remove a topic's JSON Schema
     Schema(SchemaArgs),
     #[command(flatten)]
     Link(LinkCommand),

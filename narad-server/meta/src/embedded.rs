@@ -154,7 +154,7 @@ impl MetaStore for RedbMetaStore {
         change: TopicChange,
     ) -> Result<Topic, MetaError> {
         let name = name.to_owned();
-        let takes_room = change.schema.is_some();
+        let takes_room = change.schema.as_ref().is_some_and(|schema| !schema.is_removal());
         let work = move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;
             let mut topic = expect_topic(&topics, &name, id)?;
@@ -163,8 +163,9 @@ impl MetaStore for RedbMetaStore {
                     let current = topic.schema_version;
                     return Err(Failure::Refused(MetaError::SchemaMoved { name: name.clone(), current }));
                 }
-                schemas::put(transaction, id, schema.after.saturating_add(1), &schema.text)?;
+                // The children come first, because their schemas are compared with the current one.
                 linking::pass_schema_on(transaction, &mut topics, &topic, schema, version)?;
+                schemas::apply(transaction, id, schema)?;
             }
             change.apply(&mut topic);
             check_retention(&topic).map_err(MetaError::Link)?;

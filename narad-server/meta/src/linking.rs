@@ -108,8 +108,8 @@ pub(super) fn unlink(
     Ok(())
 }
 
-/// Gives a new schema version to the topic's children, if their current schema is the topic's. A child with a schema of
-/// its own keeps it.
+/// Makes a change of the schema in the topic's children too, if their current schema is the topic's. A child with a
+/// schema of its own keeps it.
 pub(super) fn pass_schema_on(
     transaction: &WriteTransaction,
     topics: &mut Topics<'_>,
@@ -122,8 +122,8 @@ pub(super) fn pass_schema_on(
         if child.schema_version == schema.after
             && schemas::same(transaction, topic.id, child.id, schema.after)?
         {
-            child.schema_version = schema.after.saturating_add(1);
-            schemas::put(transaction, child.id, child.schema_version, &schema.text)?;
+            child.schema_version = schema.version();
+            schemas::apply(transaction, child.id, schema)?;
             put(topics, &mut child, version)?;
         }
     }

@@ -6,7 +6,7 @@ use narad_core::identity::Incarnation;
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 
 use crate::{
-    SchemaVersion,
+    SchemaChange, SchemaVersion,
     failure::Failure,
     tables::{SCHEMAS, open_if_there},
 };
@@ -20,6 +20,19 @@ pub(super) fn put(
 ) -> Result<(), Failure> {
     transaction.open_table(SCHEMAS)?.insert((id.to_string().as_str(), version), text)?;
     Ok(())
+}
+
+/// Writes the new version, or removes all versions.
+pub(super) fn apply(
+    transaction: &WriteTransaction,
+    id: Incarnation,
+    change: &SchemaChange,
+) -> Result<(), Failure> {
+    if change.is_removal() {
+        remove(transaction, id)
+    } else {
+        put(transaction, id, change.version(), &change.text)
+    }
 }
 
 /// Copies another topic's versions, up to `version`, to a topic without a schema.

@@ -91,8 +91,24 @@ pub struct UnusedCodecs {
 pub struct SchemaChange {
     /// The version that the new one follows; 0 for the first. If the current version differs, nothing is changed.
     pub after: u32,
-    /// The schema.
+    /// The schema; empty for a [`removal`](Self::removal).
     pub text: Arc<str>,
+}
+
+impl SchemaChange {
+    /// Removes the schema with all its versions, if `current` is the current one. The next schema is version 1.
+    pub fn removal(current: u32) -> Self {
+        Self { after: current, text: "".into() }
+    }
+
+    pub(super) fn is_removal(&self) -> bool {
+        self.text.is_empty()
+    }
+
+    /// Returns the current version after the change.
+    pub(super) fn version(&self) -> u32 {
+        if self.is_removal() { 0 } else { self.after.saturating_add(1) }
+    }
 }
 
 /// One version of a topic's schema.
@@ -127,7 +143,7 @@ impl TopicChange {
         topic.settings.set(self.settings.clone());
         topic.settings.partitions = topic.settings.partitions.max(partitions);
         if let Some(schema) = &self.schema {
-            topic.schema_version = schema.after.saturating_add(1);
+            topic.schema_version = schema.version();
         }
     }
 }

@@ -271,3 +271,33 @@ async fn a_child_without_a_schema_takes_its_parents_for_what_is_produced_to_it()
     narad.post("/v1/topics/copy/produce", "{}").await.is(202);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schema_can_be_removed_and_the_next_one_begins_anew() {
+    let narad = Narad::start().await;
+    create(&narad, &order()).await;
+    for (name, schema) in [("heir", Value::Null), ("own", json!({"type": "array"}))] {
+        let child = json!({"name": name, "parent": "orders", "schema": schema});
+        narad.post("/v1/topics", child.to_string()).await.is(201);
+    }
+    let produce_to = async |topic, payload| narad.post(&format!("/v1/topics/{topic}/produce"), payload).await;
+    for topic in ["orders", "heir", "own"] {
+        produce_to(topic, "text").await.is(400);
+    }
+
+    for _ in 0..2 {
+        narad.send(Method::DELETE, "/v1/topics/orders/schema", "").await.is(204);
+    }
+
+    assert_eq!(versions(&narad).await, json!({"topic": "orders", "version": 0, "versions": []}));
+    for (topic, status) in [("orders", 202), ("heir", 202), ("own", 400)] {
+        produce_to(topic, "text").await.is(status);
+    }
+    patch(&narad, json!({"schema": {"type": "integer"}, "schema_base_version": 0})).await.is(200);
+    for topic in ["orders", "heir"] {
+        produce_to(topic, "7").await.is(202);
+        produce_to(topic, r#"{"id":1}"#).await.is(400);
+    }
+    narad.send(Method::DELETE, "/v1/topics/nothing/schema", "").await.is(404);
+    narad.stop().await;
+}

@@ -138,6 +138,11 @@ impl Client {
         self.json(self.request(Method::GET, &["topics", topic, "schema"])?).await
     }
 
+    /// Removes a topic's schema with all its versions.
+    pub(crate) async fn remove_schema(&self, topic: &str) -> Result<()> {
+        self.send(self.request(Method::DELETE, &["topics", topic, "schema"])?).await.map(drop)
+    }
+
     /// Deletes a topic with all its messages.
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["topics", name])?).await.map(drop)

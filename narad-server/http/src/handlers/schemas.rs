@@ -1,4 +1,4 @@
-//! `/v1/topics/{topic}/schema`: every version of a topic's schema.
+//! `/v1/topics/{topic}/schema`: lists the versions of a topic's schema, and removes it.
 
 use axum::{
     Extension, Json,
@@ -40,6 +40,14 @@ pub(crate) async fn versions(
         versions.push(Version { version: one.version, schema: raw(&one.text)? });
     }
     Ok(Json(Versions { topic: &topic.name, version: topic.schema_version, versions }).into_response())
+}
+
+pub(crate) async fn remove(
+    Extension(session): Extension<Session>,
+    NamePath(topic): NamePath,
+) -> Result<StatusCode, ApiError> {
+    session.remove_schema(&session.own_topic(&topic).await?).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Wraps a stored schema as raw JSON for a response.

@@ -155,16 +155,24 @@ static ROUTES: &[Route] = &[
     },
     Route {
         path: "/v1/topics/{topic}/schema",
-        handlers: || get(schemas::versions),
-        operations: &[Operation {
-            id: "listSchemas",
-            summary: "List the versions of a topic's schema",
-            answers: &[Answer::json(200, "The versions", |answers| {
-                answers.subschema_for::<schemas::Versions<'_>>()
-            })],
-            errors: &[404],
-            ..GET
-        }],
+        handlers: || get(schemas::versions).delete(schemas::remove),
+        operations: &[
+            Operation {
+                id: "listSchemas",
+                summary: "List the versions of a topic's schema",
+                answers: &[Answer::json(200, "The versions", |answers| {
+                    answers.subschema_for::<schemas::Versions<'_>>()
+                })],
+                errors: &[404],
+                ..GET
+            },
+            Operation {
+                id: "removeSchema",
+                summary: "Remove a topic's schema with all its versions",
+                errors: &[404],
+                ..DELETE
+            },
+        ],
     },
     Route {
         path: "/v1/topics/{topic}/children",
