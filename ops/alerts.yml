@@ -73,6 +73,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} gets no answer from its bucket, and accepts no messages for topics in it"
+      - alert: NaradCertificateExpires
+        expr: narad_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within a week"
+          description: "Replace its files. If they are new, the broker's log says why it does not use them."
       - alert: NaradQuarantined
         expr: narad_quarantined_copies > 0
         for: 1h

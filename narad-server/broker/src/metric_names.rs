@@ -25,6 +25,7 @@ metrics! {
     HTTP_REQUESTS = Counter "narad_http_requests_total", "Requests answered.";
     HTTP_DURATION = Histogram "narad_http_request_duration_seconds", "How long requests took until their answer began; the wait of a consume included.";
     HTTP_IN_FLIGHT = Gauge "narad_http_requests_in_flight", "Requests under way.";
+    TLS_EXPIRY = Gauge "narad_tls_certificate_expiry_timestamp_seconds", "When the certificate of the listeners expires, in Unix seconds; absent without TLS.";
 
     CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the end; absent where that would take an open.";
     OLDEST_AGE = Gauge "narad_oldest_unconsumed_message_age_seconds", "Age of the oldest message that is not acked; 0 when there is none. Of a closed log, at least that of its oldest segment's last write.";

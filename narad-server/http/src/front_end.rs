@@ -89,6 +89,9 @@ impl FrontEnd for Api {
         let made = self.beside.into_iter().map(|make| make(broker.clone()).reset_fallback());
         let beside = made.fold(Router::new(), Router::merge);
         self.requests.publish(&broker);
+        if let Some(tls) = &self.tls {
+            tls.publish(&broker);
+        }
         let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
         serve(listener, app.routes_beside(beside), self.settings, self.tls, stop)
     }

@@ -4,11 +4,12 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use narad_broker::{Broker, metric_names, series::Labels};
 use narad_core::units::secret::Secret;
-use narad_tls::{authorities, certificates, private_key};
+use narad_tls::{Validity, authorities, certificates, private_key};
 use parking_lot::RwLock;
 use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
 use tokio::{
@@ -65,6 +66,15 @@ struct Contents {
 struct Current {
     contents: Contents,
     acceptor: TlsAcceptor,
+    /// `None` if the dates cannot be read.
+    validity: Option<Validity>,
+}
+
+impl Current {
+    /// Checks that clients accept the dates of the certificate now.
+    fn check_dates(&self) -> Result<(), String> {
+        self.validity.map_or(Ok(()), |validity| validity.check(SystemTime::now()))
+    }
 }
 
 impl fmt::Debug for Tls {
@@ -90,9 +100,11 @@ impl Tls {
             }
         };
         let files = Files { cert, key, client_ca: http.tls_client_ca_file.clone() };
-        let contents = files.read()?;
-        let acceptor = files.acceptor(&contents)?;
-        let current = RwLock::new(Current { contents, acceptor });
+        let current = files.prepare(files.read()?)?;
+        if let Err(reason) = current.check_dates() {
+            tracing::warn!(file = %files.cert.display(), reason, "clients will refuse the TLS certificate");
+        }
+        let current = RwLock::new(current);
         Ok(Some(Arc::new(Self { files, current, looked: Arc::new(Mutex::new(Instant::now())) })))
     }
 
@@ -113,6 +125,21 @@ impl Tls {
             acceptor.accept(stream).await
         };
         tokio::time::timeout(limit, accept).await?
+    }
+
+    /// Adds the expiry of the certificate to the metrics of `broker`.
+    pub(crate) fn publish(self: &Arc<Self>, broker: &Broker) {
+        let (tls, runtime) = (Arc::clone(self), tokio::runtime::Handle::try_current().ok());
+        broker.add_series(move |out| {
+            let until =
+                tls.current.read().validity.and_then(|dates| dates.until().duration_since(UNIX_EPOCH).ok());
+            out.add_known(metric_names::TLS_EXPIRY, &Labels::none(), until.map(|until| until.as_secs()));
+            // Otherwise only a new connection would find a renewed certificate.
+            if let Some(runtime) = &runtime {
+                let tls = Arc::clone(&tls);
+                runtime.spawn(async move { tls.look().await });
+            }
+        });
     }
 
     /// Reloads the files if a check is due. If the new files cannot be used, the old ones stay in use.
@@ -136,8 +163,11 @@ impl Tls {
             if contents == self.current.read().contents {
                 return Ok(false);
             }
-            let acceptor = self.files.acceptor(&contents)?;
-            *self.current.write() = Current { contents, acceptor };
+            let new = self.files.prepare(contents)?;
+            if self.current.read().check_dates().is_ok() {
+                new.check_dates().map_err(|reason| refuse("http.tls_cert_file", &self.files.cert, reason))?;
+            }
+            *self.current.write() = new;
             Ok(true)
         });
         match read {
@@ -162,9 +192,10 @@ impl Files {
         })
     }
 
-    fn acceptor(&self, contents: &Contents) -> Result<TlsAcceptor, TlsError> {
+    fn prepare(&self, contents: Contents) -> Result<Current, TlsError> {
         let of_cert = |error: String| refuse("http.tls_cert_file", &self.cert, error);
         let chain = certificates(&contents.cert).map_err(of_cert)?;
+        let validity = chain.first().and_then(|own| Validity::of(own));
         let key = private_key(contents.key.expose())
             .map_err(|error| refuse("http.tls_key_file", &self.key, error))?;
         let provider = Arc::new(ring::default_provider());
@@ -184,7 +215,7 @@ impl Files {
             .with_single_cert(chain, key)
             .map_err(|error| of_cert(format!("{error}; the key is {}", self.key.display())))?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(TlsAcceptor::from(Arc::new(config)))
+        Ok(Current { contents, acceptor: TlsAcceptor::from(Arc::new(config)), validity })
     }
 }
 
@@ -215,6 +246,38 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+
+    #[test]
+    fn only_a_valid_certificate_replaces_a_valid_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let (cert, key) = (dir.path().join("cert.pem"), dir.path().join("key.pem"));
+        let issue = |from, until| {
+            let (mut params, pair) =
+                (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+            params.not_before = rcgen::date_time_ymd(from, 1, 1);
+            params.not_after = rcgen::date_time_ymd(until, 2, 3);
+            fs::write(&cert, params.self_signed(&pair).unwrap().pem()).unwrap();
+            fs::write(&key, pair.serialize_pem()).unwrap();
+            SystemTime::from(params.not_after)
+        };
+        let expired = issue(1960, 1999);
+        let mut http = Http::default();
+        (http.tls_cert_file, http.tls_key_file) = (Some(cert.clone()), Some(key.clone()));
+        let tls = Tls::load(&http).unwrap().unwrap();
+        let in_use = || {
+            tls.read_again();
+            tls.current.read().validity.unwrap().until()
+        };
+        assert_eq!(in_use(), expired);
+        assert_eq!(issue(2000, 2001), in_use(), "there is no valid one to keep");
+        let valid = issue(2000, 2200);
+        assert_eq!(in_use(), valid);
+
+        for (from, until) in [(2000, 2020), (2300, 2400)] {
+            issue(from, until);
+            assert_eq!(in_use(), valid, "{from} to {until}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn files_that_hang_block_one_thread_and_no_connection() {

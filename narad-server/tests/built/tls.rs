@@ -66,6 +66,21 @@ fn ask_in_clear(addr: &str) -> String {
     answer
 }
 
+/// Sends a request to a broker whose certificate the authority in `ca` has signed.
+fn ask_over_tls(addr: &str, ca: &Path, path: &str) -> String {
+    let roots = narad_tls::authorities(&fs::read(ca).unwrap()).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config = Arc::new(config.unwrap().with_root_certificates(roots).with_no_client_auth());
+    let client = rustls::ClientConnection::new(config, "127.0.0.1".try_into().unwrap()).unwrap();
+    let mut stream = rustls::StreamOwned::new(client, TcpStream::connect(addr).unwrap());
+    write!(stream, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
+    let mut answer = Vec::new();
+    // The broker may close the connection without a notice.
+    _ = stream.read_to_end(&mut answer);
+    String::from_utf8(answer).unwrap()
+}
+
 fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(30);
     while !is_so() {
@@ -93,6 +108,12 @@ fn the_command_speaks_https_with_a_broker_that_it_trusts() {
     until("the address of the metrics", || broker.said().contains(metrics));
     let said = broker.said();
     let metrics = said.lines().find_map(|line| line.strip_prefix(metrics)).unwrap();
+    let metrics_text = ask_over_tls(metrics, &dir.join("a-ca.pem"), "/metrics");
+    // The certificate ends with the year 4095.
+    assert!(
+        metrics_text.contains("narad_tls_certificate_expiry_timestamp_seconds 67090118400\n"),
+        "{metrics_text}"
+    );
     for addr in [addr, metrics] {
         let answer = ask_in_clear(addr);
         assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("https://"), "{answer}");
