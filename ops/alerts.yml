@@ -51,6 +51,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.topic }}/{{ $labels.partition }}: retention deleted messages that were not acked"
+      - alert: NaradGroupBehind
+        expr: narad_group_oldest_unconsumed_message_age_seconds > 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.topic }} is an hour behind"
+          description: "Its oldest message that is not acked is {{ $value | humanizeDuration }} old."
+      - alert: NaradGroupLostToRetention
+        expr: delta(narad_group_dropped_messages[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention deleted messages that group {{ $labels.group }} of {{ $labels.topic }} had not acked"
+      - alert: NaradGroupLagUnknown
+        expr: narad_group_inflight_size unless narad_group_lag_messages
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lag of group {{ $labels.group }} of {{ $labels.topic }} is not known"
+          description: "The files of a partition cannot be read, or do not say where it ends. `narad topic info` looks at them."
       - alert: NaradChildLate
         expr: narad_fanout_due_lag_seconds > 60
         for: 5m
@@ -64,6 +83,7 @@ groups:
           or narad_errors_total{component="storage",kind=~"damage|fsync_poisoned"}
             unless narad_errors_total{component="storage",kind=~"damage|fsync_poisoned"} offset 15m
           or increase(narad_consumer_corrupt_skipped_total[15m]) > 0
+          or increase(narad_group_corrupt_skipped_total[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the disk fails or has damaged messages"

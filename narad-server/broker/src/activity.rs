@@ -13,7 +13,11 @@ use narad_core::identity::Incarnation;
 use parking_lot::Mutex;
 
 use crate::{
-    Broker, broker::Inner, catalog::TopicEntry, partition_gauges::PartitionGauges, security::Caller,
+    Broker,
+    broker::Inner,
+    catalog::TopicEntry,
+    partition_gauges::{self, PartitionGauges},
+    security::Caller,
 };
 
 /// The time between two samples.
@@ -206,13 +210,14 @@ impl Broker {
 
 /// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
 fn lags(gauges: &[PartitionGauges]) -> Lags {
-    let topics = gauges.chunk_by(|one, next| one.topic == next.topic).filter_map(|partitions| {
-        let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
+    let topics = partition_gauges::by_topic(gauges).filter_map(|(topic, partitions)| {
         let sum = partitions.iter().try_fold(0_u64, |sum, partition| {
-            let of_default = if uses_default_group { partition.lag? } else { 0 };
-            Some(sum.saturating_add(partition.group_lag?.max(of_default)))
+            let of_default = if partition.uses_default_group { partition.lag? } else { 0 };
+            let slowest =
+                partition.groups.values().try_fold(of_default, |most, group| Some(group.lag?.max(most)));
+            Some(sum.saturating_add(slowest?)).filter(|_| partition.is_topic_whole)
         });
-        Some((Arc::clone(&partitions.first()?.topic), sum?))
+        Some((Arc::clone(topic), sum?))
     });
     topics.collect()
 }

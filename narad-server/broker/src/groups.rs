@@ -110,7 +110,12 @@ impl Broker {
     async fn offsets_of(&self, entry: &TopicEntry, start: GroupStart) -> Result<Arc<[Offset]>, BrokerError> {
         let partitions = (0..entry.topic.settings.partitions).map(PartitionId);
         match start {
-            GroupStart::Earliest => Ok(Arc::default()),
+            GroupStart::Earliest => {
+                // What retention deletes from now on counts as lost, even if the group never consumes.
+                let (_, reports) = self.look_at(&entry.topic, None, None).await?;
+                let oldest = reports.iter().map(|report| Some(report.stats.as_ref()?.oldest));
+                Ok(oldest.collect::<Option<_>>().unwrap_or_default())
+            }
             GroupStart::Latest => {
                 // The group must not get messages that were accepted earlier, so wait for them to reach their
                 // partitions.
@@ -250,9 +255,12 @@ impl Broker {
         let topics = self.0.catalog.entries();
         let Some(entry) = topics.iter().find(|entry| entry.topic.id == group.record.topic) else { return };
         let (topic, name) = (&entry.topic.name, &group.record.name);
-        let unread = self.describe_group(entry, group).await.lag.unwrap_or_default();
+        let unread = self.describe_group(entry, group).await.lag;
         match self.remove_group(entry, group).await {
-            Ok(()) if unread > 0 => {
+            Ok(()) if unread.is_none() => {
+                tracing::warn!(%topic, group = %name, "removed an unused consumer group whose lag is not known");
+            }
+            Ok(()) if unread != Some(0) => {
                 tracing::warn!(%topic, group = %name, unread, "removed an unused consumer group that had not read all messages");
             }
             Ok(()) => tracing::info!(%topic, group = %name, "removed an unused consumer group"),

@@ -18,6 +18,7 @@ mod durability;
 mod error;
 mod former_codecs;
 pub mod front_end;
+mod group_series;
 mod groups;
 mod headers;
 mod idempotency;

@@ -27,13 +27,20 @@ metrics! {
     HTTP_IN_FLIGHT = Gauge "narad_http_requests_in_flight", "Requests under way.";
     TLS_EXPIRY = Gauge "narad_tls_certificate_expiry_timestamp_seconds", "When the certificate of the listeners expires, in Unix seconds; absent without TLS.";
 
-    CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the end; absent where that would take an open.";
+    CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the end; absent where that would take an open, and if only named groups use the topic.";
     OLDEST_AGE = Gauge "narad_oldest_unconsumed_message_age_seconds", "Age of the oldest message that is not acked; 0 when there is none. Of a closed log, at least that of its oldest segment's last write.";
     CONSUMER_DROPPED = Gauge "narad_consumer_dropped_messages", "Messages that retention took before they were acked, since the start.";
     INFLIGHT = Gauge "narad_inflight_size", "Leases in force.";
     ACKED_AHEAD = Gauge "narad_acked_ahead_size", "Messages acked out of order, while an earlier one is not.";
     WAITING = Gauge "narad_waiting_messages", "Messages that consumers get later: at their time, after an earlier one of their key, or in the dead-letter topic. Those that no consumer has reached are not counted.";
     CORRUPT_SKIPPED = Counter "narad_consumer_corrupt_skipped_total", "Messages that could not be read and were passed over.";
+
+    GROUP_LAG = Gauge "narad_group_lag_messages", "Messages from the oldest that a named group has not acked to the end, over all partitions; absent while that is not known. Groups beyond the 100 oldest of a topic share group=\"*\", which has the longest lag.";
+    GROUP_OLDEST_AGE = Gauge "narad_group_oldest_unconsumed_message_age_seconds", "Age of the oldest message that a named group has not acked; 0 when there is none, absent while that is not known.";
+    GROUP_DROPPED = Gauge "narad_group_dropped_messages", "Messages that retention took before a named group acked them: since the start, or since the group last consumed before it.";
+    GROUP_INFLIGHT = Gauge "narad_group_inflight_size", "Leases of a named group in force.";
+    GROUP_WAITING = Gauge "narad_group_waiting_messages", "Messages that a named group gets later: at their time, after an earlier one of their key, or in the dead-letter topic.";
+    GROUP_CORRUPT_SKIPPED = Counter "narad_group_corrupt_skipped_total", "Messages that a named group could not read and passed over.";
 
     FANOUT_LAG = Gauge "narad_fanout_lag_messages", "Messages of a parent's partition that a child has not got, those that are not due included; absent where that would take an open.";
     FANOUT_DUE_LAG = Gauge "narad_fanout_due_lag_seconds", "How long the oldest message that a child should have got has been due; 0 when there is none.";

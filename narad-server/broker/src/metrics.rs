@@ -21,7 +21,7 @@ use crate::{
     Broker, Gauges,
     catalog::TopicEntry,
     counters::Outcome,
-    metric_names,
+    group_series, metric_names,
     partition_gauges::{self, PartitionGauges},
 };
 
@@ -70,8 +70,14 @@ impl Broker {
         for calls in engine.plugin_calls() {
             plugin(&calls, out);
         }
-        let gauges = self.0.partition_gauges.look(&self.0, entries, &logs, partition_gauges::READING).await;
+        let gauges =
+            self.0.partition_gauges.look(&self.0, entries.clone(), &logs, partition_gauges::READING).await;
         partition_gauges(&gauges, out);
+        let by_topic: HashMap<_, _> = partition_gauges::by_topic(&gauges).collect();
+        for entry in &entries {
+            let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
+            group_series::add(entry, self.0.groups.of(entry.topic.id), partitions, out);
+        }
         self.whole(&self.gauges().await, out).await;
         for collect in self.0.extra_series.0.read().iter() {
             collect(out);
@@ -182,8 +188,11 @@ fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
         let labels = &partition.labels;
         out.add(metric_names::PARTITION_SIZE, labels, partition.bytes);
         out.add(metric_names::SEGMENTS, labels, partition.segments);
-        out.add_known(metric_names::CONSUMER_LAG, labels, partition.lag);
-        out.add_known(metric_names::OLDEST_AGE, labels, partition.oldest_age);
+        // A default group without consumers is always behind, and would raise the alert on a healthy topic.
+        if partition.uses_default_group {
+            out.add_known(metric_names::CONSUMER_LAG, labels, partition.lag);
+            out.add_known(metric_names::OLDEST_AGE, labels, partition.oldest_age);
+        }
         if let Some(queue) = &partition.queue {
             out.add(metric_names::CONSUMER_DROPPED, labels, queue.lost);
             out.add(metric_names::INFLIGHT, labels, queue.in_flight);

@@ -21,6 +21,7 @@ use tokio::{sync::Mutex, time::timeout};
 use crate::{
     broker::Inner,
     catalog::TopicEntry,
+    group_series::GroupGauges,
     groups::{Groups, KnownGroup},
 };
 
@@ -38,10 +39,12 @@ pub(super) struct PartitionGauges {
     pub(super) segments: usize,
     /// Messages that are not acked; `None` when the files do not say where the log ends.
     pub(super) lag: Option<u64>,
-    /// The lag of the slowest named group: 0 if there is no named group, `None` if the lag of any is unknown.
-    pub(super) group_lag: Option<u64>,
-    /// True if the default group has settled a message here, or if there is no other group.
+    /// The named groups, by id.
+    pub(super) groups: HashMap<u64, GroupGauges>,
+    /// True if the default group has consumed from any partition of the topic, or if there is no other group.
     pub(super) uses_default_group: bool,
+    /// False if a partition of the topic could not be looked at.
+    pub(super) is_topic_whole: bool,
     pub(super) oldest_age: Option<Duration>,
     /// Leases and acks; `None` if the partition was not consumed since the start.
     pub(super) queue: Option<QueueStats>,
@@ -62,8 +65,8 @@ struct Seen {
     files: Option<PartitionStats>,
     /// The frontier of the consumers, as the files state it.
     frontier: Option<Option<Offset>>,
-    /// The oldest message that is not acked, and when it was committed.
-    head: Option<(Offset, i64)>,
+    /// The oldest messages that groups have not acked, and when they were committed.
+    heads: HashMap<Offset, i64>,
 }
 
 impl PartitionGaugeCache {
@@ -103,6 +106,9 @@ impl PartitionGaugeCache {
     }
 }
 
+/// A named group, with its queues in the partitions that it has used since the start.
+type GroupQueues = (Arc<KnownGroup>, HashMap<PartitionId, QueueStats>);
+
 struct Look<'a> {
     store: &'a Store,
     queues: &'a Queues,
@@ -123,14 +129,26 @@ impl Look<'_> {
     ) {
         let mut queues: HashMap<PartitionId, QueueStats> =
             self.queues.stats(entry.topic.id).into_iter().map(|stats| (stats.partition, stats)).collect();
-        let groups = self.groups.of(entry.topic.id);
+        let with_queues = |group: Arc<KnownGroup>| {
+            let used = self.queues.group_stats(entry.topic.id, group.queue());
+            (group, used.into_iter().map(|stats| (stats.partition, stats)).collect())
+        };
+        let groups: Vec<GroupQueues> = self.groups.of(entry.topic.id).into_iter().map(with_queues).collect();
+        let mut partitions = Vec::new();
         for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
             let key = (entry.topic.id, partition);
             let seen = before.get(&key).cloned().unwrap_or_default();
             let (gauges, seen) = self.partition(entry, partition, queues.remove(&partition), &groups, seen);
             after.insert(key, seen);
-            found.extend(gauges);
+            partitions.extend(gauges);
         }
+        let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
+        let is_topic_whole = partitions.len() == entry.counters.len();
+        found.extend(partitions.into_iter().map(|one| PartitionGauges {
+            uses_default_group,
+            is_topic_whole,
+            ..one
+        }));
     }
 
     fn partition(
@@ -138,7 +156,7 @@ impl Look<'_> {
         entry: &TopicEntry,
         partition: PartitionId,
         queue: Option<QueueStats>,
-        groups: &[Arc<KnownGroup>],
+        groups: &[GroupQueues],
         mut seen: Seen,
     ) -> (Option<PartitionGauges>, Seen) {
         // A topic that is not served has no series here.
@@ -162,18 +180,44 @@ impl Look<'_> {
             (None, None) => self.store.stated_frontier(spec, partition).ok(),
         };
         seen.frontier = if queue.is_some() { None } else { frontier };
-        let head = frontier.map(|frontier| head(frontier, &stats));
-        let behind = |head: Offset| Some(stats.high_watermark?.get().saturating_sub(head.get()));
-        let lag = head.and_then(behind);
-        let uses_default_group = groups.is_empty() || frontier.flatten().is_some();
-        let group_lag = groups.iter().try_fold(0, |slowest, group| {
-            Some(behind(self.head_of(spec, partition, group, &stats)?)?.max(slowest))
-        });
-        let oldest_age = match (lag, head) {
-            (Some(0), _) => Some(Duration::ZERO),
-            (Some(_), Some(head)) => self.age(spec, partition, head, &stats, &mut seen),
-            _ => None,
+        let known_heads = std::mem::take(&mut seen.heads);
+        let mut behind = |frontier: Option<Option<Offset>>| {
+            let Some((head, end)) = frontier.map(|frontier| head(frontier, &stats)).zip(stats.high_watermark)
+            else {
+                return (None, None);
+            };
+            if head >= end {
+                return (Some(0), Some(Duration::ZERO));
+            }
+            seen.heads.extend(known_heads.get(&head).map(|committed| (head, *committed)));
+            (Some(end.since(head)), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
+        let (lag, oldest_age) = behind(frontier);
+        let uses_default_group = groups.is_empty() || queue.is_some() || frontier.flatten().is_some();
+        let is_loaded = !groups.is_empty() && self.queues.load(spec, partition).is_ok();
+        let of_group = |(group, queues): &GroupQueues| {
+            let (group, queue) = (group.queue(), queues.get(&partition));
+            if !is_loaded {
+                return (group.id, GroupGauges::UNKNOWN);
+            }
+            let stored = || self.queues.frontier(spec.incarnation, group, partition);
+            let frontier = queue.map(|queue| queue.frontier).or_else(stored);
+            let (lag, oldest_age) = behind(frontier);
+            // A group notices a loss only when it consumes, and a stalled one does not.
+            let unnoticed = match frontier {
+                Some(frontier) if after(frontier) >= stats.oldest => Some(0),
+                _ => {
+                    let start = entry.history.of(partition).start;
+                    self.queues.unnoticed_loss(spec.incarnation, group, partition, start, &stats)
+                }
+            };
+            let lost =
+                unnoticed.map(|unnoticed| unnoticed.saturating_add(queue.map_or(0, |queue| queue.lost)));
+            let (in_flight, waiting, skipped) =
+                queue.map_or((0, 0, 0), |queue| (queue.in_flight, queue.waiting, queue.skipped));
+            (group.id, GroupGauges { lag, oldest_age, lost, in_flight, waiting, skipped })
+        };
+        let groups = groups.iter().map(of_group).collect();
         let number = || Labels::new([("topic", &**name), ("partition", &partition.to_string())]);
         let labels = seen.labels.get_or_insert_with(number).clone();
         let (bytes, segments) = (stats.bytes, stats.segments);
@@ -184,25 +228,14 @@ impl Look<'_> {
                 bytes,
                 segments,
                 lag,
-                group_lag,
+                groups,
                 uses_default_group,
+                is_topic_whole: false,
                 oldest_age,
                 queue,
             }),
             seen,
         )
-    }
-
-    /// Returns the oldest offset that a named group has not settled, or `None` if its position cannot be read.
-    fn head_of(
-        &self,
-        spec: &TopicSpec,
-        partition: PartitionId,
-        group: &KnownGroup,
-        stats: &PartitionStats,
-    ) -> Option<Offset> {
-        self.queues.load(spec, partition).ok()?;
-        Some(head(self.queues.frontier(spec.incarnation, group.queue(), partition)?, stats))
     }
 
     /// Returns the age of the message at `head`.
@@ -212,21 +245,30 @@ impl Look<'_> {
         partition: PartitionId,
         head: Offset,
         stats: &PartitionStats,
-        seen: &mut Seen,
+        heads: &mut HashMap<Offset, i64>,
     ) -> Option<Duration> {
-        if seen.head.is_none_or(|(offset, _)| offset != head) && stats.open && Instant::now() < self.until {
-            let committed = self.store.committed_at_ms(spec, partition, head);
-            seen.head = committed.map(|committed| (head, committed));
+        if !heads.contains_key(&head) && stats.open && Instant::now() < self.until {
+            heads
+                .extend(self.store.committed_at_ms(spec, partition, head).map(|committed| (head, committed)));
         }
-        let read = seen.head.filter(|(offset, _)| *offset == head).map(|(_, committed)| committed);
-        let since = read.or(stats.oldest_segment_ms)?;
+        let since = heads.get(&head).copied().or(stats.oldest_segment_ms)?;
         Some(Duration::from_millis(u64::try_from(self.now_ms.saturating_sub(since)).unwrap_or_default()))
     }
 }
 
 /// Returns the oldest offset that is kept and not settled, given that everything up to `frontier` is settled.
 fn head(frontier: Option<Offset>, stats: &PartitionStats) -> Offset {
-    frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1)).max(stats.oldest)
+    after(frontier).max(stats.oldest)
+}
+
+fn after(frontier: Option<Offset>) -> Offset {
+    frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1))
+}
+
+/// Returns each topic with its partitions. The partitions of a topic must follow each other in `gauges`.
+pub(super) fn by_topic(gauges: &[PartitionGauges]) -> impl Iterator<Item = (&Arc<str>, &[PartitionGauges])> {
+    let topics = gauges.chunk_by(|one, next| one.topic == next.topic);
+    topics.filter_map(|partitions| Some((&partitions.first()?.topic, partitions)))
 }
 
 /// Adds up the bytes of each topic. The partitions of a topic must follow each other in `gauges`.

@@ -1,4 +1,4 @@
-//! Reports the state of partitions and of the whole broker. Opens no log and keeps none open.
+//! Reports the state of partitions and of the whole broker. Opens a log only if its files do not say where it ends.
 
 use std::{sync::Arc, time::Duration};
 
@@ -63,7 +63,8 @@ impl PartitionReport {
         unacked.clamp(self.oldest(), self.end().max(self.oldest()))
     }
 
-    /// Returns how many messages there are from the oldest that is not acked to the end.
+    /// Returns how many messages there are from the oldest that is not acked to the end. This is meaningless without
+    /// [`stats`](Self::stats): the lag is unknown then, not 0.
     pub fn lag(&self) -> u64 {
         self.end().since(self.unacked())
     }
@@ -164,7 +165,11 @@ impl Broker {
 }
 
 fn report(store: &narad_core::store::Store, spec: &TopicSpec, partition: PartitionId) -> PartitionReport {
-    let looked = store.stats(spec, partition).and_then(|stats| {
+    let looked = store.stats(spec, partition).and_then(|mut stats| {
+        if stats.high_watermark.is_none() {
+            // Without its end, the partition would look empty.
+            stats = store.log(spec, partition)?.stats().into();
+        }
         let frontier = store.stated_frontier(spec, partition)?;
         Ok((stats, frontier))
     });

@@ -15,6 +15,7 @@ mod codec_plugins;
 mod durations;
 mod first_password;
 mod front_ends;
+mod group_metrics;
 #[cfg(feature = "codec-aead")]
 mod keys;
 mod metadata_comes_back;

@@ -30,6 +30,12 @@ impl Group {
     pub(super) fn start(&self, partition: PartitionId) -> Offset {
         self.starts.get(partition.0 as usize).copied().unwrap_or_default()
     }
+
+    /// Returns where the group begins in a log whose oldest message is `oldest`. If no start was recorded for a named
+    /// group, it is not known what was deleted before the group existed. Nothing counts as lost then.
+    pub(super) fn first(&self, partition: PartitionId, oldest: Offset) -> Offset {
+        if !self.is_default() && self.starts.is_empty() { oldest } else { self.start(partition) }
+    }
 }
 
 impl QueueTopic {

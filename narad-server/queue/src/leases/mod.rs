@@ -15,6 +15,7 @@ mod deliver;
 mod details;
 mod error;
 mod group;
+mod group_stats;
 mod offset_set;
 mod open;
 mod opening;

@@ -5,10 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, store::RecoveredPosition};
+use narad_core::{Error, identity::PartitionId, log::Log, store::RecoveredPosition};
 
 use super::{
     QueueTopic,
+    group_stats::settled_below,
     opening::Opening,
     partition::{PartitionQueue, SavedQueue},
     shared::Shared,
@@ -101,13 +102,8 @@ impl Shared {
                 Ok::<_, Error>((position, shared.details(&reading, partition)?))
             };
             let (position, details) = self.runtime.run_blocking(&spec.name, read).await?;
-            let saved = details.of(group.id).unwrap_or_else(|| {
-                let start = group.start(partition);
-                // A group that reads from the beginning starts at the oldest message. Older offsets do not count as
-                // lost.
-                let from_oldest = !group.is_default() && start == Offset::ZERO;
-                SavedQueue::from_start(if from_oldest { log.oldest_offset() } else { start })
-            });
+            let first = || SavedQueue::from_start(group.first(partition, log.oldest_offset()));
+            let saved = details.of(group.id).unwrap_or_else(first);
             Some((position, saved, details))
         };
         let start = self.store.log_start(&spec, partition);
@@ -120,7 +116,7 @@ impl Shared {
                 queue.jump_to(start);
             }
             let Some((found, saved, details)) = stored else { return };
-            let position = found.position;
+            let position = if group.is_default() { found.position } else { settled_below(start) };
             let (mut recovered, recovery) = PartitionQueue::restore(&saved, &position, oldest, end);
             if !group.is_default() {
                 recovered.always_save();
