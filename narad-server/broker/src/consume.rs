@@ -49,7 +49,7 @@ impl Broker {
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`, including when the topic was deleted during
     /// the wait; `Unserved`.
-    pub(crate) async fn consume(
+    pub(crate) async fn consume_unchecked(
         &self,
         topic: &str,
         group: Option<(&str, GroupStart)>,
@@ -118,7 +118,7 @@ impl Broker {
     ///
     /// # Errors
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
-    pub(crate) async fn settle(
+    pub(crate) async fn settle_unchecked(
         &self,
         topic: &str,
         group: Option<&str>,

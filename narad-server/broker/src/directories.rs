@@ -37,7 +37,7 @@ impl Broker {
     ///
     /// # Errors
     /// A failure of the disk or the metastore.
-    pub(crate) async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
+    pub(crate) async fn directories_unchecked(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
         let store = self.0.store.clone();
         let mut found = Vec::new();
         for directory in blocking(move || store.directories()).await?? {
@@ -63,7 +63,7 @@ impl Broker {
     ///
     /// # Errors
     /// `NoDirectory`; `NameTaken` if another topic has the name; `Invalid` for settings that do not fit.
-    pub(crate) async fn adopt_topic(
+    pub(crate) async fn adopt_topic_as(
         &self,
         caller: &Caller,
         entry: &str,
@@ -71,7 +71,8 @@ impl Broker {
     ) -> Result<Topic, BrokerError> {
         let (broker, caller, entry) = (self.clone(), caller.clone(), entry.to_owned());
         self.change(async move {
-            let found = broker.directories().await?.into_iter().find(|directory| directory.entry == entry);
+            let found =
+                broker.directories_unchecked().await?.into_iter().find(|directory| directory.entry == entry);
             let Some(directory) = found else { return Err(BrokerError::NoDirectory(entry)) };
             let catalog = &broker.0.catalog;
             if let Some(topic) = catalog.meta().topic(&directory.topic).await? {

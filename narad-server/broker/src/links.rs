@@ -42,7 +42,7 @@ impl Broker {
     /// # Errors
     /// `NoTopic` for either topic; `Invalid` for a delay of more than a year; `Link` if the topics cannot be linked.
     /// Also fails if a partition of the parent cannot be opened, because copying begins at its end.
-    pub(crate) async fn attach(
+    pub(crate) async fn attach_unchecked(
         &self,
         parent: &Topic,
         child: &Topic,
@@ -95,7 +95,7 @@ impl Broker {
     ///
     /// # Errors
     /// `NoTopic` for the parent; `NoChild`, or `TopicName` when no topic can have that child's name.
-    pub(crate) async fn detach(
+    pub(crate) async fn detach_unchecked(
         &self,
         parent: &Topic,
         child: &str,
@@ -127,7 +127,10 @@ impl Broker {
     ///
     /// # Errors
     /// `NoTopic`.
-    pub(crate) async fn children(&self, parent: &Topic) -> Result<(Topic, Vec<Child>), BrokerError> {
+    pub(crate) async fn children_unchecked(
+        &self,
+        parent: &Topic,
+    ) -> Result<(Topic, Vec<Child>), BrokerError> {
         let entry = self.0.catalog.same(parent).await?;
         let epochs: Vec<u64> = entry.topic.children.iter().map(|link| link.epoch).collect();
         let lags = self.0.fanout.lags(&epochs).await;

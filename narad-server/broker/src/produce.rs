@@ -65,7 +65,7 @@ impl Broker {
     ///
     /// # Errors
     /// After an error, nothing of the message is kept.
-    pub(crate) async fn produce(
+    pub(crate) async fn produce_unchecked(
         &self,
         topic: &str,
         message: Message,
@@ -89,7 +89,7 @@ impl Broker {
     ///
     /// # Errors
     /// `Message` names the first refused message. Nothing of the batch is kept then.
-    pub(crate) async fn produce_batch(
+    pub(crate) async fn produce_batch_unchecked(
         &self,
         topic: &str,
         messages: Vec<Message>,

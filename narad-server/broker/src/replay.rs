@@ -52,7 +52,7 @@ impl Broker {
     ///
     /// # Errors
     /// `Expired` if retention deleted it, `Unreadable` if it is damaged or its codec is unknown.
-    pub(crate) async fn replay(
+    pub(crate) async fn replay_unchecked(
         &self,
         topic: &str,
         partition: PartitionId,

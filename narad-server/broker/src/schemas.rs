@@ -90,7 +90,7 @@ impl Broker {
     }
 
     /// Returns the topic with every version of its schema, in order.
-    pub(crate) async fn schema_versions(
+    pub(crate) async fn schema_versions_unchecked(
         &self,
         mut topic: Topic,
     ) -> Result<(Topic, Vec<SchemaVersion>), BrokerError> {
@@ -101,7 +101,10 @@ impl Broker {
     }
 
     /// Returns the current schema of `topic` as the client sent it.
-    pub(crate) async fn current_schema(&self, topic: &Topic) -> Result<Option<Arc<str>>, BrokerError> {
+    pub(crate) async fn current_schema_unchecked(
+        &self,
+        topic: &Topic,
+    ) -> Result<Option<Arc<str>>, BrokerError> {
         if topic.schema_version == 0 {
             return Ok(None);
         }

@@ -88,7 +88,7 @@ impl Session {
     /// # Errors
     /// `TopicName`, `NoTopic`, `Forbidden`.
     pub async fn topic(&self, name: &str) -> Result<Topic, BrokerError> {
-        let topic = self.broker.topic(name).await?;
+        let topic = self.broker.topic_unchecked(name).await?;
         if self.caller.may_see(&topic) {
             return Ok(topic);
         }
@@ -104,7 +104,7 @@ impl Session {
     }
 
     async fn find_own(&self, name: &str) -> Result<Topic, BrokerError> {
-        let topic = self.broker.topic(name).await?;
+        let topic = self.broker.topic_unchecked(name).await?;
         self.check_owns(&topic)?;
         Ok(topic)
     }
@@ -115,7 +115,7 @@ impl Session {
     /// # Errors
     /// A failure of the metastore.
     pub async fn topics(&self, after: Option<&str>, limit: usize) -> Result<Page, BrokerError> {
-        self.broker.topics(&self.caller, after, limit).await
+        self.broker.topics_as(&self.caller, after, limit).await
     }
 
     /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that the caller may see.
@@ -138,7 +138,7 @@ impl Session {
         if group.is_some() {
             self.check(Action::Consume, name)?;
         }
-        self.broker.describe(&self.topic(name).await?, only, group).await
+        self.broker.describe_unchecked(&self.topic(name).await?, only, group).await
     }
 
     /// Returns the topic `name` with every version of its schema, in order.
@@ -146,7 +146,7 @@ impl Session {
     /// # Errors
     /// As [`topic`](Self::topic).
     pub async fn schema_versions(&self, name: &str) -> Result<(Topic, Vec<SchemaVersion>), BrokerError> {
-        self.broker.schema_versions(self.topic(name).await?).await
+        self.broker.schema_versions_unchecked(self.topic(name).await?).await
     }
 
     /// Returns the topic and its children, sorted by name, each with its lag.
@@ -154,7 +154,7 @@ impl Session {
     /// # Errors
     /// As [`topic`](Self::topic).
     pub async fn children(&self, parent: &str) -> Result<(Topic, Vec<Child>), BrokerError> {
-        self.broker.children(&self.topic(parent).await?).await
+        self.broker.children_unchecked(&self.topic(parent).await?).await
     }
 
     /// Checks the grant to create a topic called `name`. [`create_topic`](Self::create_topic) checks it too.
@@ -182,7 +182,7 @@ impl Session {
             if let Some(of) = &new.parent {
                 session.check_owns(&session.broker.0.catalog.same(&of.parent).await?.topic)?;
             }
-            session.broker.create_topic(&session.caller, new).await
+            session.broker.create_topic_as(&session.caller, new).await
         })
         .await
     }
@@ -200,7 +200,7 @@ impl Session {
             .with("schema", edit.schema.is_some().then_some(true));
         self.audited(change, |session| async move {
             session.check_still_owns(&topic).await?;
-            session.broker.update_topic(&session.caller, &topic, edit).await
+            session.broker.update_topic_as(&session.caller, &topic, edit).await
         })
         .await
     }
@@ -235,7 +235,7 @@ impl Session {
         let topic = topic.clone();
         self.audited(Change::new("topic.delete", &topic.name), |session| async move {
             session.check_still_owns(&topic).await?;
-            session.broker.delete_topic(&topic).await
+            session.broker.delete_topic_unchecked(&topic).await
         })
         .await
     }
@@ -268,7 +268,7 @@ impl Session {
         self.audited(Change::new("topic.attach", &name).with("delay_ms", delay_ms), |session| async move {
             session.check_still_owns(&parent).await?;
             session.check_still_owns(&child).await?;
-            session.broker.attach(&parent, &child, delay_ms).await
+            session.broker.attach_unchecked(&parent, &child, delay_ms).await
         })
         .await
     }
@@ -284,10 +284,10 @@ impl Session {
             // If the child does not exist, only the owner of the parent is told so.
             let own_child = session.find_own(&name).await.ok();
             let parent = match own_child {
-                Some(_) => session.broker.topic(&parent).await?,
+                Some(_) => session.broker.topic_unchecked(&parent).await?,
                 None => session.find_own(&parent).await?,
             };
-            session.broker.detach(&parent, &name, own_child.map(|child| child.id)).await
+            session.broker.detach_unchecked(&parent, &name, own_child.map(|child| child.id)).await
         })
         .await
     }
@@ -299,7 +299,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; a failure of the disk or the metastore.
     pub async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
         admins_only(&self.caller)?;
-        self.broker.directories().await
+        self.broker.directories_unchecked().await
     }
 
     /// Adopts a directory as a topic, with the messages and consumer positions in it. Unless `settings` says otherwise,
@@ -312,7 +312,7 @@ impl Session {
         let name = directory.to_owned();
         self.audited(Change::new("topic.adopt", directory).with_settings(&settings), |session| async move {
             admins_only(&session.caller)?;
-            session.broker.adopt_topic(&session.caller, &name, settings).await
+            session.broker.adopt_topic_as(&session.caller, &name, settings).await
         })
         .await
     }
@@ -361,8 +361,11 @@ impl Session {
     pub async fn create_user(&self, new: NewUser) -> Result<User, BrokerError> {
         let change =
             Change::new("user.create", &new.name).with("grants", &new.grants).with_fields(new.limits);
-        self.audited(change, |session| async move { session.broker.create_user(&session.caller, new).await })
-            .await
+        self.audited(
+            change,
+            |session| async move { session.broker.create_user_as(&session.caller, new).await },
+        )
+        .await
     }
 
     /// Every user, in name order.
@@ -370,7 +373,7 @@ impl Session {
     /// # Errors
     /// `Forbidden` unless the caller is an admin.
     pub async fn users(&self) -> Result<Vec<User>, BrokerError> {
-        self.broker.users(&self.caller).await
+        self.broker.users_as(&self.caller).await
     }
 
     /// The user `name`.
@@ -378,7 +381,7 @@ impl Session {
     /// # Errors
     /// `Forbidden` unless the caller is an admin; `NoUser`.
     pub async fn user(&self, name: &str) -> Result<User, BrokerError> {
-        self.broker.user(&self.caller, name).await
+        self.broker.user_as(&self.caller, name).await
     }
 
     /// Changes the limits of a user. They apply from the user's next request.
@@ -401,7 +404,7 @@ impl Session {
     pub async fn set_grants(&self, name: &str, grants: Vec<Grant>) -> Result<User, BrokerError> {
         let user = name.to_owned();
         self.audited(Change::new("user.set_grants", name).with("grants", &grants), |session| async move {
-            session.broker.set_grants(&session.caller, &user, grants).await
+            session.broker.set_grants_as(&session.caller, &user, grants).await
         })
         .await
     }
@@ -420,7 +423,7 @@ impl Session {
     ) -> Result<(), BrokerError> {
         let user = name.to_owned();
         self.audited(Change::new("user.set_password", name), |session| async move {
-            session.broker.set_password(&session.caller, &user, new, current).await
+            session.broker.set_password_as(&session.caller, &user, new, current).await
         })
         .await
     }
@@ -432,7 +435,7 @@ impl Session {
     pub async fn delete_user(&self, name: &str) -> Result<(), BrokerError> {
         let user = name.to_owned();
         self.audited(Change::new("user.delete", name), |session| async move {
-            session.broker.delete_user(&session.caller, &user).await
+            session.broker.delete_user_as(&session.caller, &user).await
         })
         .await
     }

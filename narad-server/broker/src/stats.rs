@@ -100,7 +100,7 @@ pub struct Description {
 }
 
 impl Broker {
-    pub(crate) async fn describe(
+    pub(crate) async fn describe_unchecked(
         &self,
         topic: &Topic,
         only: Option<PartitionId>,
@@ -108,7 +108,7 @@ impl Broker {
     ) -> Result<Description, BrokerError> {
         let group = group.map(|group| self.existing_group(topic, group)).transpose()?;
         let (topic, partitions) = self.look_at(topic, only, group.as_deref()).await?;
-        let schema = self.current_schema(&topic).await?;
+        let schema = self.current_schema_unchecked(&topic).await?;
         Ok(Description { topic, schema, partitions })
     }
 

@@ -68,8 +68,8 @@ impl Broker {
     /// # Errors
     /// `Quota`, `TopicName`, `Invalid`, `TopicExists`, `TopicExistsInOtherCase`; `Storage` if something other than a
     /// topic's directory is in its place and cannot be moved. With a parent also the errors of
-    /// [`attach`](Self::attach); no topic is created then.
-    pub(crate) async fn create_topic(
+    /// [`attach_unchecked`](Self::attach_unchecked); no topic is created then.
+    pub(crate) async fn create_topic_as(
         &self,
         caller: &Caller,
         mut new: NewTopic,
@@ -174,13 +174,13 @@ impl Broker {
     ///
     /// # Errors
     /// `TopicName`, `NoTopic`.
-    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, BrokerError> {
+    pub(crate) async fn topic_unchecked(&self, name: &str) -> Result<Topic, BrokerError> {
         Ok(self.0.catalog.topic(name).await?.topic.clone())
     }
 
     /// Lists the topics that `caller` may see, in name order, starting after `after`. Returns at most `limit` topics,
     /// and never more than 1000.
-    pub(crate) async fn topics(
+    pub(crate) async fn topics_as(
         &self,
         caller: &Caller,
         after: Option<&str>,
@@ -210,7 +210,7 @@ impl Broker {
     /// # Errors
     /// `NoTopic`; `Invalid`, including when nothing would change or the number of partitions would not grow;
     /// `SchemaConflict`; `Link` if the retention is too short for a child's delay.
-    pub(crate) async fn update_topic(
+    pub(crate) async fn update_topic_as(
         &self,
         caller: &Caller,
         topic: &Topic,
@@ -321,7 +321,7 @@ impl Broker {
     /// # Errors
     /// `NoTopic`; a failure of the metastore, which leaves the topic as it was; `FilesRemain` if the topic is deleted
     /// but its directory could not be moved.
-    pub(crate) async fn delete_topic(&self, topic: &Topic) -> Result<(), BrokerError> {
+    pub(crate) async fn delete_topic_unchecked(&self, topic: &Topic) -> Result<(), BrokerError> {
         let (broker, name, id) = (self.clone(), Arc::clone(&topic.name), topic.id);
         self.change(async move {
             broker.0.catalog.meta().delete_topic(&name, id).await?;

@@ -101,7 +101,7 @@ impl Broker {
     ///
     /// # Errors
     /// `Forbidden` unless `caller` is an admin, and root when `admin` is among the grants; `Invalid`; `UserExists`.
-    pub(crate) async fn create_user(&self, caller: &Caller, new: NewUser) -> Result<User, BrokerError> {
+    pub(crate) async fn create_user_as(&self, caller: &Caller, new: NewUser) -> Result<User, BrokerError> {
         admins_only(caller)?;
         let name = user_name(&new.name)?;
         check_password("password", &new.password)?;
@@ -126,7 +126,7 @@ impl Broker {
     ///
     /// # Errors
     /// `Forbidden` unless `caller` is an admin.
-    pub(crate) async fn users(&self, caller: &Caller) -> Result<Vec<User>, BrokerError> {
+    pub(crate) async fn users_as(&self, caller: &Caller) -> Result<Vec<User>, BrokerError> {
         admins_only(caller)?;
         Ok(self.0.catalog.meta().users().await?)
     }
@@ -135,7 +135,7 @@ impl Broker {
     ///
     /// # Errors
     /// `Forbidden` unless `caller` is an admin; `NoUser`.
-    pub(crate) async fn user(&self, caller: &Caller, name: &str) -> Result<User, BrokerError> {
+    pub(crate) async fn user_as(&self, caller: &Caller, name: &str) -> Result<User, BrokerError> {
         admins_only(caller)?;
         self.existing(name).await
     }
@@ -145,7 +145,7 @@ impl Broker {
     /// # Errors
     /// `Forbidden` unless `caller` is an admin. Also for the caller's own grants, for those of root, and for `admin`
     /// unless `caller` is root.
-    pub(crate) async fn set_grants(
+    pub(crate) async fn set_grants_as(
         &self,
         caller: &Caller,
         name: &str,
@@ -174,7 +174,7 @@ impl Broker {
     /// # Errors
     /// `Forbidden` for another user's password unless `caller` is an admin, for root's unless `caller` is root, and if
     /// `current` is wrong or required but missing; `Throttled`; `Invalid`; `NoUser`; `UserChanged`.
-    pub(crate) async fn set_password(
+    pub(crate) async fn set_password_as(
         &self,
         caller: &Caller,
         name: &str,
@@ -221,7 +221,7 @@ impl Broker {
     ///
     /// # Errors
     /// `Forbidden` unless `caller` is an admin, and always for root and for the caller itself; `NoUser`.
-    pub(crate) async fn delete_user(&self, caller: &Caller, name: &str) -> Result<(), BrokerError> {
+    pub(crate) async fn delete_user_as(&self, caller: &Caller, name: &str) -> Result<(), BrokerError> {
         admins_only(caller)?;
         if caller.is(name) {
             return Err(forbidden("you cannot delete yourself"));

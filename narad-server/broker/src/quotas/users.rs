@@ -38,7 +38,7 @@ impl Broker {
         if limits == GivenUserLimits::default() {
             return Err(BrokerError::invalid("body", "nothing to change"));
         }
-        if self.user(caller, name).await?.root {
+        if self.user_as(caller, name).await?.root {
             return Err(forbidden("root has no limits"));
         }
         let (broker, name) = (self.clone(), name.to_owned());

@@ -67,7 +67,7 @@ impl Session {
             );
         }
         let message = Message { payload: line.into(), ..Message::default() };
-        if let Err(error) = self.broker.produce(topic, message, None, Payer::Broker).await {
+        if let Err(error) = self.broker.produce_unchecked(topic, message, None, Payer::Broker).await {
             tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");
         }
     }

@@ -114,7 +114,7 @@ impl<'a> Consumer<'a> {
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
-        let consume = self.session.broker.consume(self.topic, self.group, request);
+        let consume = self.session.broker.consume_unchecked(self.topic, self.group, request);
         self.metered(consume, |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size()))).await
     }
 
@@ -123,7 +123,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
     pub async fn settle(&self, receipt: Receipt, how: Settle) -> Result<(), BrokerError> {
-        self.session.broker.settle(self.topic, self.group_name(), receipt, how).await
+        self.session.broker.settle_unchecked(self.topic, self.group_name(), receipt, how).await
     }
 
     /// Reads one message without leasing it.
@@ -131,7 +131,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `Quota`; `Expired` if retention deleted it, `Unreadable` if it is damaged or its codec is unknown.
     pub async fn replay(&self, partition: PartitionId, offset: Offset) -> Result<Replayed, BrokerError> {
-        let replay = self.session.broker.replay(self.topic, partition, offset);
+        let replay = self.session.broker.replay_unchecked(self.topic, partition, offset);
         let amount = |found: &Replayed| match found {
             Replayed::Record(record) => Amount::of([record.size()].into_iter()),
             Replayed::PastTheEnd => Amount::default(),
@@ -165,7 +165,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `TopicName`, `NoTopic`.
     pub async fn topic(&self) -> Result<Topic, BrokerError> {
-        self.session.broker.topic(self.topic).await
+        self.session.broker.topic_unchecked(self.topic).await
     }
 
     /// Runs `read` unless the caller has used up a quota, and counts the result against the quotas. The size is known

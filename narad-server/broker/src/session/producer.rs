@@ -34,14 +34,16 @@ impl<'a> Producer<'a> {
     pub async fn produce(&self, message: Message) -> Result<(), BrokerError> {
         let payer = self.payer.clone();
         let Some(request) = &self.request else {
-            return self.broker.produce(self.topic, message, None, payer).await;
+            return self.broker.produce_unchecked(self.topic, message, None, payer).await;
         };
         // Most requests have no key. Without the box, their futures would be larger, and each is moved several times.
         Box::pin(async move {
             let Some(first_run) = self.broker.first_run(self.topic, request).await? else { return Ok(()) };
             let (broker, topic) = (self.broker.clone(), self.topic.to_owned());
-            run_to_completion(async move { broker.produce(&topic, message, Some(first_run), payer).await })
-                .await
+            run_to_completion(async move {
+                broker.produce_unchecked(&topic, message, Some(first_run), payer).await
+            })
+            .await
         })
         .await
     }
@@ -53,13 +55,15 @@ impl<'a> Producer<'a> {
     pub async fn produce_batch(&self, messages: Vec<Message>) -> Result<usize, BrokerError> {
         let payer = self.payer.clone();
         let Some(request) = &self.request else {
-            return self.broker.produce_batch(self.topic, messages, None, payer).await;
+            return self.broker.produce_batch_unchecked(self.topic, messages, None, payer).await;
         };
         let Some(first_run) = self.broker.first_run(self.topic, request).await? else {
             return Ok(messages.len());
         };
         let (broker, topic) = (self.broker.clone(), self.topic.to_owned());
-        run_to_completion(async move { broker.produce_batch(&topic, messages, Some(first_run), payer).await })
-            .await
+        run_to_completion(async move {
+            broker.produce_batch_unchecked(&topic, messages, Some(first_run), payer).await
+        })
+        .await
     }
 }
