@@ -135,6 +135,7 @@ impl Broker {
         );
         let plugins = plugins.with_store(store.clone(), Arc::new(wake));
         let catalog = Arc::new(Catalog::new(runtime.clone(), Arc::new(meta), store.clone(), plugins));
+        catalog.recognize_unused_topics().await;
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
         let mut options = ProduceLogOptions::default();
         options.prepare_segments = settings.storage.prepare_segments;

@@ -87,7 +87,7 @@ impl Broker {
             let settings = fitting(settings, &directory)?;
             let mut topic = broker.new_topic(&caller, id, &directory.topic, settings).await?;
             // The next start finds out which partitions have messages.
-            topic.history = None;
+            (topic.history, topic.is_adopted) = (None, true);
             let mut schema = None;
             if let Some(record) = &record {
                 (topic.former_codecs, topic.record_version) =

@@ -45,6 +45,7 @@ mod tasks;
 mod tokens;
 mod topic_plugins;
 mod topics;
+mod upgrade;
 mod users;
 mod wake;
 

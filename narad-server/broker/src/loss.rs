@@ -30,8 +30,8 @@ impl Catalog {
             Some(known) => history.learn(partitions.zip(known.iter().copied())),
             None if is_known => {}
             None => {
-                // The record comes from an earlier version, which created the directories of all partitions at every
-                // start. If there are none, they were lost.
+                // The topic was adopted, or comes from an earlier release and is not known to be unused: see
+                // `upgrade.rs`. If it has no files, they were lost.
                 let (store, name) = (self.store().clone(), Arc::clone(&topic.name));
                 if matches!(blocking(move || store.has_files(&name)).await, Ok(Ok(false))) {
                     let had_messages = PartitionHistory::default().reaching(Offset::ZERO);

@@ -37,6 +37,8 @@ struct Stored {
     /// Missing in records that predate histories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     history: Option<Vec<StoredHistory>>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    adopted: bool,
     version: u64,
 }
 
@@ -94,6 +96,7 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         children: topic.children.iter().map(StoredLink::of_child).collect(),
         parent: topic.parent.as_ref().map(StoredLink::of_parent),
         history: topic.history.as_deref().map(|known| known.iter().map(StoredHistory::of).collect()),
+        adopted: topic.is_adopted,
         version: topic.version,
     };
     serde_json::to_vec(&stored).map_err(|error| unreadable(&topic.name, error.to_string()))
@@ -126,6 +129,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         children: stored.children.into_iter().map(child).collect::<Result<_, _>>()?,
         parent: stored.parent.map(|link| link.into_parent(name)).transpose()?,
         history: stored.history.map(|known| known.iter().map(|one| one.read(name)).collect()).transpose()?,
+        is_adopted: stored.adopted,
         version: stored.version,
     })
 }

@@ -35,6 +35,8 @@ pub struct Topic {
     /// The history of the partitions, used to notice missing files. `None` in old records, and in records restored from
     /// a directory, until the next start has checked the files.
     pub history: Option<Arc<[PartitionHistory]>>,
+    /// True if the topic was made from an existing directory, so it may have messages that no producer sent.
+    pub is_adopted: bool,
     /// The metastore's version at the topic's last change. The store sets it.
     pub version: u64,
 }
@@ -54,6 +56,7 @@ impl Topic {
             children: Vec::new(),
             parent: None,
             history: Some([].into()),
+            is_adopted: false,
             version: 0,
         }
     }

@@ -114,6 +114,11 @@ impl CheckpointFile {
     }
 }
 
+/// Returns the offset that the file in `dir` states, without judging it.
+pub(crate) fn stated(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
+    decode(&disk.read_small(&dir.join(FILE_NAME), LEN + 1)?).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
 fn decode(bytes: &[u8]) -> Option<Offset> {
     Offset::from_i64(i64::from_be_bytes(bytes.try_into().ok()?))
 }

@@ -25,6 +25,7 @@ mod checkpoint_task;
 mod commit_notes;
 mod destination;
 mod direct;
+mod dispatched;
 mod dispatcher;
 mod encryption;
 mod error;
@@ -44,6 +45,8 @@ mod staged;
 mod trace_contexts;
 mod unfinished;
 
+#[doc(hidden)]
+pub use dispatched::Dispatched;
 pub use error::ProduceLogError;
 pub use failing::FailingPartition;
 pub use handle::ProduceLog;

@@ -177,6 +177,19 @@ async fn sh_03_a_consumer_that_knew_the_lost_messages_goes_on_behind_the_gap() {
     narad.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_an_adopted_topic_without_its_directory_has_lost_it() {
+    let narad = Narad::start().await;
+    narad.ready().await;
+    fs::create_dir_all(narad.path("topics/orders/p00000")).unwrap();
+    narad.post("/v1/directories/orders/adopt", r#"{"retention_ms":3600000}"#).await.is(201);
+
+    let narad = narad.restart_without("topics/orders", "elsewhere").await;
+
+    assert_waits(&narad.post("/v1/topics/orders/produce", "x").await);
+    narad.stop().await;
+}
+
 /// Creates a metastore with a topic whose record is from before histories were kept.
 async fn with_an_old_record(dir: &tempfile::TempDir) {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
