@@ -21,6 +21,8 @@ mod hung_fsync;
 #[cfg(feature = "bucket")]
 mod local_topics;
 mod missing_directory;
+#[cfg(feature = "codec-aead")]
+mod releases;
 mod repeated_requests;
 mod serve_secured;
 mod service_manager;

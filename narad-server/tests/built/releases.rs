@@ -1,0 +1,246 @@
+//! What each release has stored opens whole. `tests/releases/write.py` wrote the archives with the programs of the releases.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use reqwest::{Method, RequestBuilder};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::{clean_env, real_broker::Broker};
+
+#[cfg(feature = "bucket")]
+#[path = "../../../examples/survive/src/store.rs"]
+mod store;
+
+/// What the release was sent, and what it answered.
+#[derive(Deserialize)]
+struct Manifest {
+    /// The payloads of each topic.
+    sent: BTreeMap<String, Vec<String>>,
+    /// The payloads that were acked, by the request that consumed them.
+    acked: BTreeMap<String, Vec<String>>,
+    /// Values of `Authorization`. The first is an admin's.
+    logins: Vec<String>,
+    answers: BTreeMap<String, Value>,
+    variables: BTreeMap<String, String>,
+}
+
+/// One folder of an archive.
+struct Stored {
+    scratch: tempfile::TempDir,
+    dir: PathBuf,
+    manifest: Manifest,
+}
+
+impl Stored {
+    fn unpack(release: &str, folder: &str) -> Self {
+        let scratch = tempfile::tempdir().unwrap();
+        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/releases/{release}.tar.gz"));
+        let manifest = format!("{folder}.json");
+        let mut tar = clean_env::command("tar");
+        tar.arg("-xzof").arg(archive).args([folder, &manifest]).current_dir(scratch.path());
+        assert!(tar.status().unwrap().success());
+        let manifest = serde_json::from_slice(&fs::read(scratch.path().join(manifest)).unwrap()).unwrap();
+        Self { dir: scratch.path().join(folder), scratch, manifest }
+    }
+
+    async fn serve(&self, data_dir: &Path) -> Served<'_> {
+        let mut serve = clean_env::narad();
+        serve.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(data_dir);
+        // The archives get older, and their group must not expire.
+        serve.envs(&self.manifest.variables).env("NARAD_TOPIC_GROUP_EXPIRY_MS", "0");
+        serve.env_remove("NARAD_ADMIN_PASSWORD").env("NARAD_NODE_ID", "release");
+        let broker = Broker::spawn(serve).unwrap();
+        broker.ready().await;
+        Served { broker, client: clean_env::client(), manifest: &self.manifest }
+    }
+}
+
+struct Served<'a> {
+    broker: Broker,
+    client: reqwest::Client,
+    manifest: &'a Manifest,
+}
+
+impl Served<'_> {
+    fn request(&self, method: Method, path: &str, login: &str) -> RequestBuilder {
+        self.client.request(method, format!("{}{path}", self.broker.url())).header("authorization", login)
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        let answer = self.request(Method::GET, path, &self.manifest.logins[0]).send().await.unwrap();
+        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        assert!(status.is_success(), "{path}: {status} {text}");
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    async fn produce(&self, topic: &str) -> u16 {
+        let path = format!("/v1/topics/{topic}/produce");
+        let request = self.request(Method::POST, &path, &self.manifest.logins[0]).body(r#""new""#);
+        request.send().await.unwrap().status().as_u16()
+    }
+
+    /// Returns the topics that `/readyz` names.
+    async fn degraded(&self) -> Vec<String> {
+        let lines = self.get("/readyz").await["degraded"].as_array().cloned().unwrap_or_default();
+        let topic = |line: &Value| line.as_str().unwrap().split(['/', ':']).next().unwrap().to_owned();
+        let mut topics: Vec<_> = lines.iter().map(topic).collect();
+        topics.sort();
+        topics.dedup();
+        topics
+    }
+
+    /// Checks that consumers get what was sent and not acked, and nothing else. A crash may repeat messages.
+    async fn assert_delivers(&self, consume: &str, sent: &[String], may_repeat: bool) {
+        let acked = self.manifest.acked.get(consume).cloned().unwrap_or_default();
+        let mut wanted: Vec<_> = sent.iter().filter(|payload| !acked.contains(payload)).cloned().collect();
+        let (mut got, began) = (Vec::new(), Instant::now());
+        loop {
+            let is_complete = wanted.iter().all(|payload| got.contains(payload));
+            let wait = if is_complete { "0s" } else { "1s" };
+            let answer = self.get(&format!("/v1/topics/{consume}&max=100&wait={wait}")).await;
+            let messages = answer["messages"].as_array().cloned().unwrap_or_default();
+            for message in &messages {
+                assert_eq!(message["key"], message["payload"]);
+                got.push(message["payload"].as_str().unwrap().to_owned());
+            }
+            if is_complete || began.elapsed() > Duration::from_secs(25) {
+                break;
+            }
+        }
+        wanted.sort();
+        got.sort();
+        if may_repeat {
+            got.dedup();
+        }
+        assert_eq!(got, wanted, "{consume}");
+    }
+
+    async fn assert_whole(&self, may_repeat: bool) {
+        assert_eq!(self.degraded().await, [""; 0]);
+        for login in &self.manifest.logins {
+            let answer = self.request(Method::GET, "/v1/topics/orders", login).send().await.unwrap();
+            assert_eq!(answer.status(), 200, "{login}");
+        }
+        for (path, then) in &self.manifest.answers {
+            let now = self.get(path).await;
+            assert!(has_all_of(&now, then), "{path}\nthen: {then}\nnow: {now}");
+        }
+        for (topic, sent) in &self.manifest.sent {
+            self.assert_delivers(&format!("{topic}/consume?"), sent, may_repeat).await;
+        }
+        for consume in self.manifest.acked.keys().filter(|consume| consume.contains("group=")) {
+            self.assert_delivers(consume, &self.manifest.sent["orders"], may_repeat).await;
+        }
+        // A child with a delay accepts no messages of its own.
+        for topic in self.manifest.sent.keys().filter(|topic| *topic != "later") {
+            assert_eq!(self.produce(topic).await, 202, "{topic}");
+        }
+        let first = self.get("/v1/topics/unused/consume?wait=10s").await;
+        assert_eq!((&first["payload"], &first["offset"]), (&"new".into(), &0.into()));
+    }
+}
+
+/// Returns true if `now` equals `then`, apart from new fields.
+fn has_all_of(now: &Value, then: &Value) -> bool {
+    match (now, then) {
+        (Value::Object(now), Value::Object(then)) => {
+            then.iter().all(|(name, then)| now.get(name).is_some_and(|now| has_all_of(now, then)))
+        }
+        (Value::Array(now), Value::Array(then)) => {
+            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| has_all_of(now, then))
+        }
+        _ => now == then,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_directories_of_each_release_open_whole() {
+    for release in ["4db3d01", "c0c0e65"] {
+        for folder in ["clean", "crashed"] {
+            println!("{release} {folder}");
+            let stored = Stored::unpack(release, folder);
+
+            let served = stored.serve(&stored.dir).await;
+
+            served.assert_whole(folder == "crashed").await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_a_release_is_restored_whole() {
+    let stored = Stored::unpack("c0c0e65", "backup");
+    let data_dir = stored.scratch.path().join("restored");
+
+    let mut restore = clean_env::narad();
+    let restored = restore.arg("restore").arg(&stored.dir).arg("--data-dir").arg(&data_dir).output().unwrap();
+
+    assert!(restored.status.success(), "{restored:?}");
+    stored.serve(&data_dir).await.assert_whole(true).await;
+}
+
+#[cfg(feature = "bucket")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_of_a_release_is_served_whole_on_a_new_machine() {
+    let mut stored = Stored::unpack("c0c0e65", "bucket");
+    let variables = store::start().await.unwrap();
+    let (client, mut entries) = (clean_env::client(), vec![stored.dir.clone()]);
+    while let Some(entry) = entries.pop() {
+        if entry.is_dir() {
+            entries.extend(fs::read_dir(entry).unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let name = entry.strip_prefix(&stored.dir).unwrap().display();
+        let put = client.put(format!("{}/bucket/{name}", variables["AWS_ENDPOINT_URL"]));
+        put.body(fs::read(&entry).unwrap()).send().await.unwrap().error_for_status().unwrap();
+    }
+    stored.manifest.variables.extend(variables);
+    stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
+
+    let served = stored.serve(&stored.scratch.path().join("empty")).await;
+
+    served.assert_whole(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_an_upgrade_tells_lost_directories_from_unused_topics() {
+    let stored = Stored::unpack("4db3d01", "clean");
+    // One got its messages from producers, and one from its parent. The disk of the third is not mounted.
+    for topic in ["zstd", "copies"] {
+        fs::rename(stored.dir.join("topics").join(topic), stored.scratch.path().join(topic)).unwrap();
+    }
+    fs::create_dir(stored.dir.join("topics/unused")).unwrap();
+
+    for _start in 0..2 {
+        let served = stored.serve(&stored.dir).await;
+
+        assert_eq!(served.degraded().await, ["copies", "unused", "zstd"]);
+        assert_eq!(served.produce("zstd").await, 503);
+        assert!(served.broker.terminate().await.success());
+    }
+    for topic in ["zstd", "copies"] {
+        fs::rename(stored.scratch.path().join(topic), stored.dir.join("topics").join(topic)).unwrap();
+    }
+    fs::remove_dir(stored.dir.join("topics/unused")).unwrap();
+    stored.serve(&stored.dir).await.assert_whole(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_without_the_produce_log_no_topic_of_an_upgrade_counts_as_unused() {
+    let stored = Stored::unpack("4db3d01", "clean");
+    fs::remove_dir_all(stored.dir.join("ingress")).unwrap();
+    fs::remove_dir_all(stored.dir.join("topics/zstd")).unwrap();
+
+    for _start in 0..2 {
+        let served = stored.serve(&stored.dir).await;
+
+        assert_eq!(served.degraded().await, ["later", "unused", "zstd"]);
+        assert!(served.broker.terminate().await.success());
+    }
+}
