@@ -9,22 +9,22 @@
 //! | --- | --- |
 //! | [`error`], [`clock`] | the error type; the seam to time |
 //! | [`units`] | durations and sizes as people write them in a configuration |
+//! | [`identity`] | which topic, incarnation and partition a log belongs to |
 //! | [`mod@format`] | frames, records and state files: bytes in, bytes out |
 //! | [`disk`] | the seam to the file system |
-//! | [`identity`] | which topic, incarnation and partition a log belongs to |
 //! | [`plugin`] | the four traits that other crates implement, and the registry that builds them |
 #![cfg_attr(
     feature = "engine",
-    doc = "| [`runtime`] | what the logs of a process share: workers, timer, frame cache, counters |"
+    doc = "| [`metrics`] | what the engine counts: failures, each log's work, each call into a plugin |"
 )]
 #![cfg_attr(feature = "engine", doc = "| `segment` | one file: write frames, scan, index, read |")]
 #![cfg_attr(
     feature = "engine",
-    doc = "| [`log`] | a partition: open and recover, append, commit, read, retain, close |"
+    doc = "| [`runtime`] | what the logs of a process share: workers, timer, frame cache, counters |"
 )]
 #![cfg_attr(
     feature = "engine",
-    doc = "| [`metrics`] | what the engine counts: failures, each log's work, each call into a plugin |"
+    doc = "| [`log`] | a partition: open and recover, append, commit, read, retain, close |"
 )]
 #![cfg_attr(
     feature = "engine",
@@ -36,6 +36,7 @@
 )]
 
 pub mod clock;
+mod compat;
 pub mod disk;
 pub mod error;
 pub mod format;

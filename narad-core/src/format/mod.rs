@@ -20,6 +20,8 @@ mod positions;
 mod record;
 mod records;
 
+#[expect(deprecated, reason = "its path in an earlier release")]
+pub use crate::compat::frame_crc;
 pub use cursor::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor};
 pub use frame::{
     CodecNumber, EXTENDED_CODEC, FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, MAX_FRAME_BYTES,

@@ -9,6 +9,7 @@ mod activity;
 pub mod backup;
 mod broker;
 mod catalog;
+mod compat;
 mod consume;
 mod counters;
 mod data_dir;

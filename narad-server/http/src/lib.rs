@@ -1,6 +1,7 @@
 //! The broker's HTTP API: the `/v1` routes and the mapping of errors to statuses. Handlers delegate to the broker.
 
 mod app;
+mod compat;
 mod error;
 mod front_end;
 mod gate;
@@ -15,6 +16,8 @@ mod tls;
 
 pub use app::App;
 pub(crate) use app::{ACK, CONSUME, METRICS, OPENAPI, PATTERN_OF_NAMES, PRODUCE, PRODUCE_BATCH};
+#[expect(deprecated, reason = "its path in an earlier release")]
+pub use compat::Access;
 pub use error::ApiError;
 pub use front_end::{Api, Metrics};
 pub use openapi::openapi;

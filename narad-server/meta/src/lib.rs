@@ -8,6 +8,7 @@
 //! no leases and serves no HTTP.
 
 mod backend;
+mod compat;
 mod database;
 mod embedded;
 mod error;

@@ -1,6 +1,6 @@
 //! The trait `MetaStore`, which keeps topics and users.
 
-use std::{fmt::Debug, sync::Arc};
+use std::{fmt::Debug, io, sync::Arc};
 
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
@@ -89,7 +89,12 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
 
     /// Adds new facts about topics' partitions to their history. An existing fact stays if it is later. Skips deleted
     /// topics, and changes no topic's version.
-    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError>;
+    ///
+    /// By default nothing is stored, so a partition whose files are missing cannot be told from a new one.
+    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {
+        _ = learned;
+        Ok(())
+    }
 
     /// Deletes a topic and its links. Its children become independent topics.
     ///
@@ -107,17 +112,30 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     /// already has a group of this name, returns that one.
     ///
     /// # Errors
-    /// `NotFound` if the topic does not exist or is another incarnation. `TooManyGroups`.
-    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError>;
+    /// `NotFound` if the topic does not exist or is another incarnation. `TooManyGroups`. By default a store has no
+    /// groups, and this returns `Failed`. Implement all four methods for groups, or none.
+    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
+        _ = (topic, group);
+        let source = io::Error::new(io::ErrorKind::Unsupported, "it keeps no consumer groups");
+        Err(MetaError::Failed { source: Arc::new(source) })
+    }
 
     /// Returns the consumer groups of all topics.
-    async fn groups(&self) -> Result<Vec<Group>, MetaError>;
+    async fn groups(&self) -> Result<Vec<Group>, MetaError> {
+        Ok(Vec::new())
+    }
 
     /// Stores when these groups were last used.
-    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError>;
+    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
+        _ = used;
+        Ok(())
+    }
 
     /// Deletes a consumer group, but never a later one of the same name. Does nothing if it no longer exists.
-    async fn delete_group(&self, group: Group) -> Result<(), MetaError>;
+    async fn delete_group(&self, group: Group) -> Result<(), MetaError> {
+        _ = group;
+        Ok(())
+    }
 
     /// Returns true if a topic with this incarnation existed and was deleted. Its data may then be removed. Returns
     /// false if it never existed.

@@ -16,6 +16,6 @@ use self::schema::{MAX_PATTERN_BYTES, MAX_PATTERNS, compile, quoted};
 pub use self::{
     cache::Checkers,
     compat::Incompatible,
-    payload::Checker,
+    payload::{Checker, Refusal},
     schema::{MAX_DEPTH, MAX_SCHEMA_BYTES, Schema, SchemaError},
 };

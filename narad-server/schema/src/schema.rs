@@ -70,7 +70,7 @@ impl Schema {
         self.value == other.value
     }
 
-    /// Checks that this schema accepts every document that `current` accepts. `docs/http-api.md` states the rule.
+    /// Checks that this schema accepts every document that `current` accepts. `docs/api/topics.md` states the rule.
     ///
     /// # Errors
     /// The first place where this schema is, or might be, stricter.

@@ -7,6 +7,7 @@ mod access;
 pub mod audit;
 mod authenticator;
 mod caller;
+mod compat;
 mod grants;
 mod hasher;
 mod password_file;

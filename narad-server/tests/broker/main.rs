@@ -14,6 +14,7 @@ mod builder;
 mod codec_plugins;
 mod durations;
 mod first_password;
+mod first_release;
 mod front_ends;
 mod group_metrics;
 #[cfg(feature = "codec-aead")]
