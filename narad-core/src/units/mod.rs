@@ -1,8 +1,10 @@
-//! Durations and sizes in readable form, for settings and for the configurations of plugins.
+//! Durations, sizes, times and text files as people write them, for settings, requests and commands.
 //!
-//! Pure functions that accept any text.
+//! The parsers accept any text.
 
 pub mod count;
 pub mod duration;
 pub mod secret;
 pub mod size;
+pub mod text;
+pub mod time;
