@@ -10,8 +10,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 /// Why a text is not a valid size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SizeError {
-    /// No number, or an unknown unit.
-    #[error("not a size; write bytes, such as 512, or a number with a unit, such as 64KiB or 1.5MiB")]
+    /// No number, an unknown unit, or a point in a number of bytes.
+    #[error(
+        "not a size; write whole bytes without separators, such as 500000, or a number with a unit, such as 64KiB or 1.5MiB"
+    )]
     Malformed,
     /// The number of bytes exceeds the maximum.
     #[error("the size is too large")]
@@ -19,10 +21,11 @@ pub enum SizeError {
 }
 
 /// Parses a size in bytes: a plain number, or one with `B`, `KiB`, `MiB`, `GiB`, `TiB`, or the powers of ten `kB`,
-/// `MB`, `GB`, `TB`. Fractions of a byte are dropped.
+/// `MB`, `GB`, `TB`. With a larger unit, fractions of a byte are dropped.
 ///
 /// # Errors
-/// A size that is too large has its own error.
+/// `500.000` is malformed, because its point may separate thousands. So is `0.5`, which lacks its unit. A size that is
+/// too large has its own error.
 pub fn parse(text: &str) -> Result<u64, SizeError> {
     let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(unit_at).ok_or(SizeError::Malformed)?;
@@ -42,11 +45,19 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
     if whole.is_empty() || decimals.is_empty() || decimals.contains('.') {
         return Err(SizeError::Malformed);
     }
+    let has_fraction = decimals.bytes().any(|digit| digit != b'0');
+    if unit == 1 && (has_fraction || decimals.len() == 3) {
+        return Err(SizeError::Malformed);
+    }
     let whole: u64 = whole.parse().map_err(|_| SizeError::TooLarge)?;
     let (mut part, mut place) = (0, unit);
     for digit in decimals.bytes() {
         part += place * u64::from(digit - b'0') / 10;
         place /= 10;
+    }
+    // 0 often means "no limit", so nothing else may be rounded to it.
+    if has_fraction && (whole, part) == (0, 0) {
+        return Err(SizeError::Malformed);
     }
     whole.checked_mul(unit).and_then(|bytes| bytes.checked_add(part)).ok_or(SizeError::TooLarge)
 }
@@ -162,5 +173,13 @@ mod tests {
         let read = |json: &str| serde_json::from_str::<WithUnits>(json).map(|size| size.0).ok();
         assert_eq!([read("512"), read("\"512\""), read("\"1MiB\"")], [Some(512), Some(512), Some(1 << 20)]);
         assert_eq!([read("-1"), read("1.5"), read("\"much\""), read("null")], [None; 4]);
+    }
+
+    #[test]
+    fn a_point_never_makes_a_size_smaller_than_it_looks() {
+        for text in ["500.000", "500.000B", "500.000 B", "1.500", "0.5", "1.5", "500,000", "0.0001KiB"] {
+            assert_eq!(parse(text), Err(SizeError::Malformed), "{text}");
+        }
+        assert_eq!(parse("1024.0"), Ok(1024));
     }
 }

@@ -42,6 +42,7 @@ mod schemas;
 mod session;
 pub mod settings;
 mod stats;
+mod stored_sizes;
 mod tasks;
 mod tokens;
 mod topic_plugins;

@@ -24,6 +24,7 @@ use crate::{
     BrokerError,
     plugins::{AGE, retention_of},
     settings::Storage,
+    stored_sizes,
 };
 
 /// The largest plugin configuration that a topic can have, in bytes as JSON.
@@ -119,8 +120,9 @@ impl Plugins {
         context: &PluginContext<'_>,
     ) -> Result<(Arc<dyn Codec>, CodecSet), RegistryError> {
         // The codec for new frames comes first: if its plugin is missing, nothing else is built.
-        let codec = self.registry.build_codec(self.codec_of(topic), context)?;
-        let formers = topic.former_codecs.iter().map(|spec| self.registry.build_codec(spec, context));
+        let build = |spec| stored_sizes::build(spec, |spec| self.registry.build_codec(spec, context));
+        let codec = build(self.codec_of(topic))?;
+        let formers = topic.former_codecs.iter().map(build);
         let formers = formers.collect::<Result<Vec<_>, _>>()?;
         let mut readable = self.registry.readable_codecs(context)?;
         for codec in formers.into_iter().chain([Arc::clone(&codec)]) {
@@ -160,7 +162,7 @@ impl Plugins {
         context: &PluginContext<'_>,
     ) -> Result<Arc<dyn RetentionPolicy>, RegistryError> {
         match &topic.settings.retention {
-            Some(own) => self.registry.build_retention(own, context),
+            Some(own) => stored_sizes::build(own, |own| self.registry.build_retention(own, context)),
             None => retention_of(&self.registry, &self.settings, topic.settings.retention_ms, context),
         }
     }
