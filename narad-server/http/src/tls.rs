@@ -180,7 +180,8 @@ impl Tls {
 
 impl Files {
     fn read(&self) -> Result<Contents, TlsError> {
-        let read = |setting, path: &Path| std::fs::read(path).map_err(|error| refuse(setting, path, error));
+        let read =
+            |setting, path: &Path| narad_tls::read_pem(path).map_err(|error| refuse(setting, path, error));
         Ok(Contents {
             cert: read("http.tls_cert_file", &self.cert)?,
             key: read("http.tls_key_file", &self.key)?.into(),

@@ -2,9 +2,12 @@
 
 use std::path::Path;
 
-use figment::value::Dict;
+use figment::value::{Dict, Value};
+use narad_core::units::text;
 
-use super::{ConfigError, Source, keys, source::Layer, unique::Unique};
+use super::{ConfigError, Source, keys, source::Layer, typed::NULL, unique::Unique};
+
+const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Reads the settings in the file. Unknown keys go into `errors`.
 ///
@@ -27,7 +30,10 @@ pub(super) fn layer(path: &Path, errors: &mut Vec<ConfigError>) -> Result<Layer,
             continue;
         }
         let Some(settings) = body.as_dict() else {
-            let reason = format!("is a section, and holds settings of its own: {section}.NAME");
+            let reason = match body {
+                Value::Empty(..) => NULL.to_owned(),
+                _ => format!("is a section, and holds settings of its own: {section}.NAME"),
+            };
             errors.push(ConfigError::Invalid { key: section, reason, from: Source::File(path.to_owned()) });
             continue;
         };
@@ -44,13 +50,17 @@ pub(super) fn layer(path: &Path, errors: &mut Vec<ConfigError>) -> Result<Layer,
 }
 
 fn parse(path: &Path) -> Result<Dict, ConfigError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+    let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
+    let bytes = text::read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
+    let text = text::as_str(&bytes).map_err(unreadable)?;
     let malformed = |reason: String| ConfigError::Malformed { path: path.to_owned(), reason };
     match path.extension().and_then(|extension| extension.to_str()) {
-        Some("toml") => toml::from_str(&text).map_err(|error| malformed(error.to_string())),
+        Some("toml") => toml::from_str(text).map_err(|error: toml::de::Error| {
+            let is_null = error.span().and_then(|span| text.get(span)) == Some("null");
+            malformed(if is_null { format!("{error}{NULL}") } else { error.to_string() })
+        }),
         Some("json") => {
-            let settings = serde_json::from_str::<Unique>(&text).and_then(|_| serde_json::from_str(&text));
+            let settings = serde_json::from_str::<Unique>(text).and_then(|_| serde_json::from_str(text));
             settings.map_err(|error| malformed(error.to_string()))
         }
         _ => Err(ConfigError::Extension(path.to_owned())),

@@ -13,6 +13,9 @@ use narad_core::units::{duration, size};
 
 use super::{Config, ConfigError, Source, source::Layer};
 
+/// Why a setting cannot be null.
+pub(super) const NULL: &str = "null is not a value here; leave the key out to get its default";
+
 /// Applies the settings in `told` to the defaults. Also returns the keys of invalid values, which keep their defaults.
 /// The errors go into `errors`.
 pub(super) fn tree(told: &Layer, errors: &mut Vec<ConfigError>) -> (Config, BTreeSet<String>) {
@@ -62,8 +65,9 @@ fn plain(found: &Actual) -> String {
         Actual::Bool(value) => value.to_string(),
         Actual::Unsigned(value) => value.to_string(),
         Actual::Signed(value) => value.to_string(),
-        Actual::Float(value) => value.to_string(),
+        Actual::Float(value) => format!("{value:?}"),
         Actual::Str(value) => format!("\"{value}\""),
+        Actual::Unit => "null".to_owned(),
         Actual::Map => "a table".to_owned(),
         Actual::Seq => "a list".to_owned(),
         other => other.to_string(),
@@ -81,7 +85,7 @@ fn plainly_expected(expected: &str) -> &str {
 }
 
 fn misfit(key: &str, value: &Value, from: &Source, error: &figment::Error) -> ConfigError {
-    let mut reason = reason(&error.kind);
+    let mut reason = if matches!(value, Value::Empty(..)) { NULL.to_owned() } else { reason(&error.kind) };
     let (unit, number) = match value.as_str() {
         Some(text) if key.ends_with("_ms") => {
             ("milliseconds", duration::parse(text).ok().map(|duration| duration.as_millis()))

@@ -1,10 +1,10 @@
 //! Builds the TLS configuration of a client.
 
-use std::{fmt::Display, fs, path::Path, sync::Arc};
+use std::{fmt::Display, path::Path, sync::Arc};
 
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
-use crate::{authorities, certificates, private_key};
+use crate::{authorities, certificates, private_key, read_pem};
 
 /// The certificate authorities that a client trusts.
 #[derive(Debug, Clone, Copy)]
@@ -22,6 +22,14 @@ pub enum Trust<'a> {
 /// # Errors
 /// Names the file, and what is wrong with it.
 pub fn client(trust: Trust<'_>, identity: Option<&Path>) -> Result<ClientConfig, String> {
+    client_with_key(trust, identity.map(|path| (path, path)))
+}
+
+/// Like [`client`], but `identity` is two files: the client's certificate, and its key.
+///
+/// # Errors
+/// Names the file, and what is wrong with it.
+pub fn client_with_key(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Result<ClientConfig, String> {
     let roots = match trust {
         Trust::NoAuthority => RootCertStore::empty(),
         Trust::System => {
@@ -35,15 +43,17 @@ pub fn client(trust: Trust<'_>, identity: Option<&Path>) -> Result<ClientConfig,
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_root_certificates(roots);
-    let Some(path) = identity else { return Ok(builder.with_no_client_auth()) };
+    let Some((path, key_path)) = identity else { return Ok(builder.with_no_client_auth()) };
     let pem = read(path)?;
-    let own = certificates(&pem).and_then(|chain| Ok((chain, private_key(&pem)?)));
-    let (chain, key) = own.map_err(|error| of(path, error))?;
+    let chain = certificates(&pem).map_err(|error| of(path, error))?;
+    // The file may be a pipe, which can be read only once.
+    let pem = if key_path == path { pem } else { read(key_path)? };
+    let key = private_key(&pem).map_err(|error| of(key_path, error))?;
     builder.with_client_auth_cert(chain, key).map_err(|error| of(path, error))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    fs::read(path).map_err(|error| of(path, error))
+    read_pem(path).map_err(|error| of(path, error))
 }
 
 fn of(path: &Path, error: impl Display) -> String {

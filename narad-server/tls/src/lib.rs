@@ -7,7 +7,7 @@ mod validity;
 
 pub use self::{
     cause::innermost,
-    client_config::{Trust, client},
-    pem::{authorities, certificates, private_key},
+    client_config::{Trust, client, client_with_key},
+    pem::{authorities, certificates, private_key, read_pem},
     validity::Validity,
 };

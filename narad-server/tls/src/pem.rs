@@ -1,12 +1,27 @@
 //! Reads certificates and keys from PEM text.
 
+use std::{io, path::Path};
+
+use narad_core::units::text;
 use rustls::{
     RootCertStore,
+    crypto::ring::sign::any_supported_type,
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject},
     },
 };
+
+/// The largest PEM file. The authorities of an operating system take a twentieth of it.
+const MAX_FILE_BYTES: usize = 4 << 20;
+
+/// Reads a PEM file, also one with a byte order mark or in UTF-16.
+///
+/// # Errors
+/// The file cannot be read, or has more than 4 MiB.
+pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
+    text::read_file(path, MAX_FILE_BYTES).map(|mut pem| std::mem::take(&mut *pem))
+}
 
 /// Returns the certificates in `pem`, at least one.
 ///
@@ -25,10 +40,24 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> 
 /// # Errors
 /// Says what is wrong.
 pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
+    let has = |mark: &[u8]| pem.windows(mark.len()).any(|part| part == mark);
+    let key = PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
+        // PKCS #8 has a label of its own for an encrypted key. The older forms have a header.
+        _ if has(b"BEGIN ENCRYPTED PRIVATE KEY") || has(b"Proc-Type: 4,ENCRYPTED") => {
+            "the key is encrypted with a passphrase; `openssl pkey -in FILE -out NEW` writes it without one"
+                .to_owned()
+        }
         pem::Error::NoItemsFound => "has no private key in PEM form".to_owned(),
         error => error.to_string(),
-    })
+    })?;
+    match any_supported_type(&key) {
+        Ok(_) => Ok(key),
+        Err(_) => Err(
+            "the key is damaged, or of a kind that is not supported, such as P-521; use ECDSA with P-256 or \
+            P-384, Ed25519, or RSA with 2048 to 4096 bits"
+                .to_owned(),
+        ),
+    }
 }
 
 /// Returns the certificates in `pem` as trusted roots.

@@ -81,7 +81,8 @@ impl KeyRing {
     pub(crate) fn from_text(text: &str) -> Result<Self, KeyProblem> {
         let (mut keys, mut active) = (BTreeMap::new(), None);
         for (index, line) in text.lines().enumerate() {
-            let line = line.trim();
+            // `$(cat FILE)` puts the byte order mark of a file into a variable.
+            let line = line.trim_start_matches('\u{feff}').trim();
             if line.starts_with('#') {
                 continue;
             }

@@ -1,11 +1,11 @@
 //! Reads keys from a file or an environment variable. No error contains what was read.
 
 use std::{
-    env, fs,
-    io::{self, Read},
+    env, fs, io,
     path::{Path, PathBuf},
 };
 
+use narad_core::units::text;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::Value;
@@ -119,7 +119,7 @@ pub enum KeyProblem {
     #[error("it is not set")]
     NotSet,
     /// The content is not UTF-8.
-    #[error("it is not text")]
+    #[error("it is not text in UTF-8 or UTF-16")]
     NotText,
     /// The path is not a regular file.
     #[error("it is not a regular file")]
@@ -204,13 +204,11 @@ impl KeyRing {
         }
         let opened = fs::File::open(path).map_err(unreadable)?;
         check_mode(path, &opened.metadata().map_err(unreadable)?)?;
-        // Reserve the full size. A buffer that grows would leave copies of keys in memory.
-        let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_FILE_BYTES.saturating_add(2)));
-        let limit = u64::try_from(MAX_FILE_BYTES).unwrap_or(u64::MAX).saturating_add(1);
-        opened.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
-        if bytes.len() > MAX_FILE_BYTES {
-            return Err(file(KeyProblem::TooLarge));
-        }
+        let bytes = text::read(opened, MAX_FILE_BYTES).map_err(|error| match error.kind() {
+            io::ErrorKind::FileTooLarge => file(KeyProblem::TooLarge),
+            io::ErrorKind::InvalidData => file(KeyProblem::NotText),
+            _ => unreadable(error),
+        })?;
         let text = str::from_utf8(&bytes).map_err(|_| file(KeyProblem::NotText))?;
         Self::from_text(text).map_err(file)
     }

@@ -122,3 +122,14 @@ fn a_key_for_new_frames_must_be_there() {
     let error = KeyRing::parse(ONE).unwrap().with_active(7).unwrap_err();
     assert_eq!(error.to_string(), "key 7 is to encrypt new frames and is not there; there are [1]");
 }
+
+#[test]
+fn a_key_file_is_read_however_it_was_saved() {
+    let text = format!("\u{feff}{ONE}\r\n\r\n{TWO}\r\n");
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for saved in [text.as_bytes(), &utf16] {
+        let (_dir, path) = file(saved, 0o600);
+        assert_eq!(KeyRing::from_file(&path).unwrap().ids().collect::<Vec<_>>(), [1, 2]);
+    }
+    assert_eq!(KeyRing::parse(&text).unwrap().active(), 2);
+}
