@@ -35,6 +35,11 @@ pub(super) fn depth(json: &[u8]) -> usize {
 /// # Errors
 /// It nests deeper than `limit`, or is not JSON.
 pub(super) fn parse(json: &[u8], limit: usize) -> Result<(Value, usize), String> {
+    if let [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] = json {
+        return Err(
+            "it is not JSON: it begins with a byte order mark (BOM); send UTF-8 without one".to_owned()
+        );
+    }
     let depth = depth(json);
     if depth > limit {
         return Err(format!("it nests {depth} levels deep; at most {limit} are taken"));
@@ -73,5 +78,6 @@ mod tests {
             assert!(parse(text.as_bytes(), 256).unwrap_err().contains("not JSON"), "{text}");
         }
         assert!(parse(b"\"\xff\"", 256).is_err());
+        assert!(parse("\u{feff}1".as_bytes(), 256).unwrap_err().contains("byte order mark"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use jsonschema::{Draft, PatternOptions, Validator};
+use jsonschema::{Draft, PatternOptions, Validator, error::ValidationErrorKind};
 use serde_json::Value;
 
 use crate::{Incompatible, compat, cost::Cost, nesting::parse};
@@ -104,8 +104,17 @@ pub(crate) fn compile(value: &Value, draft: Draft) -> Result<Validator, SchemaEr
     let built =
         jsonschema::options().offline().with_draft(draft).with_pattern_options(expressions).build(value);
     built.map_err(|error| {
-        let (place, reason) = (error.instance_path().to_string(), error.to_string());
-        SchemaError(if place.is_empty() { quoted(&reason) } else { format!("{place}: {}", quoted(&reason)) })
+        let (place, reason) = (error.instance_path().to_string(), quoted(&error.to_string()));
+        // The library says the same of a pattern that is malformed, too large or could backtrack.
+        let reason = match error.kind() {
+            ValidationErrorKind::Format { format } if format == "regex" => format!(
+                "{reason} that is taken here: it must be well formed, have no look-around or backreference, and \
+                 compile to at most {MAX_PATTERN_BYTES} bytes. A counted repetition such as [^@]{{1,255}} exceeds \
+                 this limit; use + and maxLength"
+            ),
+            _ => reason,
+        };
+        SchemaError(if place.is_empty() { reason } else { format!("{place}: {reason}") })
     })
 }
 
@@ -160,6 +169,8 @@ mod tests {
             (r#"{"$schema":"http://example.org/meta"}"#, "http://example.org/meta"),
             (r#"{"pattern":"(?=a)"}"#, "/pattern"),
             (r#"{"pattern":"(a{1000}){1000}"}"#, "/pattern"),
+            (r#"{"pattern":"^[^@]{1,64}@[^@]{1,255}$"}"#, "262144 bytes"),
+            (r#"{"patternProperties":{"^[^@]{1,64}@[^@]{1,255}$":true}}"#, "262144 bytes"),
             (&deep, "256"),
             (&long, "65536"),
             (&patterns, "64"),
