@@ -79,6 +79,10 @@ impl Broker {
         if matches!(start, GroupStart::At(..0)) {
             return Err(BrokerError::invalid("start", "a time in Unix milliseconds is not negative"));
         }
+        // A group that an earlier release created with such a time stays usable.
+        if let (GroupStart::At(unix_ms), None) = (start, self.0.groups.find(entry.topic.id, name)) {
+            crate::produce::check_time("start", unix_ms)?;
+        }
         let (broker, entry, name): (_, _, Arc<str>) = (self.clone(), Arc::clone(entry), name.into());
         self.change(async move {
             // Until the group is registered, retention must not delete the messages that it will receive.

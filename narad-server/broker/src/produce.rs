@@ -1,13 +1,16 @@
 //! Produces messages: picks a partition by number, by key or round-robin, and writes to the produce log.
 
-use std::{cell::LazyCell, ops::Range, pin::pin, sync::Arc, time::Duration};
+use std::{cell::LazyCell, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
     clock::Clock,
     format::{FULL_RECORD_VERSION, Headers},
     identity::PartitionId,
-    units::duration::{millis, shown},
+    units::{
+        duration::{millis, shown},
+        time,
+    },
 };
 use narad_meta::{MAX_DELAY_MS, TopicChange, TopicSettings};
 use narad_produce_log::{
@@ -28,9 +31,6 @@ pub const MAX_BATCH_MESSAGES: usize = 1000;
 
 /// The record version that supports headers and the other newer fields.
 const NEWEST_VERSION: u32 = FULL_RECORD_VERSION as u32;
-
-/// The range of Unix times in seconds from 2001 on. Read as milliseconds, they fall in the first months of 1970.
-const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// A message to produce.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -294,15 +294,9 @@ impl TopicEntry {
 /// Returns when a message is to be delivered, in Unix milliseconds. `None` for a time that has passed.
 fn deliver_at(entry: &TopicEntry, time: DeliverTime, now_ms: i64) -> Result<Option<i64>, BrokerError> {
     let at = match time {
-        DeliverTime::At(at) => at,
+        DeliverTime::At(at) => check_time("deliver_at", at)?,
         DeliverTime::After(pause) => now_ms.saturating_add(millis(pause)),
     };
-    if matches!(time, DeliverTime::At(at) if SECONDS.contains(&at)) {
-        return Err(BrokerError::invalid(
-            "deliver_at",
-            format!("{at} looks like seconds; write milliseconds"),
-        ));
-    }
     let Ok(ahead @ 1..) = u64::try_from(at.saturating_sub(now_ms)) else { return Ok(None) };
     if ahead > MAX_DELAY_MS {
         return Err(BrokerError::invalid("deliver_at", "at most a year ahead"));
@@ -314,6 +308,11 @@ fn deliver_at(entry: &TopicEntry, time: DeliverTime, now_ms: i64) -> Result<Opti
         return Err(BrokerError::invalid("deliver_at", reason));
     }
     Ok(Some(at))
+}
+
+/// Refuses a time in seconds, which would be read as one in 1970. `name` is the argument that holds it.
+pub(crate) fn check_time(name: &'static str, unix_ms: i64) -> Result<i64, BrokerError> {
+    time::check(unix_ms).map_err(|error| BrokerError::invalid(name, error.to_string()))
 }
 
 pub(super) fn check_partition(partition: PartitionId, partitions: u32) -> Result<PartitionId, BrokerError> {
