@@ -4,15 +4,14 @@
 //! whatever size the body declares. A body that is malformed, truncated or has trailing data is rejected. Several gzip
 //! members or zstd frames form one body.
 
-use std::{io::Read, sync::Arc};
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
-use flate2::bufread::MultiGzDecoder;
 use narad_broker::Identity;
 use tokio::sync::Semaphore;
-use zstd::zstd_safe::{self, DCtx, zstd_sys::ZSTD_ErrorCode};
 
+use super::decompress;
 use crate::{
     ApiError,
     gate::memory::{BodyMemory, Held},
@@ -58,8 +57,8 @@ impl Encoding {
     fn undo(self, body: Bytes, limit: usize) -> Result<Bytes, ApiError> {
         match self {
             Self::Plain => Ok(body),
-            Self::Zstd => zstd(&body, limit).map(Bytes::from),
-            Self::Gzip => gzip(&body, limit).map(Bytes::from),
+            Self::Zstd => decompress::zstd(&body, limit).map(Bytes::from),
+            Self::Gzip => decompress::gzip(&body, limit).map(Bytes::from),
         }
     }
 }
@@ -115,37 +114,6 @@ impl Decoders {
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| stopped())?
     }
-}
-
-/// Decodes the body in one step, so that zstd needs memory only for the result. In a stream, a frame may claim a window
-/// of gigabytes.
-fn zstd(body: &[u8], limit: usize) -> Result<Vec<u8>, ApiError> {
-    let mut out = Vec::with_capacity(limit);
-    match DCtx::create().decompress(&mut out, body) {
-        Ok(_) => Ok(out),
-        Err(code) if code == zstd_code(ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall) => Err(too_large(limit)),
-        Err(code) => Err(malformed("zstd", zstd_safe::get_error_name(code))),
-    }
-}
-
-/// zstd returns its errors as negative sizes.
-fn zstd_code(error: ZSTD_ErrorCode) -> usize {
-    0usize.wrapping_sub(error as usize)
-}
-
-fn gzip(body: &[u8], limit: usize) -> Result<Vec<u8>, ApiError> {
-    let mut out = Vec::new();
-    let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    MultiGzDecoder::new(body).take(most).read_to_end(&mut out).map_err(|error| malformed("gzip", error))?;
-    if out.len() > limit { Err(too_large(limit)) } else { Ok(out) }
-}
-
-fn malformed(encoding: &str, why: impl std::fmt::Display) -> ApiError {
-    ApiError::bad_request(format!("body: not {encoding}, cut off, or followed by something else: {why}"))
-}
-
-fn too_large(limit: usize) -> ApiError {
-    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the decoded body has more than {limit} bytes"))
 }
 
 #[cfg(test)]
@@ -226,5 +194,46 @@ mod tests {
         for refused in [&["br"][..], &["gzip, zstd"], &["gzip", "zstd"], &["deflate"]] {
             assert_eq!(named(refused), Err(415), "{refused:?}");
         }
+    }
+
+    #[test]
+    fn many_blocks_are_refused_although_they_yield_little() {
+        let gzip_flushed = |times: usize| {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            (0..times).for_each(|_| encoder.write_all(b"x").and_then(|()| encoder.flush()).unwrap());
+            encoder.finish().unwrap()
+        };
+        let zstd_flushed = |times: usize| {
+            let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+            encoder.include_checksum(true).unwrap();
+            (0..times).for_each(|_| encoder.write_all(b"x").and_then(|()| encoder.flush()).unwrap());
+            encoder.finish().unwrap()
+        };
+        let sized = zstd::bulk::compress(&[b'x'; 300_000], 1).unwrap();
+        let skippable = b"\x50\x2A\x4D\x18\x01\0\0\0x".to_vec();
+
+        for (encoding, body) in [
+            (Encoding::Gzip, gzipped(b"").repeat(20_000)),
+            (Encoding::Gzip, gzip_flushed(20_000)),
+            (Encoding::Zstd, zstded(b"").repeat(20_000)),
+            (Encoding::Zstd, [zstd_flushed(3), sized, skippable, zstd_flushed(20_000)].concat()),
+        ] {
+            let error = encoding.undo(body.into(), 1 << 20).unwrap_err();
+            assert!(error.message.contains("more than 16384 blocks"), "{encoding:?}: {}", error.message);
+        }
+        for (encoding, body) in [
+            (Encoding::Gzip, gzipped(b"x").repeat(2000)),
+            (Encoding::Gzip, gzip_flushed(2000)),
+            (Encoding::Zstd, zstd_flushed(2000)),
+        ] {
+            assert_eq!(status(encoding, body, 1 << 20), Ok(vec![b'x'; 2000]), "{encoding:?}");
+        }
+    }
+
+    #[test]
+    fn a_gzip_body_larger_than_the_first_buffer_comes_back() {
+        let text = (0..100_000_u32).map(|n| n.wrapping_mul(2_654_435_761).to_string()).collect::<String>();
+        let body = gzipped(text.as_bytes()).repeat(2);
+        assert!(status(Encoding::Gzip, body, 2 * text.len()) == Ok(text.repeat(2).into_bytes()));
     }
 }

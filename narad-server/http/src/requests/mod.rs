@@ -1,5 +1,6 @@
 //! Reads requests: parameters, bodies and the address of the client.
 
+mod decompress;
 pub(crate) mod encoding;
 pub(crate) mod headers;
 pub(crate) mod idempotency;
