@@ -110,26 +110,26 @@ async fn parameters_that_are_repeated_or_malformed_are_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_parameter_is_refused_and_the_nearest_known_one_is_named() {
+async fn an_unknown_parameter_is_ignored_unless_it_is_a_misspelling() {
     let narad = Narad::start().await;
     narad.create("t").await;
-    for (target, nearest) in [
+    for (target, meant) in [
         ("produce?kye=a", "key"),
-        ("produce?deliver_after_ms=5", "deliver_after"),
-        ("produce?Key=a", "key"),
+        ("produce?KEY=a", "key"),
+        ("produce?id=7&ke=a", "key"),
         ("produce?%6bey%20=a", "key"),
-        ("ack?receipt_handle=0:0:0&retry=1s", "retry_after"),
-        ("produce/batch?key=a", "JSON body"),
-        ("redrive?max=2", "JSON body"),
-        ("accept-loss?x", "has none"),
+        ("produce?deliver-after=5s", "deliver_after"),
+        ("produce?deliverAfter=5s", "deliver_after"),
     ] {
         let error = narad.post(&format!("/v1/topics/t/{target}"), "x").await.error(400);
-        assert!(error.contains("unknown parameter") && error.contains(nearest), "{target}: {error}");
+        assert!(error.ends_with(&format!("unknown parameter; did you mean {meant}?")), "{target}: {error}");
     }
-    for target in ["/v1/topics/t/consume?consumer_group=a", "/v1/topics?page=2", "/v1/cluster/members?x=1"] {
-        assert!(narad.get(target).await.error(400).contains("unknown parameter"), "{target}");
+    assert_eq!(narad.send(Method::HEAD, "/v1/topics?limt=2", "").await.status, 400);
+    narad.post("/v1/topics/t/produce?key=k&request_id=7&request_id=8&%zz=%zz&_key=a", "x").await.is(202);
+    narad.post("/v1/topics/t/produce/batch?client=a", r#"{"messages":[{"payload":1}]}"#).await.is(202);
+    for target in ["/v1/topics/t/consume?wait=10s&consumer=a", "/v1/topics?t=2", "/v1/cluster/members?x=1"] {
+        narad.get(target).await.is(200);
     }
-    assert_eq!(narad.send(Method::HEAD, "/v1/topics?page=2", "").await.status, 400);
     narad.post("/v1/topics/t/produce?_colour=red&_colour=blue&_%zz&_", "x").await.is(202);
     for target in ["/healthz?x=1", "/readyz?x=1", "/metrics?x=1"] {
         narad.get(target).await.is(200);

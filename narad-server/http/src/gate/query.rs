@@ -1,12 +1,8 @@
-//! Rejects unknown query parameters. A typo would otherwise go unnoticed: a misspelt `key` breaks message order.
+//! Rejects misspelt query parameters, because a lost `key` breaks message order. Other unknown parameters are ignored.
 
 use axum::http::Method;
 
-use crate::{
-    ApiError,
-    openapi::{self, Operation},
-    requests::params::Query,
-};
+use crate::{ApiError, openapi, requests::params::Query};
 
 /// Only routes with this prefix are checked. Probes and scrapers add their own parameters to the others.
 const API: &str = "/v1/";
@@ -16,27 +12,18 @@ pub(crate) fn check(route: Option<&str>, method: &Method, query: &Query) -> Resu
     let mut names = query.names().filter(|name| !name.starts_with(b"_")).peekable();
     let path = route.filter(|path| names.peek().is_some() && path.starts_with(API));
     let Some(operation) = path.and_then(|path| openapi::operation(path, method)) else { return Ok(()) };
-    let is_known = |name: &[u8]| operation.query.iter().any(|known| known.name.as_bytes() == name);
-    match names.find(|name| !is_known(name)) {
-        Some(name) => Err(ApiError::bad_request(explain(&String::from_utf8_lossy(name), operation))),
-        None => Ok(()),
+    let known = || operation.query.iter().map(|parameter| parameter.name);
+    for name in names.filter(|name| !known().any(|known| known.as_bytes() == *name)) {
+        let name = String::from_utf8_lossy(name);
+        if let Some(meant) = known().find(|known| is_misspelling(&name, known)) {
+            return Err(ApiError::bad_request(format!("{name}: unknown parameter; did you mean {meant}?")));
+        }
     }
+    Ok(())
 }
 
-fn explain(name: &str, operation: &Operation) -> String {
-    let likeness = |known: &str| strsim::jaro_winkler(name, known);
-    let known = operation.query.iter().map(|parameter| parameter.name);
-    match known.clone().max_by(|a, b| likeness(a).total_cmp(&likeness(b))) {
-        Some(nearest) => {
-            let known: Vec<_> = known.collect();
-            format!(
-                "{name}: unknown parameter; did you mean {nearest}? This request takes {}",
-                known.join(", ")
-            )
-        }
-        None if operation.has_json_body() => {
-            format!("{name}: unknown parameter; this request has its options in a JSON body")
-        }
-        None => format!("{name}: unknown parameter; this request has none"),
-    }
+/// Returns true if `name` differs from `known` only in case and in one letter: added, missing, replaced or swapped.
+fn is_misspelling(name: &str, known: &str) -> bool {
+    // The lengths are compared first, because a name can be as long as the head of a request.
+    name.len().abs_diff(known.len()) <= 4 && strsim::osa_distance(&name.to_ascii_lowercase(), known) <= 1
 }

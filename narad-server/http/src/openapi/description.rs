@@ -99,11 +99,6 @@ fn of(routes: impl Iterator<Item = &'static Route>) -> Value {
 }
 
 impl Operation {
-    /// Returns true if the request can have a JSON object as its body.
-    pub(crate) fn has_json_body(&self) -> bool {
-        matches!(self.body, Body::Json(_) | Body::OptionalJson(_))
-    }
-
     fn describe(
         &self,
         requests: &mut SchemaGenerator,
