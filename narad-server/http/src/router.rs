@@ -10,7 +10,7 @@ use axum::{
     Extension, Router,
     body::Body,
     extract::{MatchedPath, Request, State},
-    http::{Method, request::Parts},
+    http::{HeaderValue, Method, header::CACHE_CONTROL, request::Parts},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
@@ -71,13 +71,22 @@ impl Routes {
     where
         B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static,
     {
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        let is_live = is_read && request.uri().path().starts_with("/v1/");
+        // A cache that repeated an answer would hand out a leased message again, or hide new ones.
+        let uncached = |mut response: Response| {
+            if is_live {
+                response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+            }
+            response
+        };
         let single =
             self.carry_messages.then(|| Single::find(request.method(), request.uri().path())).flatten();
         let Some((route, topic)) = single else {
             request.extensions_mut().insert(peer);
             request.extensions_mut().insert(link);
             let Ok(response) = self.router.clone().call(request.map(Body::new)).await;
-            return response;
+            return uncached(response);
         };
         let path = Some(route.path());
         let answer = |request| async {
@@ -86,7 +95,7 @@ impl Routes {
                 Err(refusal) => refusal,
             }
         };
-        counting::count(&self.app, path, request, answer).await
+        uncached(counting::count(&self.app, path, request, answer).await)
     }
 }
 

@@ -25,7 +25,7 @@ pub struct Http {
     pub read_header_timeout: WithUnits,
     /// A request's body must be complete within this time.
     pub read_timeout: WithUnits,
-    /// A connection without a request is closed after this time.
+    /// A connection without a request is closed after this time. Keep it above the idle timeout of a load balancer.
     pub idle_timeout: WithUnits,
     /// How long a shutdown may take. At least `max_consume_wait`.
     pub shutdown_grace: WithUnits,
@@ -59,7 +59,7 @@ impl Default for Http {
             tls_client_ca_file: None,
             read_header_timeout: WithUnits::seconds(10),
             read_timeout: WithUnits::seconds(30),
-            idle_timeout: WithUnits::seconds(60),
+            idle_timeout: WithUnits::seconds(75),
             shutdown_grace: WithUnits::seconds(10),
             max_consume_wait: WithUnits::seconds(10),
             max_header_bytes: 65_536,

@@ -69,13 +69,14 @@ async fn what_is_not_what_it_says_or_too_large_is_refused_and_the_connection_goe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_message_is_stored_as_it_was_sent_whatever_its_encoding() {
+async fn a_single_message_is_stored_as_it_was_sent_and_names_its_encoding() {
     let narad = Narad::start().await;
     narad.create("t").await;
     let bytes = gzip(b"hello");
     send(&narad, "/v1/topics/t/produce", "gzip", bytes.clone()).await.is(202);
     let message = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
     assert_eq!(message["payload_encoding"], "base64");
+    assert_eq!(message["headers"], json!({"content-encoding": "gzip"}));
     use base64::Engine;
     let payload =
         base64::engine::general_purpose::STANDARD.decode(message["payload"].as_str().unwrap()).unwrap();

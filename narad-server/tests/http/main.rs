@@ -7,6 +7,8 @@ mod clean_env;
 mod documented;
 #[path = "../http_support/mod.rs"]
 mod http_support;
+#[path = "../saved/mod.rs"]
+mod saved;
 #[path = "../secured/mod.rs"]
 mod secured;
 
@@ -24,6 +26,7 @@ mod full_disk;
 mod groups;
 mod headers;
 mod idempotency;
+mod input;
 mod leases;
 mod leaving;
 mod lifecycle;

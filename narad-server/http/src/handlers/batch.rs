@@ -1,6 +1,6 @@
 //! Produces up to a thousand messages, all or none.
 
-use std::{fmt, time::Duration};
+use std::{borrow::Cow, fmt, time::Duration};
 
 use axum::{
     Extension, Json,
@@ -8,7 +8,6 @@ use axum::{
     http::{HeaderMap, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
-use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use narad_broker::{MAX_BATCH_MESSAGES, Message, Session, UpTo};
 use narad_core::identity::PartitionId;
@@ -27,7 +26,7 @@ use crate::{
         encoding::Encoding,
         headers::{self, JsonHeaders},
         idempotency::idempotency_key,
-        params::{NamePath, Ordinal, is_object, json_body, strict},
+        params::{NamePath, Ordinal, from_base64, is_object, json_object, strict, utf8_body},
     },
 };
 
@@ -117,7 +116,11 @@ pub(crate) async fn produce(
 
 /// Reads the messages of a body.
 fn parse(body: &Bytes) -> Result<Vec<Message>, ApiError> {
-    read(body).map_or_else(|| refused(body), Ok)
+    let body = match utf8_body(body)? {
+        Cow::Borrowed(part) => body.slice_ref(part),
+        Cow::Owned(converted) => converted.into(),
+    };
+    read(&body).map_or_else(|| refused(&body), Ok)
 }
 
 /// Reads all messages at once; `None` if something is refused. If payloads make up most of the body, they are views of
@@ -144,7 +147,7 @@ fn read(body: &Bytes) -> Option<Vec<Message>> {
 
 /// Reads the messages one by one, and returns an error for the first that is refused.
 fn refused(body: &Bytes) -> Result<Vec<Message>, ApiError> {
-    let RefusedBody { messages: FirstMessages { first: messages, count } } = json_body(body)?;
+    let RefusedBody { messages: FirstMessages { first: messages, count } } = json_object(body)?;
     if count > MAX_BATCH_MESSAGES {
         return Err(ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}")));
     }
@@ -268,7 +271,7 @@ fn is_base64(name: &str, encoding: Option<&str>) -> Result<bool, String> {
 }
 
 fn decode(name: &str, text: &str) -> Result<Bytes, String> {
-    STANDARD.decode(text).map(Bytes::from).map_err(|error| format!("{name}: {error}"))
+    from_base64(text).map(Bytes::from).map_err(|error| format!("{name}: {error}"))
 }
 
 #[cfg(test)]

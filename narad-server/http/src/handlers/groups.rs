@@ -7,8 +7,10 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{ConsumerGroup, GroupStart, Session};
+use narad_core::units::time::{self, TimeError};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
+use serde_json::Value;
 
 use crate::{
     ApiError,
@@ -19,7 +21,8 @@ use crate::{
 #[derive(Deserialize, Default, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewGroup {
-    /// The first message that the group gets: `latest` if this is absent, or a time in Unix milliseconds.
+    /// The first message that the group gets: `latest` if this is absent, or a time in Unix milliseconds or RFC 3339.
+    #[serde(default, deserialize_with = "start_in_json")]
     start: Option<GroupStart>,
 }
 
@@ -84,16 +87,30 @@ pub(crate) async fn delete(
 
 /// Returns the group named in the query, and its start position in case it must be created.
 pub(crate) fn of_query(query: &Query) -> Result<Option<(&str, GroupStart)>, ApiError> {
-    let start = match query.text("start")? {
-        None | Some("latest") => GroupStart::Latest,
-        Some("earliest") => GroupStart::Earliest,
-        Some(_) => match query.unix_ms("start") {
-            Ok(time) => GroupStart::At(time.unwrap_or_default()),
-            Err(_) => {
-                let message = "start: neither earliest, latest nor a time in Unix milliseconds";
-                return Err(ApiError::bad_request(message));
-            }
-        },
-    };
+    let start = query.text("start")?.map(start_of).transpose();
+    let start = start.map_err(|error| ApiError::bad_request(format!("start: {error}")))?.unwrap_or_default();
     Ok(query.text("group")?.map(|group| (group, start)))
+}
+
+/// Parses a start position.
+fn start_of(text: &str) -> Result<GroupStart, String> {
+    match text {
+        "latest" => Ok(GroupStart::Latest),
+        "earliest" => Ok(GroupStart::Earliest),
+        _ => match time::parse(text) {
+            // The broker refuses seconds, but only if the group is new.
+            Ok(unix_ms) | Err(TimeError::Seconds(unix_ms)) => Ok(GroupStart::At(unix_ms)),
+            Err(error) => Err(format!("neither earliest nor latest, and {error}")),
+        },
+    }
+}
+
+/// Reads a start position in JSON, where a time may be a number or a string.
+fn start_in_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<GroupStart>, D::Error> {
+    let start = match Value::deserialize(deserializer)? {
+        Value::Null => return Ok(None),
+        Value::String(text) => start_of(&text),
+        other => start_of(&other.to_string()),
+    };
+    start.map(Some).map_err(D::Error::custom)
 }

@@ -46,7 +46,7 @@ pub(crate) async fn produce(
         producer = producer.idempotent(key);
     }
     let key = query.bytes("key")?.map(Bytes::copy_from_slice).unwrap_or_default();
-    let (headers, trace) = (headers::of_request(&request)?, headers::trace_of(&request));
+    let (headers, trace) = (headers::of_single(&request)?, headers::trace_of(&request));
     let after = query.duration("deliver_after", Duration::ZERO, Duration::MAX)?;
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;

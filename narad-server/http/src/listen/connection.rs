@@ -21,6 +21,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::timed_io::{Activity, Broken, TimedIo, Times};
 use crate::{Link, Peer, Routes, settings::Http};
 
+/// Room for all headers of a message, beside those of clients and proxies. hyper's default is 100.
+const MAX_HEADER_LINES: usize = 200;
+
 /// Serves `stream` until the client leaves, a time limit passes, or `stop` begins and the current request is answered.
 pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     stream: S,
@@ -51,6 +54,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     let mut builder = http1::Builder::new();
     // `TimedIo` applies the timeouts. hyper has only a header timeout, which would also close idle connections.
     builder.header_read_timeout(None).max_buf_size(http.max_header_bytes as usize).keep_alive(!late);
+    builder.max_headers(MAX_HEADER_LINES);
     // A client may close its side and still wait for the response. `TimedIo` reports this to a waiting consume.
     builder.half_close(true);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(io), service));

@@ -329,7 +329,7 @@ static ROUTES: &[Route] = &[
                 Parameter::new(
                     "start",
                     Kind::Text,
-                    "Where a new group begins: `latest` by default, `earliest`, or a time in Unix milliseconds",
+                    "Where a new group begins: `latest` by default, `earliest`, or a time in Unix milliseconds or RFC 3339",
                 ),
                 Parameter::new(
                     "visibility",

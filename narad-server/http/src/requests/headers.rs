@@ -2,8 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
-use axum::http::{HeaderMap, HeaderName};
-use base64::{Engine, engine::general_purpose::STANDARD};
+use axum::http::{HeaderMap, HeaderName, header::CONTENT_ENCODING};
 use narad_broker::{MAX_HEADERS, check_headers};
 use narad_core::format::Headers;
 use narad_produce_log::spans;
@@ -13,7 +12,7 @@ use serde::{
     de::{DeserializeSeed, Error, MapAccess, SeqAccess, Unexpected, Visitor, value::MapAccessDeserializer},
 };
 
-use crate::ApiError;
+use crate::{ApiError, requests::params::from_base64};
 
 /// `Narad-Header-NAME` becomes the header NAME of the message.
 pub(super) const PREFIX: &str = "narad-header-";
@@ -35,6 +34,25 @@ pub(crate) fn of_request(request: &HeaderMap) -> Result<Headers, ApiError> {
     };
     Headers::new(request.iter().filter_map(named))
         .map_err(|_| ApiError::bad_request("Narad-Header-: the name of the header is missing".to_owned()))
+}
+
+/// Returns the headers of a single message. Its body is stored as it was sent, so the request's `Content-Encoding`
+/// becomes the header `content-encoding`, which tells consumers how to read it.
+///
+/// # Errors
+/// A name is empty.
+pub(crate) fn of_single(request: &HeaderMap) -> Result<Headers, ApiError> {
+    let own = of_request(request)?;
+    let is_coding = |value: &&[u8]| !value.is_empty() && !value.eq_ignore_ascii_case(b"identity");
+    let codings = request.get_all(CONTENT_ENCODING).iter().map(|value| value.as_bytes()).filter(is_coding);
+    let codings: Vec<_> = codings.map(|value| ("content-encoding", Some(value))).collect();
+    if codings.is_empty() || request.contains_key("narad-header-content-encoding") {
+        return Ok(own);
+    }
+    let marked: Vec<_> = own.iter().chain(codings).collect();
+    // The mark is left out if it would bring the message above a limit.
+    let marked = check_headers(marked.iter().copied()).ok().and_then(|()| Headers::new(marked).ok());
+    Ok(marked.unwrap_or(own))
 }
 
 /// Returns the trace context of a request as message headers; none if it is malformed.
@@ -96,11 +114,11 @@ impl JsonHeaders {
 }
 
 impl Value {
-    fn bytes(&self) -> Result<Option<Cow<'_, [u8]>>, base64::DecodeError> {
+    fn bytes(&self) -> Result<Option<Cow<'_, [u8]>>, String> {
         match self {
             Self::Null => Ok(None),
             Self::Text(text) => Ok(Some(Cow::Borrowed(text.as_bytes()))),
-            Self::Base64(text) => STANDARD.decode(text).map(|bytes| Some(Cow::Owned(bytes))),
+            Self::Base64(text) => from_base64(text).map(|bytes| Some(Cow::Owned(bytes))),
         }
     }
 }

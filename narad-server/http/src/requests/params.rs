@@ -2,19 +2,26 @@
 //!
 //! A parameter must be well formed and may be given only once.
 
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 
 use axum::{
     extract::{FromRequestParts, Path},
     http::request::Parts,
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use narad_core::{
     identity::PartitionId,
-    units::duration::{self, shown},
+    units::{
+        duration::{self, shown},
+        text, time,
+    },
 };
 use narad_meta::UpTo;
 use percent_encoding::percent_decode_str;
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, Error},
+};
 
 use crate::ApiError;
 
@@ -152,8 +159,8 @@ impl Query {
 
     /// Returns the time in the parameter `name`, in Unix milliseconds.
     pub(crate) fn unix_ms(&self, name: &'static str) -> Result<Option<i64>, ApiError> {
-        let number = self.number(name, i64::MAX.unsigned_abs())?;
-        Ok(number.and_then(|number| i64::try_from(number).ok()))
+        let Some(text) = self.text(name)? else { return Ok(None) };
+        time::parse(text).map(Some).map_err(|error| ApiError::bad_request(format!("{name}: {error}")))
     }
 
     /// Returns the partition that the query names.
@@ -172,8 +179,21 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     text.split('%').skip(1).all(is_escape).then(|| percent_decode_str(&text.replace('+', " ")).collect())
 }
 
-/// Parses a JSON body. `T` must refuse unknown fields.
-pub(crate) fn json_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ApiError> {
+/// Parses a JSON body, also one with a byte order mark or in UTF-16. `T` must refuse unknown fields.
+pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    json_object(&utf8_body(body)?)
+}
+
+/// Returns a JSON body as UTF-8 without a byte order mark.
+pub(crate) fn utf8_body(body: &[u8]) -> Result<Cow<'_, [u8]>, ApiError> {
+    text::to_utf8(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))
+}
+
+/// Like [`json_body`], for the result of [`utf8_body`]. `T` may borrow from it.
+pub(crate) fn json_object<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ApiError> {
+    if let [0x1F, 0x8B, ..] | [0x28, 0xB5, 0x2F, 0xFD, ..] = body {
+        return Err(ApiError::bad_request("body: compressed; only a batch with Content-Encoding may be"));
+    }
     if body.is_empty() {
         return Err(ApiError::bad_request("body: empty; a JSON object is expected"));
     }
@@ -184,8 +204,16 @@ pub(crate) fn json_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Api
 }
 
 /// Parses a JSON body that may be missing. `T` must refuse unknown fields.
-pub(crate) fn optional_json_body<'a, T: Deserialize<'a> + Default>(body: &'a [u8]) -> Result<T, ApiError> {
-    if body.is_empty() { Ok(T::default()) } else { json_body(body) }
+pub(crate) fn optional_json_body<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, ApiError> {
+    let body = utf8_body(body)?;
+    if body.trim_ascii().is_empty() { Ok(T::default()) } else { json_object(&body) }
+}
+
+/// Decodes base64. Line breaks are skipped, because the command `base64` wraps its output.
+pub(crate) fn from_base64(text: &str) -> Result<Vec<u8>, String> {
+    let unwrapped = |_| STANDARD.decode(text.split_ascii_whitespace().collect::<String>());
+    let decoded = STANDARD.decode(text).or_else(unwrapped);
+    decoded.map_err(|error| format!("not base64 with padding and the standard alphabet: {error}"))
 }
 
 /// Parses JSON text. `T` must refuse unknown fields. The error says what is wrong, and in which field.
