@@ -11,10 +11,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use narad_core::units::text;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::error::CliError;
+
+const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// A broker and the user to log in as.
 #[derive(Clone, Serialize, Deserialize)]
@@ -63,8 +66,8 @@ impl Contexts {
         if mode & 0o077 != 0 {
             return Err(refuse("others may read it, and it holds passwords: chmod 600 it".to_owned()));
         }
-        let text = io::read_to_string(file).map(Zeroizing::new).map_err(|error| refuse(error.to_string()))?;
-        serde_json::from_str(&text).map_err(|error| {
+        let text = text::read(file, MAX_FILE_BYTES).map_err(|error| refuse(error.to_string()))?;
+        serde_json::from_slice(&text).map_err(|error| {
             // serde's message would quote the input, which may be a password.
             refuse(format!("line {}, column {} is not understood", error.line(), error.column()))
         })

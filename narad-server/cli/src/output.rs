@@ -2,7 +2,7 @@
 //! error.
 //!
 //! All other modules print through this one. A failed write is an error and never a panic, so that `narad sub t | head`
-//! ends quietly.
+//! ends quietly. Text can come from other users, so only `raw_line` lets control characters reach a terminal.
 
 use std::{
     fmt::{Display, Write as _},
@@ -10,6 +10,7 @@ use std::{
     path::Path,
 };
 
+use narad_core::units::text::{escaped, is_control};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::Errno,
@@ -50,15 +51,28 @@ impl Output {
         self.terminal
     }
 
-    /// Writes a line of text.
+    /// Writes a line of text. Control characters are escaped, except newline and tab.
     pub fn line(&mut self, text: impl Display) -> io::Result<()> {
-        writeln!(self.stdout, "{text}")
+        writeln!(self.stdout, "{}", printable(text.to_string().as_bytes()))
     }
 
     /// Writes one JSON object on its own line.
     pub fn object(&mut self, value: &impl Serialize) -> io::Result<()> {
-        serde_json::to_writer(&mut self.stdout, value)?;
-        self.stdout.write_all(b"\n")
+        let mut json = serde_json::to_string(value)?;
+        // Embedded JSON, such as a schema, can have line breaks between its tokens.
+        if json.contains('\n') || json.contains('\r') {
+            json = json.replace(['\n', '\r'], " ");
+        }
+        self.json_text(&json)
+    }
+
+    /// Writes valid JSON. On a terminal, control characters become JSON escapes, which does not change its value.
+    pub(crate) fn json_text(&mut self, json: &str) -> io::Result<()> {
+        if self.terminal {
+            writeln!(self.stdout, "{}", printable_json(json))
+        } else {
+            self.raw_line(json.as_bytes())
+        }
     }
 
     /// Writes `bytes` unchanged, then a newline.
@@ -81,7 +95,7 @@ impl Output {
     pub fn remark(&self, text: impl Display) {
         if self.format == Format::Human {
             // If standard error is closed, the message is lost.
-            let _ = writeln!(io::stderr(), "{text}");
+            let _ = writeln!(io::stderr(), "{}", printable(text.to_string().as_bytes()));
         }
     }
 }
@@ -127,23 +141,26 @@ pub fn program() -> String {
 /// Reports a problem on standard error: `narad: ...`, or `{"error": ...}` as JSON.
 pub fn complain(format: Format, problem: impl Display) {
     let line = match format {
-        Format::Human => format!("{}: {problem}", program()),
-        Format::Json => serde_json::json!({ "error": problem.to_string() }).to_string(),
+        Format::Human => printable(format!("{}: {problem}", program()).as_bytes()),
+        Format::Json => printable_json(&serde_json::json!({ "error": problem.to_string() }).to_string()),
     };
     // If standard error is closed, the message is lost.
     let _ = writeln!(io::stderr(), "{line}");
 }
 
 /// Formats rows as a table under column names. The columns marked in `numeric` are aligned to the right.
+/// Control characters in a cell are escaped, so that each row is one line.
 pub fn table<const N: usize>(names: [&str; N], numeric: [bool; N], rows: &[[String; N]]) -> String {
+    let rows: Vec<[String; N]> =
+        rows.iter().map(|row| row.each_ref().map(|cell| escaped(cell).into_owned())).collect();
     let mut widths = names.map(|name| name.chars().count());
-    for row in rows {
+    for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.chars().count());
         }
     }
     let mut text = String::new();
-    for row in std::iter::once(&names.map(String::from)).chain(rows) {
+    for row in std::iter::once(&names.map(String::from)).chain(&rows) {
         let mut line = String::new();
         for ((cell, width), right) in row.iter().zip(widths).zip(numeric) {
             // Writing to a string cannot fail.
@@ -163,7 +180,23 @@ pub(crate) fn printable(bytes: &[u8]) -> String {
     for character in String::from_utf8_lossy(bytes).chars() {
         match character {
             '\n' | '\t' => text.push(character),
-            control if control.is_control() => text.extend(control.escape_default()),
+            control if is_control(control) => text.extend(control.escape_default()),
+            other => text.push(other),
+        }
+    }
+    text
+}
+
+/// Like [`printable`], but the result is JSON with the same value.
+fn printable_json(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character {
+            // These three can only stand between tokens.
+            '\r' => {}
+            '\n' | '\t' => text.push(character),
+            // Writing to a string cannot fail.
+            control if is_control(control) => _ = write!(text, "\\u{:04x}", u32::from(control)),
             other => text.push(other),
         }
     }
@@ -193,5 +226,10 @@ mod tests {
     fn control_characters_do_not_reach_a_terminal() {
         assert_eq!(printable(b"a\x1b[2Jb\tc\n"), "a\\u{1b}[2Jb\tc\n");
         assert_eq!(printable("größe".as_bytes()), "größe");
+    }
+
+    #[test]
+    fn json_on_a_terminal_keeps_its_value() {
+        assert_eq!(printable_json("[\r\n\"\u{9b}2J\u{202e}\"]"), "[\n\"\\u009b2J\\u202e\"]");
     }
 }

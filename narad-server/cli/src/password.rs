@@ -3,18 +3,21 @@
 
 use std::{
     env, fs,
-    io::{self, BufRead, BufReader, Read},
+    io::{self, BufRead, Read},
     path::{Path, PathBuf},
 };
 
 use clap::Args;
 use console::Term;
-use narad_core::units::secret::Secret;
+use narad_core::units::{
+    secret::{MAX_PASSWORD_BYTES, Secret},
+    text,
+};
 use zeroize::Zeroizing;
 
 use crate::{error::CliError, lines::input_error, terminal::stdin_is_terminal};
 
-/// The longest line that is accepted as a password.
+/// The most bytes up to the end of the line with a password.
 const MAX_LINE: u64 = 4096;
 
 /// The options that say where a password comes from.
@@ -86,7 +89,7 @@ pub(super) fn typed(whose: &str, instead: impl FnOnce() -> String) -> Result<Sec
     Ok(Secret::from(line))
 }
 
-/// Returns the first line of a file, or of standard input for `-`.
+/// Returns the first line that is not empty, of a file or of standard input for `-`.
 pub(super) fn first_line(path: &Path) -> Result<Secret, CliError> {
     let from_stdin = path == Path::new("-");
     let input: Box<dyn Read> = if from_stdin {
@@ -94,13 +97,23 @@ pub(super) fn first_line(path: &Path) -> Result<Secret, CliError> {
     } else {
         Box::new(fs::File::open(path).map_err(|source| input_error(path, source))?)
     };
-    let mut line = Zeroizing::new(String::new());
-    let read = BufReader::new(input.take(MAX_LINE)).read_line(&mut line);
-    read.map_err(|source| input_error(path, source))?;
-    let password = line.trim_end_matches(['\r', '\n']);
-    if password.is_empty() {
-        let name = if from_stdin { "standard input".to_owned() } else { path.display().to_string() };
-        return Err(CliError::Usage(format!("the first line of {name} is empty: there is no password")));
+    let name = if from_stdin { "standard input".to_owned() } else { path.display().to_string() };
+    let mut input = text::Reader::new(input).take(MAX_LINE + 1);
+    let mut read = Zeroizing::new(Vec::new());
+    loop {
+        let start = read.len();
+        let len = input.read_until(b'\n', &mut read).map_err(|source| input_error(path, source))?;
+        if input.limit() == 0 {
+            let reason = format!("the first line of {name} has more than {MAX_LINE} bytes");
+            return Err(CliError::Usage(format!("{reason}; a password has at most {MAX_PASSWORD_BYTES}")));
+        }
+        if len == 0 {
+            return Err(CliError::Usage(format!("{name} is empty: there is no password")));
+        }
+        let line = text::trim_line(read.get(start..).unwrap_or_default());
+        if !line.is_empty() {
+            text::as_str(&read).map_err(|source| input_error(path, source))?;
+            return Ok(Secret::from(line.to_vec()));
+        }
     }
-    Ok(Secret::from(password))
 }

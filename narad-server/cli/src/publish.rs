@@ -7,7 +7,7 @@ use std::{
     io::{self, Read},
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use crate::{
     error::{CliError, Outcome},
     lines,
     output::Output,
+    replay::instant,
     retry::Retry,
     terminal::stdin_is_terminal,
 };
@@ -31,12 +32,13 @@ use crate::{
     after_help = "Without MESSAGE, --file or --lines the message is all of standard input, byte for byte. A message has \
         at most 1 MiB (1048576 bytes).\n\
         \n\
-        With --lines each line is a message, without its newline; empty lines are left out and counted. Requests \
+        With --lines each line is a message, without its line end (LF or CRLF); empty lines are left out and counted. A \
+        byte order mark is removed and UTF-16 becomes UTF-8; --raw keeps every byte but the LF. Requests \
         are in flight together, so the order of the lines is not kept, not even for one key. What a busy broker \
         refuses (429, 503) is tried again after the time it asks for. Each line that was not accepted is listed on \
         standard error with its number and the reason (with --json: on standard output, before the summary). A line \
         whose answer got lost is listed as unknown: it may have been accepted. --failed FILE keeps every \
-        refused and unknown line, byte for byte, and `narad pub TOPIC --lines FILE` sends exactly these again; a line \
+        refused and unknown line, byte for byte, and `narad pub TOPIC --lines FILE` sends exactly these again (add --raw if it was given); a line \
         above the limit is only listed, since no broker takes it.\n\
         \n\
         When the broker goes away or refuses everything, publishing stops and names two lines: the one from which \
@@ -68,8 +70,8 @@ pub struct PubArgs {
     /// Consumers get the message after this time, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deliver_after: Option<Duration>,
-    /// Consumers get the message at this time, such as 2026-01-31T09:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = date, conflicts_with = "deliver_after")]
+    /// Consumers get the message at this time, such as 2026-01-31T09:00:00Z or 2026-01-31T10:00:00+01:00
+    #[arg(long, value_name = "TIME", value_parser = instant, conflicts_with = "deliver_after")]
     deliver_at: Option<u64>,
     /// Store the message only once, even if the command is repeated with the same key within 10 minutes
     #[arg(long, value_name = "K", conflicts_with = "lines")]
@@ -78,6 +80,9 @@ pub struct PubArgs {
     /// message is tried again for some seconds
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
+    /// With --lines: keep every byte of a line, also a carriage return or a byte order mark
+    #[arg(long, requires = "lines", conflicts_with_all = ["message", "file"])]
+    raw: bool,
     /// With --lines: requests in flight at once
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024),
         conflicts_with_all = ["message", "file"])]
@@ -106,7 +111,7 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
     if let Some(path) = args.lines {
         let in_flight = usize::from(args.in_flight);
         let options = lines::Options { in_flight, retries, wait: args.wait };
-        let source = lines::Source::open(&path)?;
+        let source = lines::Source::open(&path, args.raw)?;
         let failed = lines::FailedFile::create(args.failed.as_deref(), &path)?;
         return lines::publish(client, &target, source, options, failed, out).await;
     }
@@ -132,13 +137,6 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
     Ok(Outcome::Complete)
 }
 
-/// Parses a time in RFC 3339. Returns Unix milliseconds.
-fn date(text: &str) -> Result<u64, String> {
-    let time = humantime::parse_rfc3339(text).map_err(|error| error.to_string())?;
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).map_err(|error| error.to_string())
-}
-
 fn header(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("a header is NAME=VALUE")?;
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
@@ -151,13 +149,21 @@ fn header(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
+/// Reads one message, byte for byte. Stops reading as soon as it is too large.
 fn read_whole(path: &Path) -> Result<Vec<u8>, CliError> {
-    let mut bytes = Vec::new();
+    let (mut bytes, most) = (Vec::new(), lines::MAX_MESSAGE as u64 + 1);
     if path == Path::new("-") {
-        io::stdin().lock().read_to_end(&mut bytes).map(drop)
+        io::stdin().take(most).read_to_end(&mut bytes)
     } else {
-        fs::read(path).map(|content| bytes = content)
+        fs::File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes))
     }
     .map_err(|source| lines::input_error(path, source))?;
+    if bytes.len() > lines::MAX_MESSAGE {
+        let reason = format!(
+            "it is too large: a message has at most {} bytes (1 MiB); --lines sends each line as a message",
+            lines::MAX_MESSAGE
+        );
+        return Err(lines::input_error(path, io::Error::new(io::ErrorKind::FileTooLarge, reason)));
+    }
     Ok(bytes)
 }

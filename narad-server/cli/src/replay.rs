@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use narad_core::units::duration;
+use narad_core::units::{duration, time};
 
 use crate::{
     client::{Client, Replayed, model::PartitionStats},
@@ -32,7 +32,7 @@ pub struct ReplayArgs {
     /// Begin with this offset; by default with the oldest one
     #[arg(long, value_name = "N", requires = "partition")]
     from: Option<u64>,
-    /// Begin with the first message at or after a time: an age such as 2h, or a date such as 2026-01-31T09:00:00Z
+    /// Begin with the first message at or after a time: an age such as 2h, or a time such as 2026-01-31T10:00:00+01:00
     #[arg(long, value_name = "TIME", value_parser = unix_ms, conflicts_with = "from")]
     from_time: Option<u64>,
     /// End with this offset, inclusive
@@ -125,15 +125,22 @@ impl Reader<'_> {
     }
 }
 
-/// Parses an age or an RFC 3339 time. Returns Unix milliseconds.
+/// Parses an age or a point in time. Returns Unix milliseconds.
 pub(crate) fn unix_ms(text: &str) -> Result<u64, String> {
-    let time = match (humantime::parse_rfc3339(text), duration::parse(text)) {
-        (Ok(time), _) => time,
-        (_, Ok(ago)) => SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH),
-        (_, Err(error)) => return Err(format!("{error}; or a time, such as 2026-01-31T09:00:00Z")),
+    let Ok(ago) = duration::parse(text) else {
+        return instant(text).map_err(|error| format!("{error}; or give an age with a unit, such as 2h"));
     };
+    let time = SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH);
     let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_epoch.as_millis()).map_err(|error| error.to_string())
+}
+
+/// Parses a point in time. Returns Unix milliseconds.
+pub(crate) fn instant(text: &str) -> Result<u64, String> {
+    // A small number is a duration that lacks its unit, or a year. It is not meant as a time in 1970.
+    let is_small = text.trim().parse::<u64>().is_ok_and(|number| number < 100_000_000);
+    let time = if is_small { Err(time::TimeError::Malformed) } else { time::parse(text) };
+    time.map(i64::unsigned_abs).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -144,6 +151,8 @@ mod tests {
     fn a_time_is_absolute_or_a_while_ago() {
         let now = || u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
         assert_eq!(unix_ms("2023-11-14T22:13:20Z"), Ok(1_700_000_000_000));
+        assert_eq!(unix_ms("2023-11-14T23:13:20+01:00"), Ok(1_700_000_000_000));
+        assert!(unix_ms("1700000000").unwrap_err().contains("seconds"));
         let before = now();
         let found = unix_ms("1h30m").unwrap();
         assert!((before..=now()).contains(&(found + 5_400_000)), "{found}");

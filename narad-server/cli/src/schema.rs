@@ -1,11 +1,18 @@
 //! `narad topic schema`: shows the versions of a topic's JSON Schema. Also reads the file of a new version.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
+use narad_core::units::text;
 use serde_json::value::RawValue;
 
 use crate::{client::Client, error::CliError, output::Output};
+
+/// A larger file does not fit into a request. Below this size, the broker applies its own limit.
+const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Which schema to show.
 #[derive(Debug, Args)]
@@ -39,7 +46,7 @@ pub(super) async fn show(args: &SchemaArgs, client: &Client, out: &mut Output) -
     }
     let shown = at.unwrap_or(found.version);
     match found.versions.iter().find(|one| one.version == shown) {
-        Some(one) => Ok(out.line(one.schema.get())?),
+        Some(one) => Ok(out.json_text(one.schema.get())?),
         None => {
             out.remark(format_args!(
                 "{topic} has no schema; `narad topic edit {topic} --schema FILE` gives it one"
@@ -69,6 +76,10 @@ impl SchemaFile {
 
 fn read(path: &Path) -> Result<Box<RawValue>, CliError> {
     let refuse = |reason: String| CliError::Usage(format!("{}: {reason}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| refuse(error.to_string()))?;
-    serde_json::from_str(&text).map_err(|error| refuse(format!("not JSON: {error}")))
+    let bytes = text::read_file(path, MAX_FILE_BYTES).map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => refuse(format!("{error}; a schema has at most 65536")),
+        _ => refuse(error.to_string()),
+    })?;
+    let json = text::as_str(&bytes).map_err(|error| refuse(error.to_string()))?;
+    serde_json::from_str(json).map_err(|error| refuse(format!("not JSON: {error}")))
 }

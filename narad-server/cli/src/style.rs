@@ -2,6 +2,8 @@
 
 use std::io;
 
+use narad_core::units::text::escaped;
+
 use crate::{
     client::Message,
     error::CliError,
@@ -37,15 +39,28 @@ impl Style {
         match self {
             Self::Raw => out.raw_line(&message.payload),
             Self::Object => out.object(message),
-            Self::Shown => {
-                let place = format!("{}:{}", message.partition, message.offset);
-                let payload = printable(&message.payload);
-                if message.key.is_empty() {
-                    out.line(format_args!("{place:<10}  {payload}"))
-                } else {
-                    out.line(format_args!("{place:<10}  [{}]  {payload}", printable(&message.key)))
-                }
-            }
+            Self::Shown => out.line(shown(message.partition, message.offset, &message.key, &message.payload)),
         }
+    }
+}
+
+/// Formats a message for people. Further lines of a payload are indented, so that they cannot pass for other messages.
+fn shown(partition: u32, offset: u64, key: &[u8], payload: &[u8]) -> String {
+    let place = format!("{partition}:{offset}");
+    let payload = printable(payload).replace('\n', "\n          | ");
+    if key.is_empty() {
+        format!("{place:<10}  {payload}")
+    } else {
+        format!("{place:<10}  [{}]  {payload}", escaped(&String::from_utf8_lossy(key)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_key_nor_a_payload_can_forge_a_row() {
+        assert_eq!(shown(0, 7, b"k\n0:8", b"a\n0:9\r"), "0:7         [k\\n0:8]  a\n          | 0:9\\r");
     }
 }

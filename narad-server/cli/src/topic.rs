@@ -3,7 +3,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
-use narad_core::units::duration::{self, shown};
+use narad_core::units::{
+    duration::{self, shown},
+    text::escaped,
+};
 use serde::Serialize;
 use serde_json::{Number, Value, json, value::RawValue};
 
@@ -375,7 +378,7 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
     out.line(table(names, [true, true, true, true, true, true, true, false], &rows))?;
     for stats in &topic.partition_stats {
         if let Some(reason) = stats.rest.get("reason").and_then(Value::as_str) {
-            out.line(format_args!("partition {}: {reason}", stats.index))?;
+            out.line(format_args!("partition {}: {}", stats.index, escaped(reason)))?;
         }
     }
     Ok(())
@@ -431,7 +434,7 @@ fn retention_of(topic: &Topic) -> String {
 }
 
 fn plugin_text(spec: &Value) -> String {
-    spec.as_str().map_or_else(|| spec.to_string(), str::to_owned)
+    escaped(&spec.as_str().map_or_else(|| spec.to_string(), str::to_owned)).into_owned()
 }
 
 fn retention_text(ms: u64) -> String {

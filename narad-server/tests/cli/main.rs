@@ -5,6 +5,8 @@
 mod clean_env;
 #[path = "../http_support/mod.rs"]
 mod http_support;
+#[path = "../saved/mod.rs"]
+mod saved;
 #[path = "../secured/mod.rs"]
 mod secured;
 
@@ -12,6 +14,7 @@ mod backup;
 mod bench;
 mod config;
 mod groups;
+mod input;
 mod log;
 mod plugin;
 mod publish;

@@ -70,12 +70,12 @@ async fn every_line_is_a_message_and_empty_ones_are_left_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_without_newline_at_the_end_and_carriage_returns_are_kept() {
+async fn raw_lines_keep_their_mark_and_carriage_returns() {
     let stub = accepting().await;
-    let ran = stub.narad(&["pub", "t", "--lines", "-"], b"a\r\n b \nlast").await;
+    let ran = stub.narad(&["pub", "t", "--lines", "-", "--raw"], b"\xEF\xBB\xBF\na\r\n b \nlast").await;
     assert_eq!(ran.status, 0, "{}", ran.stderr);
-    assert_eq!(stub.produced(), [" b ", "a\r", "last"]);
-    assert!(ran.text().starts_with("3 accepted, 0 failed"), "{}", ran.text());
+    assert_eq!(stub.produced(), [" b ", "a\r", "last", "\u{feff}"]);
+    assert!(ran.text().starts_with("4 accepted, 0 failed"), "{}", ran.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +197,8 @@ async fn failed_lines_are_kept_and_resent_byte_for_byte() {
     })
     .await;
     std::fs::write(&failed, "of an earlier run").unwrap();
-    let args = ["pub", "t", "--lines", "-", "--in-flight", "1", "--failed", failed.to_str().unwrap()];
+    let args =
+        ["pub", "t", "--raw", "--lines", "-", "--in-flight", "1", "--failed", failed.to_str().unwrap()];
     let ran = stub.narad(&args, b"a\nbad\r\n\nlost\nb\n b\xFFd").await;
     assert_eq!(ran.status, 1);
     assert!(ran.text().contains("3 failed (1 of them unknown"), "{}", ran.text());
@@ -207,6 +208,7 @@ async fn failed_lines_are_kept_and_resent_byte_for_byte() {
     let args = [
         "pub",
         "t",
+        "--raw",
         "--lines",
         failed.to_str().unwrap(),
         "--failed",

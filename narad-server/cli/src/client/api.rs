@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::{Method, StatusCode, header::RETRY_AFTER};
-use narad_core::units::secret::Secret;
+use narad_core::units::{secret::Secret, text::escaped};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -227,7 +227,8 @@ impl Client {
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok()?.trim().parse().ok())
             .map(Duration::from_secs);
-        let message = error_message(&String::from_utf8_lossy(&response.body), status);
+        // The message may quote other users, for example their schema.
+        let message = escaped(&error_message(&String::from_utf8_lossy(&response.body), status)).into_owned();
         Err(ClientError::Refused { status, message, retry_after })
     }
 

@@ -68,6 +68,9 @@ pub(crate) struct Topic {
     /// Statistics of the partitions, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) partition_stats: Vec<PartitionStats>,
+    /// The current schema. It stays text, because it may nest deeper than the JSON parser allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) schema: Option<Box<RawValue>>,
     /// All other fields.
     #[serde(flatten)]
     pub(crate) rest: Map<String, Value>,

@@ -8,9 +8,8 @@ mod report;
 mod send;
 mod source;
 
-use self::send::MAX_MESSAGE;
 pub(super) use self::{
     failed::FailedFile,
-    send::{Options, publish},
+    send::{MAX_MESSAGE, Options, publish},
     source::{Source, input_error},
 };

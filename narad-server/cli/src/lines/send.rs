@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The largest message that `/v1` accepts.
-pub(super) const MAX_MESSAGE: usize = 1 << 20;
+pub(crate) const MAX_MESSAGE: usize = 1 << 20;
 
 /// How to publish lines.
 #[derive(Debug, Clone, Copy)]

@@ -8,10 +8,16 @@ use std::{
 };
 
 use bytes::Bytes;
+use narad_core::units::text;
 use tokio::sync::mpsc;
 
 use super::MAX_MESSAGE;
 use crate::error::CliError;
+
+/// How much of a line above the limit is skipped to reach the next line. An input with a longer line is given up.
+const MAX_SKIPPED: u64 = 64 << 20;
+/// Room for a byte order mark and a line end, which do not count against the limit.
+const AROUND_LINE: u64 = 8;
 
 /// A line of the input. Lines are numbered from 1.
 #[derive(Debug)]
@@ -29,18 +35,20 @@ pub(crate) struct Source {
     name: String,
     len: Option<u64>,
     input: Box<dyn Read + Send>,
+    /// True if every byte of a line but its newline belongs to the message.
+    raw: bool,
 }
 
 impl Source {
     /// Opens a file, or standard input for `-`.
-    pub(crate) fn open(path: &Path) -> Result<Self, CliError> {
+    pub(crate) fn open(path: &Path, raw: bool) -> Result<Self, CliError> {
         let name = input_name(path);
         if path == Path::new("-") {
-            return Ok(Self { name, len: None, input: Box::new(io::stdin()) });
+            return Ok(Self { name, len: None, input: Box::new(io::stdin()), raw });
         }
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?, file)));
         let (metadata, file) = opened.map_err(|source| input_error(path, source))?;
-        Ok(Self { name, len: metadata.is_file().then_some(metadata.len()), input: Box::new(file) })
+        Ok(Self { name, len: metadata.is_file().then_some(metadata.len()), input: Box::new(file), raw })
     }
 
     /// Returns the input's length in bytes, if it is known in advance.
@@ -54,11 +62,15 @@ impl Source {
     pub(super) fn into_lines(self, ahead: usize) -> mpsc::Receiver<Line> {
         let (sender, receiver) = mpsc::channel(ahead.max(1));
         thread::spawn(move || {
-            let mut input = BufReader::with_capacity(256 << 10, self.input);
+            let mut input: Box<dyn BufRead> = if self.raw {
+                Box::new(BufReader::with_capacity(256 << 10, self.input))
+            } else {
+                Box::new(text::Reader::new(self.input))
+            };
             let mut number = 0;
             loop {
                 number += 1;
-                let line = match read_line(&mut input, MAX_MESSAGE) {
+                let line = match read_line(&mut input, MAX_MESSAGE, self.raw) {
                     Ok(None) => return,
                     Ok(Some(ReadLine::Whole(payload))) => Line::Message { number, payload: payload.into() },
                     Ok(Some(ReadLine::TooLong(bytes))) => Line::TooLong { number, bytes },
@@ -89,38 +101,37 @@ enum ReadLine {
     TooLong(u64),
 }
 
-/// Returns the next line without its newline, or `None` at the end. Keeps at most `limit` bytes.
-fn read_line(input: &mut impl BufRead, limit: usize) -> io::Result<Option<ReadLine>> {
-    let mut line = Vec::new();
-    let most = limit as u64 + 1;
-    input.by_ref().take(most).read_until(b'\n', &mut line)?;
-    if line.is_empty() {
+/// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most.
+fn read_line(input: &mut impl BufRead, limit: usize, raw: bool) -> io::Result<Option<ReadLine>> {
+    let mut read = Vec::new();
+    let mut start = input.by_ref().take(limit as u64 + AROUND_LINE);
+    if start.read_until(b'\n', &mut read)? == 0 {
         return Ok(None);
     }
-    if line.pop_if(|last| *last == b'\n').is_none() && line.len() > limit {
-        return Ok(Some(ReadLine::TooLong(line.len() as u64 + skip_line(input)?)));
+    if start.limit() == 0 && !read.ends_with(b"\n") {
+        return Ok(Some(ReadLine::TooLong(read.len() as u64 + skip_line(input, limit)?)));
     }
-    Ok(Some(ReadLine::Whole(line)))
+    let line = if raw { read.strip_suffix(b"\n").unwrap_or(&read) } else { text::trim_line(&read) };
+    Ok(Some(if line.len() > limit {
+        ReadLine::TooLong(line.len() as u64)
+    } else {
+        ReadLine::Whole(line.to_vec())
+    }))
 }
 
 /// Skips the rest of a line. Returns its length without the newline.
-fn skip_line(input: &mut impl BufRead) -> io::Result<u64> {
-    let mut skipped = 0;
-    loop {
-        let buffered = match input.fill_buf() {
-            Ok(buffered) => buffered,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(error),
-        };
-        let newline = buffered.iter().position(|byte| *byte == b'\n');
-        let length = newline.unwrap_or(buffered.len());
-        skipped += length as u64;
-        let (at_end, taken) = (buffered.is_empty(), newline.map_or(length, |at| at + 1));
-        input.consume(taken);
-        if at_end || newline.is_some() {
-            return Ok(skipped);
+fn skip_line(input: &mut impl BufRead, limit: usize) -> io::Result<u64> {
+    let (mut skipped, mut part) = (0, Vec::new());
+    while skipped < MAX_SKIPPED {
+        part.clear();
+        let len = input.by_ref().take(64 << 10).read_until(b'\n', &mut part)? as u64;
+        if len == 0 || part.ends_with(b"\n") {
+            return Ok(skipped + len.saturating_sub(1));
         }
+        skipped += len;
     }
+    let reason = format!("a line has more than {MAX_SKIPPED} bytes; a message has at most {limit}");
+    Err(io::Error::new(io::ErrorKind::FileTooLarge, reason))
 }
 
 #[cfg(test)]
@@ -128,7 +139,7 @@ mod tests {
     use super::*;
 
     fn lines(mut input: &[u8], limit: usize) -> Vec<ReadLine> {
-        std::iter::from_fn(|| read_line(&mut input, limit).unwrap()).collect()
+        std::iter::from_fn(|| read_line(&mut input, limit, true).unwrap()).collect()
     }
 
     #[test]
@@ -150,5 +161,21 @@ mod tests {
             [whole(b"abc"), ReadLine::TooLong(4), ReadLine::TooLong(6), whole(b"x")]
         );
         assert_eq!(lines(b"abcdef", 3), [ReadLine::TooLong(6)]);
+    }
+
+    #[test]
+    fn a_mark_and_a_line_end_do_not_count_against_the_limit() {
+        let mut input = &b"\xEF\xBB\xBFabc\r\n0123456789abcdef\nx"[..];
+        let mut next = || read_line(&mut input, 3, false).unwrap().unwrap();
+        assert_eq!(
+            [next(), next(), next()],
+            [ReadLine::Whole(b"abc".to_vec()), ReadLine::TooLong(16), ReadLine::Whole(b"x".to_vec())]
+        );
+    }
+
+    #[test]
+    fn a_line_without_an_end_is_given_up() {
+        let error = read_line(&mut BufReader::new(io::repeat(0)), MAX_MESSAGE, false).unwrap_err();
+        assert!(error.to_string().contains("at most 1048576"), "{error}");
     }
 }

@@ -6,10 +6,15 @@ use std::{
     time::Instant,
 };
 
+use narad_core::units::text::escaped;
 use opentelemetry::trace::TraceContextExt;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{
-    fmt::{FmtContext, FormatEvent, FormatFields, format::Writer},
+    field::RecordFields,
+    fmt::{
+        FmtContext, FormatEvent, FormatFields,
+        format::{DefaultFields, Writer},
+    },
     registry::LookupSpan,
 };
 
@@ -75,5 +80,45 @@ impl<F> Lines<F> {
             add("repeated", &repeated, false);
         }
         added
+    }
+}
+
+/// Formats the fields of a text line with control characters escaped, because their values can come from users.
+pub(super) struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escaped(&text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    #[test]
+    fn a_field_cannot_forge_a_line_or_command_the_terminal() {
+        struct Kept(Arc<Mutex<Vec<u8>>>);
+        impl std::io::Write for Kept {
+            fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+                self.0.lock().write(bytes)
+            }
+            fn flush(&mut self) -> std::io::Result<()> {
+                Ok(())
+            }
+        }
+        let written = Arc::new(Mutex::new(Vec::new()));
+        let kept = Arc::clone(&written);
+        let log =
+            tracing_subscriber::fmt().fmt_fields(EscapedFields).with_writer(move || Kept(Arc::clone(&kept)));
+
+        tracing::subscriber::with_default(log.finish(), || tracing::info!(name = %"a\x1b[2J\nb", "refused"));
+
+        let line = String::from_utf8(written.lock().clone()).unwrap();
+        assert!(line.ends_with("refused name=a\\u{1b}[2J\\nb\n"), "{line:?}");
     }
 }

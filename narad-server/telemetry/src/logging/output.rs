@@ -15,7 +15,7 @@ use tracing_subscriber::{
 };
 
 use super::{
-    lines::Lines,
+    lines::{EscapedFields, Lines},
     steady::{PERIOD, SUMMARY_TARGET, Steady},
 };
 use crate::settings::{Log, LogFormat};
@@ -47,7 +47,10 @@ where
             let inner = Format::default().json().flatten_event(true);
             lines.fmt_fields(JsonFields::new()).event_format(Lines { inner, format, steady }).boxed()
         }
-        LogFormat::Text => lines.event_format(Lines { inner: Format::default(), format, steady }).boxed(),
+        LogFormat::Text => lines
+            .fmt_fields(EscapedFields)
+            .event_format(Lines { inner: Format::default(), format, steady })
+            .boxed(),
     };
     (layer.with_filter(filter).boxed(), remembered)
 }
