@@ -29,7 +29,7 @@ fn sending_to(endpoint: &str, data_dir: &std::path::Path) -> Command {
         .env("OTEL_EXPORTER_OTLP_TIMEOUT", "2000")
         .env("OTEL_METRIC_EXPORT_INTERVAL", "500")
         .env("OTEL_LOGS_EXPORTER", "otlp")
-        .env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment.name=test")
+        .env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment.name=a%20test")
         .env("NARAD_NODE_ID", "node-7");
     command
 }
@@ -152,7 +152,7 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     let resource = |key: &str| value(&received.resource.attributes, key);
     assert_eq!(resource("service.name").as_deref(), Some("narad"));
     assert_eq!(resource("service.instance.id").as_deref(), Some("node-7"));
-    assert_eq!(resource("deployment.environment.name").as_deref(), Some("test"));
+    assert_eq!(resource("deployment.environment.name").as_deref(), Some("a test"));
     let said = broker.said();
     let line = said.lines().find(|line| line.contains("topic created") && line.contains("topic=u")).unwrap();
     assert!(line.contains(&format!("trace_id={TRACE}")), "{line}");
@@ -277,7 +277,10 @@ async fn everything_goes_over_https_as_well() {
     let take = move |Path(signal): Path<String>, headers: HeaderMap, body: Bytes| {
         assert_eq!(headers["content-type"], "application/x-protobuf");
         assert_eq!(headers["x-tenant"], "a b");
-        seen.lock().entry(signal).or_default().push(body);
+        assert_eq!(headers["content-encoding"], "gzip");
+        let mut plain = Vec::new();
+        std::io::copy(&mut flate2::read::GzDecoder::new(&*body), &mut plain).unwrap();
+        seen.lock().entry(signal).or_default().push(plain.into());
         async {}
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -288,6 +291,9 @@ async fn everything_goes_over_https_as_well() {
     let mut command = sending_to(&endpoint, &dir.path().join("data"));
     command
         .env("OTEL_EXPORTER_OTLP_CERTIFICATE", dir.path().join("collector.pem"))
+        .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", dir.path().join("client.pem"))
+        .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", dir.path().join("client.key"))
+        .env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
         .env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")
         .env("OTEL_EXPORTER_OTLP_HEADERS", "x-tenant=a%20b");
     let broker = Broker::spawn(command).unwrap();
@@ -318,18 +324,24 @@ async fn everything_goes_over_https_as_well() {
     assert!(broker.terminate().await.success());
 }
 
-/// Accepts TLS connections, and passes on what they carry to `plain`. Returns its address.
+/// Accepts TLS connections from the client whose certificate it writes, and passes on what they carry to `plain`. Returns its address.
 async fn behind_tls(dir: &std::path::Path, plain: std::net::SocketAddr) -> std::net::SocketAddr {
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate =
         rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().self_signed(&key).unwrap();
-    std::fs::write(dir.join("collector.pem"), certificate.pem()).unwrap();
+    std::fs::write(dir.join("collector.pem"), format!("\u{feff}{}", certificate.pem())).unwrap();
+    let client = rcgen::generate_simple_self_signed(["broker".to_owned()]).unwrap();
+    std::fs::write(dir.join("client.pem"), client.cert.pem()).unwrap();
+    std::fs::write(dir.join("client.key"), client.signing_key.serialize_pem()).unwrap();
+    let clients = narad_tls::authorities(client.cert.pem().as_bytes()).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+    let verifier =
+        rustls::server::WebPkiClientVerifier::builder_with_provider(clients.into(), provider.clone());
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
-        .with_no_client_auth()
+        .with_client_cert_verifier(verifier.build().unwrap())
         .with_single_cert(vec![certificate.der().clone()], key)
         .unwrap();
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -355,7 +367,10 @@ async fn everything_goes_over_tls_as_well() {
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let addr = behind_tls(dir.path(), receiver.addr).await;
     let mut command = sending_to(&format!("https://{addr}"), &dir.path().join("data"));
-    command.env("OTEL_EXPORTER_OTLP_CERTIFICATE", dir.path().join("collector.pem"));
+    command
+        .env("OTEL_EXPORTER_OTLP_CERTIFICATE", dir.path().join("collector.pem"))
+        .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", dir.path().join("client.pem"))
+        .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", dir.path().join("client.key"));
     let broker = Broker::spawn(command).unwrap();
     broker.ready().await;
     broker.create_topic("t").await;
@@ -369,5 +384,68 @@ async fn an_endpoint_that_cannot_be_used_is_said_and_the_broker_runs() {
     let (broker, client) = start("ftp://collector.example:4317", dir.path()).await;
     assert_eq!(client.produce("", "x").await.status, 202);
     assert!(broker.said().contains("is no address of a collector"), "{}", broker.said());
+    assert!(broker.terminate().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_of_the_collector_loses_no_span() {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    };
+
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(Manner::Takes).await.unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let is_back = Arc::new(AtomicBool::new(false));
+    let (passes, collector) = (Arc::clone(&is_back), receiver.addr);
+    // Closes each connection until the collector is back.
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            if passes.load(Ordering::SeqCst) {
+                let mut onward = tokio::net::TcpStream::connect(collector).await.unwrap();
+                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut stream, &mut onward).await });
+            }
+        }
+    });
+    let (broker, client) = start(&endpoint, dir.path()).await;
+
+    assert_eq!(client.produce("", "before a failure").await.status, 202);
+    let begun = Instant::now();
+    while !client.get("/metrics").await.body.contains("kind=\"export_traces\"") {
+        assert!(begun.elapsed() < Duration::from_secs(30), "no attempt failed");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(client.produce("", "after a failure").await.status, 202);
+    is_back.store(true, Ordering::SeqCst);
+
+    until(&receiver, |received| received.spans.iter().filter(|span| span.name == "send t").count() == 2)
+        .await;
+    assert!(broker.terminate().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partial_success_over_http_is_reported() {
+    use opentelemetry_proto::tonic::collector::metrics::v1::{
+        ExportMetricsPartialSuccess, ExportMetricsServiceResponse,
+    };
+
+    let dir = tempfile::tempdir().unwrap();
+    let part = ExportMetricsPartialSuccess { rejected_data_points: 3, error_message: "too old".to_owned() };
+    let answer = prost::Message::encode_to_vec(&ExportMetricsServiceResponse { partial_success: Some(part) });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut command = sending_to(&format!("http://{}", listener.local_addr().unwrap()), dir.path());
+    command.env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
+    let routes = axum::Router::new().fallback(move |_: axum::body::Bytes| std::future::ready(answer.clone()));
+    tokio::spawn(async move { axum::serve(listener, routes).await });
+
+    let broker = Broker::spawn(command).unwrap();
+
+    let begun = Instant::now();
+    while !broker.said().contains("3 were rejected: too old") {
+        assert!(begun.elapsed() < Duration::from_secs(30), "{}", broker.said());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     assert!(broker.terminate().await.success());
 }

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use narad_core::metrics::series::Source;
 use opentelemetry::KeyValue;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
-use opentelemetry_sdk::{Resource, resource::EnvResourceDetector};
+use opentelemetry_sdk::Resource;
+use prost::Message;
 use tokio::{
     sync::watch,
     task::JoinHandle,
@@ -18,9 +19,10 @@ use super::{
     Targets, Unusable,
     gate::Gate,
     logs,
-    queue::{self, delivered, ended},
+    queue::{self, ended},
+    requests::encoded,
     series::Writer,
-    settings::{Signal, Target},
+    settings::{Signal, Target, pairs},
     traces,
     transport::Transport,
 };
@@ -55,21 +57,21 @@ impl Otlp {
         };
         let mut layers: Layers<S> = Vec::new();
         if let Some(target) = &targets.traces {
-            match Transport::new(target) {
-                Ok(transport) => layers.push(otlp.trace(transport, target.timeout)),
+            match Transport::new(Signal::Traces, target) {
+                Ok(transport) => layers.push(otlp.trace(transport)),
                 Err(reason) => unusable.push(Unusable { name: "traces over OTLP".to_owned(), reason }),
             }
         }
         if let Some(target) = &targets.logs {
-            match Transport::new(target) {
-                Ok(transport) => layers.push(otlp.log(transport, target.timeout)),
+            match Transport::new(Signal::Logs, target) {
+                Ok(transport) => layers.push(otlp.log(transport)),
                 Err(reason) => unusable.push(Unusable { name: "logs over OTLP".to_owned(), reason }),
             }
         }
         (otlp, layers)
     }
 
-    fn trace<S>(&mut self, transport: Transport, within: Duration) -> Box<dyn Layer<S> + Send + Sync>
+    fn trace<S>(&mut self, transport: Transport) -> Box<dyn Layer<S> + Send + Sync>
     where
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
     {
@@ -77,35 +79,32 @@ impl Otlp {
         let (layer, spans) = traces::layer(&self.resource, gate.clone());
         let resource = self.attributes();
         let want = move |more| gate.set(more);
-        self.tasks.push(tokio::spawn(queue::send_all(spans, self.ending.subscribe(), want, move |batch| {
-            let (transport, request) = (transport.clone(), traces::request(batch, &resource));
-            async move { delivered(Signal::Traces.failed(), within, transport.traces(request)).await }
-        })));
+        let ending = self.ending.subscribe();
+        self.tasks.push(tokio::spawn(async move {
+            let send = |batch| transport.deliver(encoded(traces::request(batch, &resource)), &ending);
+            queue::send_all(spans, ending.clone(), want, send).await;
+        }));
         layer
     }
 
-    fn log<S>(&mut self, transport: Transport, within: Duration) -> Box<dyn Layer<S> + Send + Sync>
+    fn log<S>(&mut self, transport: Transport) -> Box<dyn Layer<S> + Send + Sync>
     where
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
     {
         let (layer, events) = logs::layer(&self.resource);
         let resource = self.attributes();
-        self.tasks.push(tokio::spawn(queue::send_all(
-            events,
-            self.ending.subscribe(),
-            |_| {},
-            move |batch| {
-                let (transport, request) = (transport.clone(), logs::request(&batch, &resource));
-                async move { delivered(Signal::Logs.failed(), within, transport.logs(request)).await }
-            },
-        )));
+        let ending = self.ending.subscribe();
+        self.tasks.push(tokio::spawn(async move {
+            let send = |batch: Vec<_>| transport.deliver(encoded(logs::request(&batch, &resource)), &ending);
+            queue::send_all(events, ending.clone(), |_| {}, send).await;
+        }));
         layer
     }
 
     /// Sends the metrics of `source` at regular intervals and once at the end.
     pub(crate) fn send_series(&mut self, source: Arc<dyn Source>) {
         let Some(target) = self.metrics.take() else { return };
-        let transport = match Transport::new(&target) {
+        let transport = match Transport::new(Signal::Metrics, &target) {
             Ok(transport) => transport,
             Err(reason) => return warn_of(&[Unusable { name: "metrics over OTLP".to_owned(), reason }]),
         };
@@ -119,14 +118,9 @@ impl Otlp {
                     _ = ticks.tick() => false,
                     () = ended(&mut ending) => true,
                 };
-                for request in writer.requests(&source.collect().await) {
-                    // Skip the remaining requests: the collector gets the next metrics when it answers again.
-                    if !delivered(Signal::Metrics.failed(), target.timeout, transport.metrics(request)).await
-                    {
-                        break;
-                    }
-                }
-                if last {
+                let requests = writer.requests(&source.collect().await);
+                let requests = requests.into_iter().map(|request| request.encode_to_vec().into()).collect();
+                if !transport.deliver(requests, &ending).await || last {
                     return;
                 }
             }
@@ -172,8 +166,10 @@ fn resource(node: &str) -> Resource {
         KeyValue::new("telemetry.sdk.name", "opentelemetry"),
         KeyValue::new("telemetry.sdk.language", "rust"),
     ];
-    let resource =
-        Resource::builder_empty().with_attributes(ours).with_detector(Box::new(EnvResourceDetector::new()));
+    // The SDK's detector does not decode percent signs.
+    let given = pairs(&std::env::var("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default());
+    let given = given.into_iter().map(|(name, value)| KeyValue::new(name, value));
+    let resource = Resource::builder_empty().with_attributes(ours).with_attributes(given);
     match std::env::var("OTEL_SERVICE_NAME") {
         Ok(name) if !name.is_empty() => resource.with_service_name(name).build(),
         _ => resource.build(),

@@ -1,4 +1,4 @@
-//! Turns the creation of spans on and off. While the collector accepts none, creating them would cost a produce request
+//! Turns the creation of spans on and off. While their queue is full, creating them would cost a produce request
 //! more than all other telemetry. When off, a span costs one read of a static.
 
 use std::sync::{

@@ -1,13 +1,16 @@
 //! Sends spans, metrics and, if configured, the log to an OTLP collector.
 //!
-//! A collector that is down, slow or refuses data costs only a counter. Queues are bounded, no spans are created while
-//! the collector accepts none, the measured code never waits, and a shutdown ends by its deadline.
+//! A request is repeated until the collector takes or refuses it. Queues are bounded, no spans are created while
+//! their queue is full, the measured code never waits, and a shutdown ends by its deadline.
 
+mod delivery;
 mod export;
 mod gate;
+mod grpc;
 mod http;
 mod logs;
 mod queue;
+mod requests;
 mod series;
 mod settings;
 mod traces;

@@ -1,11 +1,11 @@
 //! A bounded queue and the task that sends its items. Adding an item never waits: if the queue is full, the item is
-//! counted and dropped. A collector that accepts nothing is tried only rarely.
+//! counted and dropped. Items wait in the queue while the collector is away.
 
 use std::{fmt::Debug, pin::pin, time::Duration};
 
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use crate::failures;
@@ -16,8 +16,6 @@ const WAITING: usize = 2048;
 const BATCH: usize = 512;
 /// How long a batch that is not full waits for more items.
 const LINGER: Duration = Duration::from_secs(1);
-/// How long to pause after a failed batch.
-const REST: Duration = Duration::from_secs(2);
 /// How often to check the queue while a batch is being sent.
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -44,11 +42,9 @@ impl<T> Queue<T> {
     }
 }
 
-/// Sends items in batches until `ending` is true and the queue is empty. `send` returns true if the batch was
-/// delivered, and reports a failure itself. After a failure, sending pauses; during a shutdown, it stops.
+/// Sends items in batches until `ending` is true and the queue is empty, or until `send` returns false.
 ///
-/// `want` is called with false while new items are useless: after a failure until the collector accepts data again, and
-/// while the queue is full.
+/// `want` is called with false while the queue is full, because new items are then useless.
 pub(super) async fn send_all<T, F>(
     mut waiting: mpsc::Receiver<T>,
     mut ending: watch::Receiver<bool>,
@@ -57,7 +53,7 @@ pub(super) async fn send_all<T, F>(
 ) where
     F: Future<Output = bool>,
 {
-    let (mut batch, mut is_failing) = (Vec::new(), false);
+    let mut batch = Vec::new();
     loop {
         if batch.is_empty() {
             tokio::select! {
@@ -86,18 +82,8 @@ pub(super) async fn send_all<T, F>(
         if batch.is_empty() {
             continue;
         }
-        if is_failing {
-            // Send one batch to test whether the collector accepts data again.
-            want(false);
-        }
-        let sending = send(std::mem::take(&mut batch));
-        is_failing = !watching(&waiting, &want, sending).await;
-        if is_failing {
-            want(false);
-            tokio::select! {
-                () = sleep(REST) => {}
-                () = ended(&mut ending) => return,
-            }
+        if !watching(&waiting, &want, send(std::mem::take(&mut batch))).await {
+            return;
         }
         want(true);
     }
@@ -112,7 +98,7 @@ async fn watching<T>(
     let mut sending = pin!(sending);
     loop {
         match timeout(LOOK, &mut sending).await {
-            Ok(is_delivered) => return is_delivered,
+            Ok(goes_on) => return goes_on,
             Err(_) if waiting.len() >= WAITING => want(false),
             Err(_) => {}
         }
@@ -125,21 +111,6 @@ pub(super) async fn ended(ending: &mut watch::Receiver<bool>) {
     let _ = ending.wait_for(|&ending| ending).await;
 }
 
-/// Waits for the collector's answer, up to the configured timeout. Logs and counts a failure.
-pub(super) async fn delivered(
-    failed: &'static str,
-    within: Duration,
-    answer: impl Future<Output = Result<(), String>>,
-) -> bool {
-    let outcome =
-        timeout(within, answer).await.unwrap_or_else(|_| Err(format!("no answer within {within:?}")));
-    if let Err(error) = &outcome {
-        failures::count(failed);
-        tracing::warn!(path = failed, %error, "telemetry could not be delivered");
-    }
-    outcome.is_ok()
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -147,24 +118,6 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-
-    /// Events in the order in which they happened, with the time since the first.
-    #[derive(Debug, Clone, Default)]
-    struct Events(Arc<Mutex<Vec<(String, Duration)>>>);
-
-    impl Events {
-        fn push(&self, since: Instant, what: String) {
-            self.0.lock().push((what, since.elapsed()));
-        }
-
-        fn take(&self) -> Vec<(String, Duration)> {
-            std::mem::take(&mut self.0.lock())
-        }
-    }
-
-    fn event(what: &str, at: Duration) -> (String, Duration) {
-        (what.to_owned(), at)
-    }
 
     #[tokio::test(start_paused = true)]
     async fn items_leave_in_batches_and_what_waits_leaves_at_the_end() {
@@ -214,51 +167,27 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_collector_that_takes_nothing_is_asked_from_time_to_time_and_little_is_made_for_it() {
-        let (queue, waiting) = Queue::new("test_failing");
+    async fn items_are_wanted_and_kept_while_the_collector_is_away() {
+        let (queue, waiting) = Queue::new("test_away");
         let (end, ending) = watch::channel(false);
-        let (events, takes, begin) = (Events::default(), Arc::new(Mutex::new(false)), Instant::now());
-        let (on_want, on_send, answer) = (events.clone(), events.clone(), Arc::clone(&takes));
-        let want = move |more: bool| on_want.push(begin, format!("want {more}"));
+        let (sent, back) = (Arc::new(Mutex::new(Vec::new())), Instant::now() + Duration::from_secs(60));
+        let seen = Arc::clone(&sent);
         let send = move |batch: Vec<usize>| {
-            on_send.push(begin, format!("send {}", batch.len()));
-            let takes = *answer.lock();
-            async move { takes }
+            seen.lock().extend(batch);
+            async move {
+                sleep_until(back).await;
+                true
+            }
         };
-        let sending = tokio::spawn(send_all(waiting, ending, want, send));
-        (0..WAITING).for_each(|item| queue.offer(item));
-        tokio::time::sleep(REST + REST / 2).await;
-        let (full, zero) = (format!("send {BATCH}"), Duration::ZERO);
-        assert_eq!(
-            events.take(),
-            [
-                event(&full, zero),
-                event("want false", zero),
-                event("want true", REST),
-                event("want false", REST),
-                event(&full, REST),
-                event("want false", REST),
-            ]
-        );
-        *takes.lock() = true;
-        tokio::time::sleep(REST).await;
-        let again = REST * 2;
-        assert_eq!(
-            events.take(),
-            [
-                event("want true", again),
-                event("want false", again),
-                event(&full, again),
-                event("want true", again),
-                event(&full, again),
-                event("want true", again),
-            ]
-        );
-        *takes.lock() = false;
-        (0..WAITING).for_each(|item| queue.offer(item));
-        tokio::time::sleep(REST / 4).await;
+        let sending = tokio::spawn(send_all(waiting, ending, |more| assert!(more), send));
+
+        for item in 0..WAITING {
+            queue.offer(item);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         end.send_replace(true);
-        timeout(REST / 4, sending).await.expect("no other try at the end").unwrap();
-        assert_eq!(events.take().iter().filter(|(what, _)| *what == full).count(), 1);
+        sending.await.unwrap();
+
+        assert!(*sent.lock() == (0..WAITING).collect::<Vec<_>>());
     }
 }

@@ -31,6 +31,15 @@ impl Signal {
         }
     }
 
+    /// Returns the path of the gRPC method.
+    pub(super) const fn method(self) -> &'static str {
+        match self {
+            Self::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+            Self::Metrics => "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+            Self::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
+        }
+    }
+
     /// The failure kind under which undelivered batches are counted.
     pub(super) const fn failed(self) -> &'static str {
         match self {
@@ -52,6 +61,10 @@ pub(crate) struct Target {
     pub(super) timeout: Duration,
     /// A file with the CA certificates to trust instead of the system's.
     pub(super) certificate: Option<String>,
+    /// The files with the client's certificate and with its key.
+    pub(super) identity: Option<(String, String)>,
+    /// True if requests are compressed.
+    pub(super) gzip: bool,
 }
 
 impl Target {
@@ -114,11 +127,8 @@ struct Reading<'a> {
 impl Reading<'_> {
     fn target(&mut self, signal: Signal, by_default: bool) -> Option<Target> {
         let exporter = format!("OTEL_{}_EXPORTER", signal.variable());
-        match (self.variable)(&exporter).as_deref() {
-            None if by_default => {}
-            Some("otlp") => {}
-            None | Some("none") => return None,
-            Some(other) => return self.refuse(&exporter, format!("{other} is neither otlp nor none")),
+        if !(self.variable)(&exporter).map_or(by_default, |list| self.names_otlp(&exporter, &list)) {
+            return None;
         }
         let own = (self.variable)(&format!("OTEL_EXPORTER_OTLP_{}_ENDPOINT", signal.variable()));
         let base =
@@ -141,7 +151,33 @@ impl Reading<'_> {
             None => Duration::from_secs(10),
         };
         let certificate = self.one_of(signal, "CERTIFICATE").map(|(_, file)| file);
-        Some(Target { endpoint, protocol, headers, timeout, certificate })
+        let identity = match (self.one_of(signal, "CLIENT_CERTIFICATE"), self.one_of(signal, "CLIENT_KEY")) {
+            (Some((_, certificate)), Some((_, key))) => Some((certificate, key)),
+            (Some((name, _)), None) | (None, Some((name, _))) => self
+                .refuse(&name, "CLIENT_CERTIFICATE and CLIENT_KEY go together; neither is used".to_owned()),
+            (None, None) => None,
+        };
+        let gzip = self.gzip(signal);
+        Some(Target { endpoint, protocol, headers, timeout, certificate, identity, gzip })
+    }
+
+    /// Returns true if a list of exporters has `otlp`. Reports those that this program does not have.
+    fn names_otlp(&mut self, variable: &str, list: &str) -> bool {
+        let list = list.to_ascii_lowercase();
+        let names = || list.split(',').map(str::trim);
+        for other in names().filter(|name| !matches!(*name, "otlp" | "none" | "")) {
+            self.refuse::<()>(variable, format!("{other} is neither otlp nor none"));
+        }
+        names().any(|name| name == "otlp")
+    }
+
+    fn gzip(&mut self, signal: Signal) -> bool {
+        let Some((name, text)) = self.one_of(signal, "COMPRESSION") else { return false };
+        let is_gzip = text.eq_ignore_ascii_case("gzip");
+        if !is_gzip && !text.eq_ignore_ascii_case("none") {
+            self.refuse::<()>(&name, format!("{text} is neither gzip nor none; nothing is compressed"));
+        }
+        is_gzip
     }
 
     fn protocol(&mut self, signal: Signal) -> Option<OtlpProtocol> {
@@ -150,8 +186,8 @@ impl Reading<'_> {
         }
         match self.one_of(signal, "PROTOCOL") {
             None => Some(OtlpProtocol::Grpc),
-            Some((_, text)) if text == "grpc" => Some(OtlpProtocol::Grpc),
-            Some((_, text)) if text == "http/protobuf" => Some(OtlpProtocol::Http),
+            Some((_, text)) if text.eq_ignore_ascii_case("grpc") => Some(OtlpProtocol::Grpc),
+            Some((_, text)) if text.eq_ignore_ascii_case("http/protobuf") => Some(OtlpProtocol::Http),
             Some((name, text)) => {
                 let reason = format!("{text} is neither grpc nor http/protobuf");
                 self.refuse(&name, reason)
@@ -190,10 +226,14 @@ impl Reading<'_> {
     }
 }
 
-/// Parses `name=value,name=value`, percent-encoded.
 fn headers(text: &str) -> Vec<(String, String)> {
+    pairs(text).into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()
+}
+
+/// Parses `name=value,name=value`, percent-encoded.
+pub(super) fn pairs(text: &str) -> Vec<(String, String)> {
     let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
-    pairs.map(|(name, value)| (name.trim().to_ascii_lowercase(), decoded(value.trim()))).collect()
+    pairs.map(|(name, value)| (decoded(name.trim()), decoded(value.trim()))).collect()
 }
 
 fn decoded(text: &str) -> String {
@@ -273,5 +313,30 @@ mod tests {
         for endpoint in ["collector:4317", "ftp://c", "http://", ""] {
             assert!(unusable_collector(endpoint).is_some(), "{endpoint}");
         }
+    }
+
+    #[test]
+    fn names_are_read_in_any_case_and_exporters_as_a_list() {
+        let variables = [
+            ("OTEL_TRACES_EXPORTER", "OTLP"),
+            ("OTEL_LOGS_EXPORTER", "console, otlp"),
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "GRPC"),
+            ("OTEL_EXPORTER_OTLP_COMPRESSION", "GZIP"),
+            ("OTEL_EXPORTER_OTLP_LOGS_COMPRESSION", "snappy"),
+            ("OTEL_EXPORTER_OTLP_METRICS_CLIENT_KEY", "key.pem"),
+        ];
+
+        let (targets, unusable) = read(&of("http://collector:4317"), &variables);
+
+        assert_eq!([targets.traces.unwrap().gzip, targets.logs.unwrap().gzip], [true, false]);
+        let named: Vec<_> = unusable.iter().map(|one| one.name.as_str()).collect();
+        assert_eq!(
+            named,
+            [
+                "OTEL_EXPORTER_OTLP_METRICS_CLIENT_KEY",
+                "OTEL_LOGS_EXPORTER",
+                "OTEL_EXPORTER_OTLP_LOGS_COMPRESSION"
+            ]
+        );
     }
 }

@@ -1,24 +1,37 @@
-//! Sends requests for one signal to its collector, as protobuf over gRPC or HTTP.
+//! Sends encoded requests for one signal to its collector, over gRPC or HTTP.
 //!
 //! Nothing here may create spans, whatever the filters allow elsewhere.
 
-use opentelemetry_proto::tonic::collector::{
-    logs::v1::{ExportLogsServiceRequest, logs_service_client::LogsServiceClient},
-    metrics::v1::{ExportMetricsServiceRequest, metrics_service_client::MetricsServiceClient},
-    trace::v1::{ExportTraceServiceRequest, trace_service_client::TraceServiceClient},
-};
-use tonic::{
-    metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue},
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint},
-};
+use std::time::Duration;
 
-use super::{http::Http, settings::Target};
+use hyper::{
+    HeaderMap,
+    body::Bytes,
+    header::{HeaderName, HeaderValue},
+};
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
+use prost::Message;
+use tokio::{sync::watch, time::timeout};
+
+use super::{
+    delivery::{Failure, deliver},
+    grpc::Grpc,
+    http::Http,
+    settings::{Signal, Target},
+};
 use crate::settings::OtlpProtocol;
 
-/// The connection for one signal. Cheap to clone.
-#[derive(Debug, Clone)]
-pub(super) enum Transport {
-    Grpc { channel: Channel, headers: MetadataMap },
+/// The connection for one signal.
+#[derive(Debug)]
+pub(super) struct Transport {
+    signal: Signal,
+    timeout: Duration,
+    protocol: Protocol,
+}
+
+#[derive(Debug)]
+enum Protocol {
+    Grpc(Box<Grpc>),
     Http(Box<Http>),
 }
 
@@ -27,84 +40,48 @@ impl Transport {
     ///
     /// # Errors
     /// Says which setting cannot be used.
-    pub(super) fn new(target: &Target) -> Result<Self, String> {
-        match target.protocol {
-            OtlpProtocol::Grpc => {
-                let mut endpoint =
-                    Endpoint::from_shared(target.endpoint.clone()).map_err(|error| error.to_string())?;
-                if target.is_secured() {
-                    let mut tls = ClientTlsConfig::new().with_native_roots();
-                    if let Some(file) = &target.certificate {
-                        let pem = std::fs::read(file).map_err(|error| format!("{file}: {error}"))?;
-                        tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem));
-                    }
-                    endpoint = endpoint.tls_config(tls).map_err(|error| error.to_string())?;
-                }
-                let mut headers = MetadataMap::new();
-                for (name, value) in &target.headers {
-                    let name: MetadataKey<Ascii> =
-                        name.parse().map_err(|_| format!("{name} is no header"))?;
-                    let value: MetadataValue<Ascii> =
-                        value.parse().map_err(|_| format!("the value of {name} is none of a header"))?;
-                    headers.insert(name, value);
-                }
-                let channel = endpoint.connect_timeout(target.timeout).timeout(target.timeout).connect_lazy();
-                Ok(Self::Grpc { channel, headers })
-            }
-            OtlpProtocol::Http => Http::new(target).map(|http| Self::Http(Box::new(http))),
+    pub(super) fn new(signal: Signal, target: &Target) -> Result<Self, String> {
+        let mut headers = HeaderMap::new();
+        for (name, value) in &target.headers {
+            let known: HeaderName = name.parse().map_err(|_| format!("{name} is no header"))?;
+            let mut value = HeaderValue::from_str(value)
+                .map_err(|_| format!("the value of {name} is none of a header"))?;
+            value.set_sensitive(true);
+            headers.insert(known, value);
         }
+        let protocol = match target.protocol {
+            OtlpProtocol::Grpc => Protocol::Grpc(Box::new(Grpc::new(signal, target, headers)?)),
+            OtlpProtocol::Http => Protocol::Http(Box::new(Http::new(target, headers)?)),
+        };
+        Ok(Self { signal, timeout: target.timeout, protocol })
     }
 
-    /// Sends spans.
-    pub(super) async fn traces(&self, request: ExportTraceServiceRequest) -> Result<(), String> {
-        match self {
-            Self::Grpc { channel, headers } => {
-                let answer = TraceServiceClient::new(channel.clone()).export(with(request, headers)).await;
-                let partial = answer.map_err(said)?.into_inner().partial_success;
-                accepted(partial.map(|partial| (partial.rejected_spans, partial.error_message)))
+    /// Sends the requests in turn, each until the collector takes or refuses it. Returns false if a shutdown gave up.
+    pub(super) async fn deliver(&self, requests: Vec<Bytes>, ending: &watch::Receiver<bool>) -> bool {
+        for request in requests {
+            if !deliver(self.signal.failed(), ending.clone(), || self.attempt(request.clone())).await {
+                return false;
             }
-            Self::Http(http) => http.post(&request).await,
         }
+        true
     }
 
-    /// Sends metrics.
-    pub(super) async fn metrics(&self, request: ExportMetricsServiceRequest) -> Result<(), String> {
-        match self {
-            Self::Grpc { channel, headers } => {
-                let answer = MetricsServiceClient::new(channel.clone()).export(with(request, headers)).await;
-                let partial = answer.map_err(said)?.into_inner().partial_success;
-                accepted(partial.map(|partial| (partial.rejected_data_points, partial.error_message)))
+    async fn attempt(&self, request: Bytes) -> Result<(), Failure> {
+        let sending = async {
+            match &self.protocol {
+                Protocol::Grpc(grpc) => grpc.export(request).await,
+                Protocol::Http(http) => http.post(request).await,
             }
-            Self::Http(http) => http.post(&request).await,
+        };
+        let late = |_| Failure::transient(format_args!("no answer within {:?}", self.timeout));
+        let answer = timeout(self.timeout, sending).await.map_err(late)??;
+        // The answers of all three signals have the same layout. One that cannot be decoded still means success.
+        match ExportTraceServiceResponse::decode(answer).ok().and_then(|answer| answer.partial_success) {
+            Some(part) if part.rejected_spans > 0 => Err(Failure::Refused(format!(
+                "{} were rejected: {}",
+                part.rejected_spans, part.error_message
+            ))),
+            _ => Ok(()),
         }
-    }
-
-    /// Sends log events.
-    pub(super) async fn logs(&self, request: ExportLogsServiceRequest) -> Result<(), String> {
-        match self {
-            Self::Grpc { channel, headers } => {
-                let answer = LogsServiceClient::new(channel.clone()).export(with(request, headers)).await;
-                let partial = answer.map_err(said)?.into_inner().partial_success;
-                accepted(partial.map(|partial| (partial.rejected_log_records, partial.error_message)))
-            }
-            Self::Http(http) => http.post(&request).await,
-        }
-    }
-}
-
-fn with<T>(request: T, headers: &MetadataMap) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(request);
-    *request.metadata_mut() = headers.clone();
-    request
-}
-
-fn said(status: tonic::Status) -> String {
-    format!("{:?}: {}", status.code(), status.message())
-}
-
-fn accepted(partial: Option<(i64, String)>) -> Result<(), String> {
-    match partial {
-        Some((rejected, message)) if rejected > 0 => Err(format!("{rejected} were rejected: {message}")),
-        _ => Ok(()),
     }
 }
