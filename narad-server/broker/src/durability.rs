@@ -29,6 +29,7 @@ use crate::{Broker, BrokerError, catalog::TopicEntry, tasks::blocking};
 const REPLICA_PATIENCE: Duration = Duration::from_secs(1);
 /// How long the producers of a topic wait while its last local messages reach their partitions.
 const MOVE_WAIT: Duration = Duration::from_secs(5);
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 const MOVE_LOOK: Duration = Duration::from_millis(10);
 
 /// The produce logs of a broker.
@@ -42,7 +43,7 @@ pub(crate) struct ProduceLogs {
 
 /// Returns the machine's boot id. Linux generates a new one at each boot.
 fn boot(disk: &dyn Disk) -> Option<Arc<str>> {
-    let id = disk.read_small(Path::new("/proc/sys/kernel/random/boot_id"), 64).ok()?;
+    let id = disk.read_small(Path::new(BOOT_ID), 64).ok()?;
     let id = std::str::from_utf8(&id).ok()?.trim();
     (!id.is_empty()).then(|| id.into())
 }
@@ -62,6 +63,12 @@ impl ProduceLogs {
         // While the machine runs, a crash of the process loses no write.
         options.boot = boot(&**disk);
         options.note_commits = options.boot.is_some();
+        if options.boot.is_none() && cfg!(target_os = "linux") {
+            tracing::warn!(
+                path = BOOT_ID,
+                "the boot id cannot be read, so a crash of the process can store messages twice; under systemd, remove ProcSubset=pid"
+            );
+        }
         let mut main_options = options.clone();
         if has_bucket {
             (main_options.direct_patience, main_options.note_commits) = (REPLICA_PATIENCE, true);
