@@ -297,6 +297,7 @@ fn beside_a_recovery(dir: &Path) {
     };
     let recover_from_disk = || {
         let cached = fs::File::open(&file).unwrap();
+        #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&cached, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         recover();
     };

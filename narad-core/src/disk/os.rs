@@ -8,7 +8,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use rustix::fs::{Advice, OFlags, fadvise};
+use rustix::fs::OFlags;
 
 use super::{Access, DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode};
 
@@ -138,7 +138,14 @@ impl File for fs::File {
         fs::File::set_len(self, len)
     }
 
+    #[cfg(not(target_os = "linux"))]
+    fn advise(&self, _: Access) {}
+
+    // macOS and some of the BSDs have no `fadvise`.
+    #[cfg(target_os = "linux")]
     fn advise(&self, access: Access) {
+        use rustix::fs::{Advice, fadvise};
+
         let advice = match access {
             Access::Sequential => Advice::Normal,
             Access::Random => Advice::Random,
