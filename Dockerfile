@@ -1,4 +1,5 @@
 # `docker build -t narad .` builds an image of the broker. docs/install.md says how to run it.
+# The build needs BuildKit, the default since Docker 23, or Podman.
 FROM rust:1.95-slim-trixie AS build
 # `--build-arg PROFILE=quick` builds a slower broker in less time.
 ARG PROFILE=dist
@@ -7,20 +8,20 @@ COPY . .
 # The caches keep the dependencies for the next build.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/narad/target \
     cargo build --locked --profile $PROFILE -p narad-server --bin narad \
-    && cp target/$PROFILE/narad /usr/local/bin/ \
-    && mkdir /data
+    && cp target/$PROFILE/narad /usr/local/bin/
 
 FROM debian:trixie-slim
 # The authorities that the broker trusts when it connects to a bucket or a collector.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /usr/local/bin/narad /usr/local/bin/
-COPY --from=build --chown=7942:7942 --chmod=0700 /data /var/lib/narad
+RUN install -d -o 7942 -g 7942 -m 0700 /var/lib/narad
 USER 7942:7942
 ENV NARAD_DATA_DIR=/var/lib/narad
 VOLUME /var/lib/narad
 EXPOSE 7942
 STOPSIGNAL SIGTERM
-# A start after a crash can have much to read.
+# A start after a crash can have much to read. A standby is not ready until it takes over: run it with
+# `--no-healthcheck` if something restarts unhealthy containers.
 HEALTHCHECK --interval=15s --timeout=5s --start-period=10m CMD ["narad", "server", "ready"]
 ENTRYPOINT ["narad"]
 CMD ["serve"]
