@@ -243,7 +243,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads the frames above the high watermark back and checks them.
+    /// Reads the frames above the high watermark back and checks them. The read comes from the page cache, so it finds
+    /// damage on the way to the kernel, not damage in the device.
     pub(super) fn verify(&mut self, disk: &dyn Disk) -> Result<()> {
         let Some(active) = &mut self.active else { return Ok(()) };
         for (header, pos) in &self.pending {
