@@ -1,4 +1,4 @@
-//! Measures CRC-32C: the crate that the engine uses, and another one that needs no instruction newer than SSE 4.2.
+//! Measures CRC-32C: `crc-fast` against `crc32c`. `src/format/crc.rs` chooses between them by these figures.
 //!
 //! `cargo bench -p narad-core --bench crc`. Each sum continues another one, as a frame's sum continues from its header
 //! to its payload.

@@ -1,19 +1,38 @@
 //! CRC-32C (Castagnoli), the checksum of everything on disk. Only this module chooses the implementation.
 
-use crc_fast::{CrcAlgorithm, Digest};
-
 /// Returns the checksum of `bytes`.
 pub(crate) fn crc32c(bytes: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(bytes)
+    crc32c_append(0, bytes)
 }
 
 /// Continues the checksum `crc` over `bytes`.
 pub(crate) fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
-    // The digest's state is the checksum before its final step, which inverts every bit.
-    let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
-    digest.update(bytes);
-    // The value has 32 bits, so the cast loses nothing.
-    digest.finalize() as u32
+    #[cfg(all(feature = "crc-fast", target_arch = "x86_64"))]
+    if wide::is_faster(bytes.len()) {
+        return wide::append(crc, bytes);
+    }
+    crc32c::crc32c_append(crc, bytes)
+}
+
+/// The crate `crc-fast`, where `benches/crc.rs` shows that it is faster than `crc32c`.
+#[cfg(all(feature = "crc-fast", target_arch = "x86_64"))]
+mod wide {
+    use crc_fast::{CrcAlgorithm, Digest};
+
+    /// Below this length, both crates take a few nanoseconds.
+    const SHORTEST: usize = 256;
+
+    pub(super) fn is_faster(len: usize) -> bool {
+        len >= SHORTEST && is_x86_feature_detected!("avx512vl") && is_x86_feature_detected!("vpclmulqdq")
+    }
+
+    pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
+        // The digest's state is the checksum before its final step, which inverts every bit.
+        let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
+        digest.update(bytes);
+        // The value has 32 bits, so the cast loses nothing.
+        digest.finalize() as u32
+    }
 }
 
 #[cfg(test)]
@@ -21,6 +40,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// The definition of the checksum, which shares no code with either crate.
+    fn bit_by_bit(crc: u32, bytes: &[u8]) -> u32 {
+        let step = |crc: u32, _| (crc >> 1) ^ (0x82F6_3B78 * (crc & 1));
+        !bytes.iter().fold(!crc, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
+    }
 
     #[test]
     fn fm_01_the_check_value_of_the_catalogue() {
@@ -35,8 +60,8 @@ mod tests {
         let bytes: Vec<u8> = (0..1700u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 19) as u8).collect();
         for len in 0..1600 {
             let part = &bytes[len % 64..][..len];
-            assert_eq!(crc32c(part), crc32c::crc32c(part), "{len} bytes");
-            assert_eq!(crc32c_append(7, part), crc32c::crc32c_append(7, part), "{len} bytes");
+            assert_eq!(crc32c(part), bit_by_bit(0, part), "{len} bytes");
+            assert_eq!(crc32c_append(7, part), bit_by_bit(7, part), "{len} bytes");
         }
     }
 
@@ -49,8 +74,8 @@ mod tests {
             splits in prop::collection::vec(any::<prop::sample::Index>(), 0..4),
             seed: u32,
         ) {
-            prop_assert_eq!(crc32c(&bytes), crc32c::crc32c(&bytes));
-            let expected = crc32c::crc32c_append(seed, &bytes);
+            prop_assert_eq!(crc32c(&bytes), bit_by_bit(0, &bytes));
+            let expected = bit_by_bit(seed, &bytes);
             let mut ends: Vec<usize> = splits.iter().map(|split| split.index(bytes.len() + 1)).collect();
             ends.extend([0, bytes.len()]);
             ends.sort_unstable();

@@ -62,10 +62,7 @@ pub(crate) fn decode(body: &Bytes) -> Result<(Position, Option<Bytes>), &'static
 }
 
 fn checksum(fields: &[u8], payload: &[u8]) -> u32 {
-    let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
-    digest.update(fields);
-    digest.update(payload);
-    u32::try_from(digest.finalize()).unwrap_or_default()
+    crc32c::crc32c_append(crc32c::crc32c(fields), payload)
 }
 
 #[cfg(test)]
