@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use crate::format::Offset;
 
 /// The bonus score of a frame that continues the previous frame.
-const CONTINUES: u64 = 40;
+pub(super) const CONTINUES: u64 = 40;
 
 /// A frame that may belong to a series.
 #[derive(Debug, Clone)]

@@ -7,10 +7,12 @@
 
 use std::sync::LazyLock;
 
+use super::{pages::Pages, window::WALK_CHUNK};
 use crate::format::crc32c_append;
 
 /// Distance between stored prefix CRCs.
 const STEP: usize = 512;
+const _: () = assert!(WALK_CHUNK.is_multiple_of(STEP));
 /// Ranges up to this length are computed directly, which is faster.
 const DIRECT: usize = 2 * STEP;
 
@@ -67,38 +69,44 @@ fn shift(table: &[Matrix; 40], mut crc: u32, len: usize) -> u32 {
 pub(crate) struct PrefixCrcs(Vec<u32>);
 
 impl PrefixCrcs {
-    /// Computes them in one pass over `bytes`.
-    pub(crate) fn of(bytes: &[u8]) -> Self {
+    /// Computes them in one pass over `bytes`. `look` sees each chunk of that pass, with its position.
+    pub(super) fn of(bytes: &Pages, mut look: impl FnMut(usize, &[u8])) -> Self {
         let mut crc = 0;
         let mut prefixes = vec![0];
-        for block in bytes.chunks_exact(STEP) {
-            crc = crc32c_append(crc, block);
-            prefixes.push(crc);
+        for range in bytes.chunks() {
+            bytes.with(range.clone(), |chunk| {
+                for block in chunk.chunks_exact(STEP) {
+                    crc = crc32c_append(crc, block);
+                    prefixes.push(crc);
+                }
+                look(range.start, chunk);
+            });
         }
         Self(prefixes)
     }
 
     /// Returns `crc32c_append(seed, bytes[from..to])`. `bytes` must be the buffer that this was made from. `None` if
     /// out of range.
-    pub(crate) fn append(&self, seed: u32, bytes: &[u8], from: usize, to: usize) -> Option<u32> {
-        let range = bytes.get(from..to)?;
-        if range.len() <= DIRECT {
-            return Some(crc32c_append(seed, range));
+    pub(super) fn append(&self, seed: u32, bytes: &Pages, from: usize, to: usize) -> Option<u32> {
+        let len = to.checked_sub(from)?;
+        if len <= DIRECT {
+            return bytes.with(from..to, |range| crc32c_append(seed, range));
         }
-        let (before, until) = (self.prefix(bytes, from)?, self.prefix(bytes, to)?);
-        Some(shift(&SHIFTS, seed ^ before, range.len()) ^ until)
+        let (until, before) = (self.prefix(bytes, to)?, self.prefix(bytes, from)?);
+        Some(shift(&SHIFTS, seed ^ before, len) ^ until)
     }
 
     /// Returns the seed for which [`append`](Self::append) over the range gives `crc`; `None` if out of range.
-    pub(crate) fn seed_for(&self, crc: u32, bytes: &[u8], from: usize, to: usize) -> Option<u32> {
-        let range = bytes.get(from..to)?;
-        let (before, until) = (self.prefix(bytes, from)?, self.prefix(bytes, to)?);
-        Some(shift(&UNSHIFTS, crc ^ until, range.len()) ^ before)
+    pub(super) fn seed_for(&self, crc: u32, bytes: &Pages, from: usize, to: usize) -> Option<u32> {
+        let len = to.checked_sub(from)?;
+        let (until, before) = (self.prefix(bytes, to)?, self.prefix(bytes, from)?);
+        Some(shift(&UNSHIFTS, crc ^ until, len) ^ before)
     }
 
-    fn prefix(&self, bytes: &[u8], end: usize) -> Option<u32> {
+    fn prefix(&self, bytes: &Pages, end: usize) -> Option<u32> {
         let block = end / STEP;
-        Some(crc32c_append(*self.0.get(block)?, bytes.get(block * STEP..end)?))
+        let crc = *self.0.get(block)?;
+        bytes.with(block * STEP..end, |rest| crc32c_append(crc, rest))
     }
 }
 
@@ -109,16 +117,17 @@ mod tests {
     #[test]
     fn ranges_agree_with_the_direct_sum() {
         let bytes: Vec<u8> = (0..10_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
-        let prefixes = PrefixCrcs::of(&bytes);
+        let pages = Pages::of(&bytes);
+        let prefixes = PrefixCrcs::of(&pages, |_, _| ());
         for (from, to) in
             [(0, 0), (0, 10_000), (1, 1500), (511, 9_999), (512, 2048), (3_000, 3_100), (9_999, 10_000)]
         {
             for seed in [0, 1, 0xDEAD_BEEF] {
                 let direct = crc32c::crc32c_append(seed, &bytes[from..to]);
-                assert_eq!(prefixes.append(seed, &bytes, from, to), Some(direct), "{from}..{to}");
-                assert_eq!(prefixes.seed_for(direct, &bytes, from, to), Some(seed), "{from}..{to}");
+                assert_eq!(prefixes.append(seed, &pages, from, to), Some(direct), "{from}..{to}");
+                assert_eq!(prefixes.seed_for(direct, &pages, from, to), Some(seed), "{from}..{to}");
             }
         }
-        assert_eq!(prefixes.append(0, &bytes, 0, 10_001), None);
+        assert_eq!(prefixes.append(0, &pages, 0, 10_001), None);
     }
 }

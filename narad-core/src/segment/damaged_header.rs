@@ -5,6 +5,7 @@
 
 use std::sync::LazyLock;
 
+use super::pages::Pages;
 use crate::format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset, crc32c, header_crc};
 
 /// Bytes of the header that its checksum covers.
@@ -18,8 +19,8 @@ pub(super) struct DamagedHeader([u8; HEADER_LEN]);
 
 impl DamagedHeader {
     /// Returns the header at `at`, if there is room for one.
-    pub(super) fn at(bytes: &[u8], at: usize) -> Option<Self> {
-        bytes.get(at..)?.first_chunk().copied().map(Self)
+    pub(super) fn at(bytes: &Pages, at: usize) -> Option<Self> {
+        bytes.array(at).map(Self)
     }
 
     fn field<const N: usize>(&self, from: usize) -> [u8; N] {

@@ -5,22 +5,26 @@
 //! `reading.rs` uses the answers to decide which candidates belong to the log.
 //!
 //! Every query takes time that does not grow with the file, or uses a budget that is proportional to the file's length.
-//! So even a malicious payload costs only linear time.
+//! So even a malicious payload costs only linear time. The tables have a row for each [`Stretch`] of frames.
 
-use std::{collections::HashSet, iter};
+use std::{collections::HashSet, iter, ops::Range};
 
 use memchr::memmem;
 
 use super::{
     crc_range::PrefixCrcs,
     damaged_header::{DamagedHeader, can_encode},
+    pages::Pages,
     reading::Bounds,
+    stretch::{self, Stretch},
     trial::TrialDecoder,
 };
 use crate::format::{FRAME_MAGIC, FULL_RECORD_VERSION, FrameHeader, HEADER_LEN, Offset, RECORD_VERSION};
 
 /// The maximum number of frames examined for one query.
 const MAX_TRIES: usize = 64;
+/// The maximum number of stretches searched for one offset. Only frames inside payloads make their offsets overlap.
+const MAX_OVERLAPS: usize = 8;
 /// Trailing zeros that may belong to the last record, if preallocated zeros follow it.
 const MAX_ZEROS: usize = 8;
 /// The size of the smallest record in a frame: length prefix, version, key length, commit time.
@@ -67,9 +71,9 @@ pub(super) fn has_plausible_count(header: &FrameHeader) -> bool {
 
 /// The rest of a file, and every intact frame in it, including frames inside payloads.
 pub(super) struct Evidence<'a> {
-    pub(super) bytes: &'a [u8],
+    pub(super) bytes: &'a Pages,
     /// In the order of the file.
-    pub(super) intact: Vec<Intact>,
+    intact: Vec<Stretch>,
     /// The position after the last byte that is not zero. The zeros after it may be preallocated.
     pub(super) zeros_from: usize,
     /// Where the last frame with a valid checksum starts, even if its length or count is wrong.
@@ -81,14 +85,16 @@ pub(super) struct Evidence<'a> {
     /// `None` if no codecs are known.
     trial: Option<TrialDecoder<'a>>,
     prefixes: PrefixCrcs,
-    /// For each intact frame, the last frame of the unbroken run that it starts.
+    /// For each stretch, the last stretch of the unbroken run that it starts.
     run_lasts: Vec<usize>,
-    /// For each intact frame, the furthest end of any frame up to and including it.
+    /// For each stretch, the furthest end of any frame up to and including it.
     reach: Vec<usize>,
-    /// For each intact frame, the furthest end of any run up to and including it.
+    /// For each stretch, the furthest end of any run up to and including it.
     run_reach: Vec<usize>,
     /// First offset and index in `intact`, ascending.
     by_base: Vec<(Offset, usize)>,
+    /// The part of `by_base` for stretches of several frames.
+    joined_by_base: Vec<(Offset, usize)>,
     /// The remaining budget of records to skip.
     hops_left: usize,
     /// The remaining budget of checksums to try.
@@ -96,46 +102,64 @@ pub(super) struct Evidence<'a> {
 }
 
 impl<'a> Evidence<'a> {
+    /// Finds the intact frames, and joins them into stretches of at most `longest` bytes.
     pub(super) fn new(
-        bytes: &'a [u8],
+        bytes: &'a Pages,
         expected: Offset,
         bounds: Bounds,
         trial: Option<TrialDecoder<'a>>,
+        longest: usize,
     ) -> Self {
+        let mut zeros_from = 0;
+        let prefixes = PrefixCrcs::of(bytes, |at, chunk| match without_zeros(chunk).len() {
+            0 => {}
+            len => zeros_from = at + len,
+        });
         let mut found = Self {
             bytes,
             intact: Vec::new(),
-            zeros_from: without_zeros(bytes).len(),
+            zeros_from,
             last_valid: None,
             has_last: false,
             committed: bounds.committed,
             trial,
-            prefixes: PrefixCrcs::of(bytes),
+            prefixes,
             run_lasts: Vec::new(),
             reach: Vec::new(),
             run_reach: Vec::new(),
             by_base: Vec::new(),
+            joined_by_base: Vec::new(),
             hops_left: bytes.len() / MIN_RECORD,
             tries_left: MAX_TRIES + bytes.len() / HEADER_LEN,
         };
-        found.intact = memmem::find_iter(bytes, &FRAME_MAGIC).filter_map(|at| found.check(at)).collect();
-        found.last_valid = found.intact.last().map(|frame| frame.at);
-        found.remove_false_frames();
-        let is_last = |frame: &Intact| frame.end() >= found.zeros_from && frame.header.base >= expected;
+        let (mut last_valid, mut hops_left) = (None, bytes.len() / 4);
+        let frames = magics(bytes).filter_map(|at| found.check(at)).filter(|frame| {
+            last_valid = Some(frame.at);
+            has_its_records(&frame.header, |at| bytes.array(frame.at + HEADER_LEN + at), &mut hops_left)
+        });
+        let kind = |frame: &Intact| (bounds.can_hold(frame, expected), bounds.is_beyond(frame));
+        found.intact = stretch::join(frames, longest, kind);
+        found.last_valid = last_valid;
+        found.remove_contradicted_frames();
+        found.remove_crossed_frames();
+        let is_last = |one: &Stretch| one.end() >= found.zeros_from && one.last.header.base >= expected;
         found.has_last = found.intact.iter().any(is_last);
         found.run_lasts = found.run_lasts();
-        found.reach = highest_so_far(found.intact.iter().map(Intact::end));
+        found.reach = highest_so_far(found.intact.iter().map(Stretch::end));
         let lasts = found.run_lasts.iter().filter_map(|&last| found.intact.get(last));
-        found.run_reach = highest_so_far(lasts.map(Intact::end));
-        let bases = found.intact.iter().enumerate().map(|(index, frame)| (frame.header.base, index));
+        found.run_reach = highest_so_far(lasts.map(Stretch::end));
+        let bases = found.intact.iter().enumerate().map(|(index, one)| (one.first.header.base, index));
         found.by_base = bases.collect();
         found.by_base.sort_unstable();
+        let is_joined =
+            |&(_, index): &(Offset, usize)| found.intact.get(index).is_some_and(|one| one.count > 1);
+        found.joined_by_base = found.by_base.iter().copied().filter(is_joined).collect();
         found
     }
 
     /// Returns the frame at `at`, if its fields are in range and its checksum is valid. Its length can be wrong.
     fn check(&self, at: usize) -> Option<Intact> {
-        let header = FrameHeader::decode(self.bytes.get(at..)?.first_chunk()?).ok()?;
+        let header = FrameHeader::decode(&self.bytes.array(at)?).ok()?;
         let payload = at + HEADER_LEN;
         let crc = self.crc(header.crc_of_fields(), payload, payload + header.stored_len as usize)?;
         (crc == header.crc).then_some(Intact { at, header })
@@ -148,34 +172,27 @@ impl<'a> Evidence<'a> {
         end.and_then(|end| self.crc(header.crc_of_fields(), at + HEADER_LEN, end)) == Some(header.crc())
     }
 
-    /// Removes frames that have a valid checksum but a wrong length or count.
-    fn remove_false_frames(&mut self) {
-        let mut hops_left = self.bytes.len() / 4;
-        let mut has_its_records = |frame: &Intact| {
-            let payload = self.bytes.get(frame.at + HEADER_LEN..frame.end());
-            payload.is_some_and(|payload| has_its_records(&frame.header, payload, &mut hops_left))
-        };
-        self.intact.retain(&mut has_its_records);
-        self.remove_contradicted_frames();
+    /// Removes frames that end inside a later one.
+    fn remove_crossed_frames(&mut self) {
         let mut crossed = HashSet::new();
         // The frames around the current one, innermost last.
-        let mut around: Vec<Intact> = Vec::new();
+        let mut around: Vec<Stretch> = Vec::new();
         for frame in &self.intact {
-            while around.pop_if(|outer| outer.end() <= frame.at).is_some() {}
+            while around.pop_if(|outer| outer.end() <= frame.first.at).is_some() {}
             // Real frames nest or follow each other. If two overlap partly, the first one has a wrong length.
             while let Some(outer) = around.pop_if(|outer| outer.end() < frame.end()) {
-                crossed.insert(outer.at);
+                crossed.insert(outer.first.at);
             }
             around.push(*frame);
         }
-        self.intact.retain(|frame| !crossed.contains(&frame.at));
+        self.intact.retain(|frame| !crossed.contains(&frame.first.at));
     }
 
     /// Removes compressed frames with a wrong length or count. Decodes only frames that contain others, or that do not
     /// fit what precedes or follows them. A decoding failure alone proves nothing, because the codec may be at fault.
     fn remove_contradicted_frames(&mut self) {
         let (mut contradicted, mut false_frames) = (HashSet::new(), HashSet::new());
-        for (index, frame) in self.intact.iter().enumerate() {
+        for (index, Stretch { last: frame, .. }) in self.intact.iter().enumerate() {
             let fits = self.is_next(frame.end(), Some(frame.header.end()));
             // A torn write may follow the last frame, so only the high watermark can contradict that one. A codec must
             // not see an impossible count.
@@ -189,13 +206,14 @@ impl<'a> Evidence<'a> {
                 // Either this frame is invalid, or the one that begins where it ends.
                 contradicted.extend([frame.at, frame.end()]);
             }
-            let has_inner = self.intact.get(index + 1).is_some_and(|next| next.at < frame.end());
+            let has_inner = self.intact.get(index + 1).is_some_and(|next| next.first.at < frame.end());
             let is_contradicted = contradicted.contains(&frame.at);
             if frame.header.is_uncompressed() || !is_contradicted && !has_inner {
                 continue;
             }
-            let payload = self.bytes.get(frame.at + HEADER_LEN..frame.end()).unwrap_or_default();
-            let has_records = self.trial.as_ref().and_then(|trial| trial.has_records(&frame.header, payload));
+            let payload = frame.at + HEADER_LEN..frame.end();
+            let has_records =
+                self.trial.as_ref().and_then(|trial| trial.has_records(&frame.header, self.bytes, payload));
             let is_false = match has_records {
                 Some(true) => false,
                 Some(false) => is_contradicted || self.decoded_end(frame.at).is_some(),
@@ -208,7 +226,7 @@ impl<'a> Evidence<'a> {
                 false_frames.insert(frame.at);
             }
         }
-        self.intact.retain(|frame| !false_frames.contains(&frame.at));
+        self.intact.retain(|frame| !false_frames.contains(&frame.last.at));
     }
 
     /// Returns where the payload of the compressed frame at `at` ends, according to its codec. Tries the stated end
@@ -217,10 +235,9 @@ impl<'a> Evidence<'a> {
         let header = DamagedHeader::at(self.bytes, at)?.with_valid_count()?;
         let trial = self.trial.as_ref().filter(|_| !header.is_uncompressed())?;
         let stated = at + header.frame_len() as usize;
-        iter::once(stated).chain(self.nearest(at).map(|frame| frame.at)).find(|&end| {
-            let payload = self.bytes.get(at + HEADER_LEN..end).unwrap_or_default();
-            trial.is_payload(&header, payload)
-        })
+        iter::once(stated)
+            .chain(self.nearest(at).map(|frame| frame.at))
+            .find(|&end| trial.is_payload(&header, self.bytes, at + HEADER_LEN..end))
     }
 
     /// Returns true if a frame can end at `end`, because another one begins there, or the file ends.
@@ -247,9 +264,10 @@ impl<'a> Evidence<'a> {
     fn run_lasts(&self) -> Vec<usize> {
         let mut lasts: Vec<_> = (0..self.intact.len()).collect();
         for (index, frame) in self.intact.iter().enumerate().rev() {
-            let next = self.index_at(frame.end());
-            let follows =
-                next.filter(|&next| self.intact.get(next).is_some_and(|next| frame.is_followed_by(next)));
+            let next = self.intact.binary_search_by_key(&frame.end(), |one| one.first.at).ok();
+            let follows = next.filter(|&next| {
+                self.intact.get(next).is_some_and(|next| frame.last.is_followed_by(&next.first))
+            });
             if let Some(last) = follows.and_then(|next| lasts.get(next).copied())
                 && let Some(own) = lasts.get_mut(index)
             {
@@ -259,23 +277,37 @@ impl<'a> Evidence<'a> {
         lasts
     }
 
-    fn index_at(&self, at: usize) -> Option<usize> {
-        self.intact.binary_search_by_key(&at, |frame| frame.at).ok()
+    /// Returns the index of the stretch with the first frame that starts at or after `at`.
+    fn index_from(&self, at: usize) -> usize {
+        self.intact.partition_point(|one| one.last.at < at)
     }
 
-    /// Returns how many intact frames start before `at`.
-    fn count_before(&self, at: usize) -> usize {
-        self.intact.partition_point(|frame| frame.at < at)
+    /// Returns the intact frames that start at or after `at`.
+    fn frames_from(&self, at: usize) -> impl Iterator<Item = Intact> {
+        let stretches = self.intact.get(self.index_from(at)..).unwrap_or_default().iter();
+        stretches.flat_map(|one| one.frames(self.bytes)).skip_while(move |frame| frame.at < at)
     }
 
     /// Returns the intact frame that starts at `at`.
-    pub(super) fn frame_at(&self, at: usize) -> Option<&Intact> {
-        self.intact.get(self.index_at(at)?)
+    pub(super) fn frame_at(&self, at: usize) -> Option<Intact> {
+        self.frame_from(at).filter(|frame| frame.at == at)
+    }
+
+    /// Returns the intact frame that starts at `at`, with the rest of its stretch.
+    pub(super) fn stretch_at(&self, at: usize) -> Option<Stretch> {
+        Some(self.intact.get(self.index_from(at))?.onwards(self.frame_at(at)?, self.bytes))
     }
 
     /// Returns the first intact frame that starts at or after `at`.
-    pub(super) fn frame_from(&self, at: usize) -> Option<&Intact> {
-        self.intact.get(self.count_before(at))
+    pub(super) fn frame_from(&self, at: usize) -> Option<Intact> {
+        self.frames_from(at).next()
+    }
+
+    /// Returns true if an intact frame starts before `at` and ends behind it.
+    fn is_inside_frame(&self, at: usize) -> bool {
+        let index = self.index_from(at);
+        let is_in_stretch = self.intact.get(index).is_some_and(|one| one.first.at < at);
+        reached(&self.reach, index) > at || is_in_stretch && self.frame_at(at).is_none()
     }
 
     /// Returns true if a frame with a valid checksum starts at or after `at`.
@@ -285,8 +317,8 @@ impl<'a> Evidence<'a> {
 
     /// Returns what follows the unbroken run of intact frames that starts with this one.
     pub(super) fn after_run(&self, frame: &Intact) -> AfterRun {
-        let last = self.index_at(frame.at).and_then(|index| self.run_lasts.get(index).copied());
-        let last = last.and_then(|last| self.intact.get(last)).unwrap_or(frame);
+        let last = self.run_lasts.get(self.index_from(frame.at)).copied();
+        let last = last.and_then(|last| self.intact.get(last)).map_or(frame, |one| &one.last);
         if last.end() >= self.zeros_from {
             return AfterRun::End;
         }
@@ -301,26 +333,34 @@ impl<'a> Evidence<'a> {
     }
 
     pub(super) fn has_magic_at(&self, at: usize) -> bool {
-        self.bytes.get(at..).is_some_and(|rest| rest.starts_with(&FRAME_MAGIC))
+        self.bytes.array(at) == Some(FRAME_MAGIC)
     }
 
     /// Returns how far the unbroken runs of intact frames that start before `at` reach.
     pub(super) fn reach_before(&self, at: usize) -> usize {
-        reached(&self.run_reach, self.count_before(at))
+        reached(&self.run_reach, self.intact.partition_point(|one| one.first.at < at))
     }
 
     /// Returns the intact frames after `after` whose first offset is `base`.
-    pub(super) fn with_base(&self, base: Offset, after: usize) -> impl Iterator<Item = &Intact> {
-        let index = self.count_before(after + 1);
+    pub(super) fn with_base(&self, base: Offset, after: usize) -> impl Iterator<Item = Intact> {
+        let index = self.intact.partition_point(|one| one.first.at <= after);
         let from = self.by_base.partition_point(|&entry| entry < (base, index));
         let same = self.by_base.get(from..).unwrap_or_default().iter();
         let same = same.take_while(move |(other, _)| *other == base).take(MAX_TRIES);
-        same.filter_map(|&(_, index)| self.intact.get(index))
+        let stretch = |&(_, index): &(Offset, usize)| self.intact.get(index);
+        let mut found: Vec<Intact> = same.filter_map(stretch).map(|one| one.first).collect();
+        let below = self.joined_by_base.partition_point(|&(first, _)| first < base);
+        let around = self.joined_by_base.get(..below).unwrap_or_default().iter().rev().take(MAX_OVERLAPS);
+        let around = around.filter_map(stretch).filter(|one| one.last.header.base >= base);
+        let inner = around.filter_map(|one| one.frames(self.bytes).find(|frame| frame.header.base == base));
+        found.extend(inner.filter(|frame| frame.at > after));
+        found.sort_unstable_by_key(|frame| frame.at);
+        found.into_iter()
     }
 
     /// Returns the closest intact frames after `after`.
-    pub(super) fn nearest(&self, after: usize) -> impl Iterator<Item = &Intact> {
-        self.intact.get(self.count_before(after + 1)..).unwrap_or_default().iter().take(MAX_TRIES)
+    pub(super) fn nearest(&self, after: usize) -> impl Iterator<Item = Intact> {
+        self.frames_from(after + 1).take(MAX_TRIES)
     }
 
     /// Returns the end of the damaged frame at `at` for which its checksum matches, after a correction of one header
@@ -331,7 +371,7 @@ impl<'a> Evidence<'a> {
             && let Some(sum) = self.prefixes.seed_for(header.crc(), self.bytes, payload, end)
             && header.can_sum_to(sum)
             // No intact frame before `end` may reach past it.
-            && reached(&self.reach, self.count_before(end)) <= end
+            && !self.is_inside_frame(end)
         {
             return Some(end);
         }
@@ -358,7 +398,7 @@ impl<'a> Evidence<'a> {
             end += self.record_len(end)?;
             next = next.saturating_add(1);
             // A record may contain whole frames, which are skipped with it. But no record ends inside a frame.
-            if end > self.bytes.len() || reached(&self.reach, self.count_before(end)) > end {
+            if end > self.bytes.len() || self.is_inside_frame(end) {
                 return None;
             }
             if self.frame_at(end).is_some_and(|frame| frame.header.base == next) {
@@ -372,10 +412,10 @@ impl<'a> Evidence<'a> {
 
     /// Returns the size of the record at `at` including its length prefix, if one can begin there.
     fn record_len(&self, at: usize) -> Option<usize> {
-        let (prefix, record) = self.bytes.get(at..)?.split_first_chunk()?;
-        let len = u32::from_be_bytes(*prefix) as usize + prefix.len();
-        let is_known = |version: &u8| [RECORD_VERSION, FULL_RECORD_VERSION].contains(version);
-        (record.first().is_none_or(is_known) && len >= MIN_RECORD).then_some(len)
+        let prefix = self.bytes.array(at)?;
+        let len = u32::from_be_bytes(prefix) as usize + prefix.len();
+        let is_known = |[version]: [u8; 1]| [RECORD_VERSION, FULL_RECORD_VERSION].contains(&version);
+        (self.bytes.array(at + prefix.len()).is_none_or(is_known) && len >= MIN_RECORD).then_some(len)
     }
 
     /// Reads the payload of the damaged frame at `at` as records of codec 0. Returns true if they continue past the
@@ -402,21 +442,35 @@ pub(super) fn without_zeros(bytes: &[u8]) -> &[u8] {
 }
 
 /// Returns true if the payload of a frame of codec 0 consists of as many records as its header states. Other payloads
-/// are not read.
-pub(super) fn has_its_records(header: &FrameHeader, mut payload: &[u8], hops_left: &mut usize) -> bool {
+/// are not read. `prefix_at` returns the four bytes at a position of the payload.
+pub(super) fn has_its_records(
+    header: &FrameHeader,
+    prefix_at: impl Fn(usize) -> Option<[u8; 4]>,
+    hops_left: &mut usize,
+) -> bool {
     if !header.is_uncompressed() {
         return true;
     }
-    let mut left = header.count;
-    while left > 0 && !payload.is_empty() {
+    let (mut left, mut at, len) = (header.count, 0, header.stored_len as usize);
+    while left > 0 && at < len {
         if *hops_left == 0 {
             return true;
         }
-        let Some((prefix, rest)) = payload.split_first_chunk() else { return false };
-        let Some(rest) = rest.get(u32::from_be_bytes(*prefix) as usize..) else { return false };
-        (payload, left, *hops_left) = (rest, left - 1, *hops_left - 1);
+        let Some(prefix) = prefix_at(at) else { return false };
+        at = (at + prefix.len()).saturating_add(u32::from_be_bytes(prefix) as usize);
+        (left, *hops_left) = (left - 1, *hops_left - 1);
     }
-    left == 0 && payload.is_empty() && header.uncompressed_len == header.stored_len
+    left == 0 && at == len && header.uncompressed_len == header.stored_len
+}
+
+/// Returns where the magic of a frame occurs.
+fn magics(bytes: &Pages) -> impl Iterator<Item = usize> {
+    bytes.chunks().flat_map(|Range { start, end }| {
+        let find =
+            |chunk: &[u8]| memmem::find_iter(chunk, &FRAME_MAGIC).map(|at| start + at).collect::<Vec<_>>();
+        // A magic may begin in the last byte of the chunk.
+        bytes.with(start..bytes.len().min(end + 1), find).unwrap_or_default()
+    })
 }
 
 /// For each position, returns the highest value up to and including it.
@@ -428,7 +482,7 @@ fn highest_so_far(values: impl Iterator<Item = usize>) -> Vec<usize> {
     values.scan(0, highest).collect()
 }
 
-/// Returns how far the first `count` frames reach.
+/// Returns how far the first `count` stretches reach.
 fn reached(reach: &[usize], count: usize) -> usize {
     count.checked_sub(1).and_then(|last| reach.get(last)).copied().unwrap_or_default()
 }

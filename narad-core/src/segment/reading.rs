@@ -3,16 +3,20 @@
 //! The rule is "Where the next frame is" in docs/format.md. A damaged frame is trusted as little as possible: its
 //! header can only show which bytes are its payload.
 //!
-//! Works on the rest of the file in memory. Time and memory are linear in its length, whatever the content. If the file
-//! consists of the smallest possible frames, the tables take several times its size.
+//! Time is linear in the length of the file, whatever the content. Memory grows with the number of damaged places, not
+//! with the number of frames: see `pages.rs` and `stretch.rs`.
+
+use std::collections::HashSet;
 
 use super::{
-    ascending::{Candidate, best_ascending},
+    ascending::{CONTINUES, Candidate, best_ascending},
     damaged_header::DamagedHeader,
     evidence::{AfterRun, Evidence, Intact, has_plausible_count},
+    pages::Pages,
+    stretch::Stretch,
     trial::TrialDecoder,
 };
-use crate::format::{FrameHeader, Offset};
+use crate::format::Offset;
 
 /// The known limits of a segment's offsets before it is read.
 #[derive(Debug, Clone, Copy)]
@@ -39,10 +43,26 @@ impl Bounds {
     pub(super) fn lost_to(&self) -> Offset {
         if self.committed > Offset::ZERO { self.committed } else { self.limit }
     }
+
+    /// Returns true if the offsets of a frame are possible. They are not if that many records from `expected` on do not
+    /// fit in the bytes up to the end of the frame.
+    pub(super) fn can_hold(&self, frame: &Intact, expected: Offset) -> bool {
+        let most = expected.saturating_add((frame.end() as u64).saturating_mul(MAX_RECORDS_PER_BYTE));
+        frame.header.end() <= self.limit.min(most)
+    }
+
+    /// Returns true if a frame has records above the high watermark. These directly follow those below it. After a
+    /// damaged frame whose end is unknown, they cannot be distinguished from its payload.
+    pub(super) fn is_beyond(&self, frame: &Intact) -> bool {
+        self.committed > Offset::ZERO && frame.header.end() > self.committed
+    }
 }
 
 /// The assumed maximum number of records per byte of a file. Records are small, and similar ones compress well.
 pub(crate) const MAX_RECORDS_PER_BYTE: u64 = 1 << 10;
+
+/// A stretch covers at most one of this many parts of a file. So the frames of a small file are not joined.
+const PARTS: usize = 16 << 10;
 
 /// Scores for the evidence that an intact frame belongs to the file and is not part of a payload. The series with the
 /// highest total is served. The values were tuned by damaging millions of files: all frames embedded in one payload
@@ -62,11 +82,11 @@ mod worth {
     pub(super) const ENDS_FILE: u64 = 80;
 }
 
-/// An intact frame of the file.
+/// An intact frame of the file, or a stretch of them.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FileFrame {
-    pub(super) frame: Intact,
-    /// Its total score, see [`worth`].
+    pub(super) stretch: Stretch,
+    /// The score of each frame, see [`worth`].
     worth: u64,
     /// True if its offsets fit its position.
     pub(super) belongs: bool,
@@ -75,9 +95,9 @@ pub(super) struct FileFrame {
 }
 
 impl FileFrame {
-    /// Returns the highest number of records that it can contain.
+    /// Returns the highest number of records that its first frame can contain.
     pub(super) fn most_records(&self) -> u64 {
-        let header = &self.frame.header;
+        let header = &self.stretch.first.header;
         u64::from(header.count).min(u64::from(header.uncompressed_len) / 4)
     }
 }
@@ -94,42 +114,46 @@ pub(super) struct Reading {
 /// Reads the rest of a file. `bytes` starts where a frame starts, and `expected` is the offset after everything before
 /// it. `trial` decodes frames whose header may be wrong.
 pub(super) fn read<'a>(
-    bytes: &'a [u8],
+    bytes: &'a Pages,
     expected: Offset,
     bounds: Bounds,
     trial: Option<TrialDecoder<'a>>,
 ) -> Reading {
-    let mut evidence = Evidence::new(bytes, expected, bounds, trial);
-    let mut frames = find_frames(&mut evidence, expected, bounds.committed);
-    // Higher offsets are impossible: that many records do not fit in the bytes up to the end of the frame.
-    let most =
-        |frame: &Intact| expected.saturating_add((frame.end() as u64).saturating_mul(MAX_RECORDS_PER_BYTE));
-    // Records above the high watermark directly follow those below it. After a damaged frame whose end is unknown, they
-    // cannot be distinguished from its payload.
-    let is_beyond = |header: &FrameHeader| bounds.committed > Offset::ZERO && header.end() > bounds.committed;
+    choose(Evidence::new(bytes, expected, bounds, trial, bytes.len() / PARTS), expected, bounds)
+}
+
+/// Decides which of the intact frames belong to the file.
+fn choose(mut evidence: Evidence<'_>, expected: Offset, bounds: Bounds) -> Reading {
+    let frames = find_frames(&mut evidence, expected, bounds.committed);
+    let mut frames = split_contested(frames, expected, evidence.bytes);
     let (mut possible, mut candidates) = (Vec::new(), Vec::new());
     let (mut end, mut due, mut start) = (0, expected, expected);
     for found in &mut frames {
-        let (frame, header) = (found.frame, found.frame.header);
-        let continues = (end, due) == (frame.at, header.base);
-        if !has_plausible_count(&header)
-            || header.end() > bounds.limit.min(most(&frame))
-            || !(continues && found.worth == worth::LED_TO) && is_beyond(&header)
+        let Stretch { first, last, count } = found.stretch;
+        let continues = (end, due) == (first.at, first.header.base);
+        if !has_plausible_count(&first.header)
+            || !bounds.can_hold(&first, expected)
+            || !(continues && found.worth == worth::LED_TO) && bounds.is_beyond(&first)
         {
             continue;
         }
-        (end, due) = (frame.end(), header.end());
+        (end, due) = (last.end(), last.header.end());
         // The first frames follow what was read before without a gap. Only the next frame can contradict them.
         let next = evidence.frame_at(end);
         if continues && possible.is_empty() && next.is_none_or(|next| next.header.base >= due) {
             (found.belongs, start) = (true, due);
             continue;
         }
-        let ends_file = frame.end() >= evidence.zeros_from && header.end() == bounds.committed;
+        let ends_file = end >= evidence.zeros_from && due == bounds.committed;
         let worth = found.worth + if ends_file { worth::ENDS_FILE } else { 0 };
         // A frame whose only evidence is its checksum gets no bonus for continuing the previous one.
-        let continues = continues && worth > worth::ALONE;
-        candidates.push(Candidate { offsets: header.base..header.end(), worth, continues });
+        let bonus = if worth > worth::ALONE { CONTINUES } else { 0 };
+        let worth = worth + u64::from(count - 1) * (found.worth + bonus);
+        candidates.push(Candidate {
+            offsets: first.header.base..due,
+            worth,
+            continues: continues && bonus > 0,
+        });
         possible.push(found);
     }
     for index in best_ascending(&candidates, start) {
@@ -139,27 +163,53 @@ pub(super) fn read<'a>(
     }
     let mut due = None;
     for found in frames.iter_mut().rev() {
-        due = if found.belongs { Some(found.frame.header.base) } else { due };
+        due = if found.belongs { Some(found.stretch.first.header.base) } else { due };
         found.due = due;
     }
-    let end = frames.last().map_or(0, |last| last.frame.end());
+    let end = frames.last().map_or(0, |last| last.stretch.end());
     Reading { hides_frames: evidence.has_valid_from(end), frames }
+}
+
+/// Splits each stretch that has offsets which other frames claim too, or which lie below `expected`. Only some of its
+/// frames may belong to the file.
+fn split_contested(frames: Vec<FileFrame>, expected: Offset, bytes: &Pages) -> Vec<FileFrame> {
+    let offsets = |found: &FileFrame| (found.stretch.first.header.base, found.stretch.last.header.end());
+    let mut claims: Vec<_> = frames.iter().map(offsets).zip(0_usize..).collect();
+    claims.sort_unstable();
+    let (mut contested, mut reach) = (HashSet::new(), expected);
+    for (position, &((base, end), index)) in claims.iter().enumerate() {
+        if base < reach || claims.get(position + 1).is_some_and(|&((next, _), _)| next < end) {
+            contested.insert(index);
+        }
+        reach = reach.max(end);
+    }
+    let mut split = Vec::with_capacity(frames.len());
+    for (index, found) in frames.into_iter().enumerate() {
+        if contested.contains(&index) {
+            let single =
+                |frame| FileFrame { stretch: Stretch { first: frame, last: frame, count: 1 }, ..found };
+            split.extend(found.stretch.frames(bytes).map(single));
+        } else {
+            split.push(found);
+        }
+    }
+    split
 }
 
 /// Returns the frames of the file. `due` is the base that the first one should have.
 fn find_frames(evidence: &mut Evidence<'_>, mut due: Offset, committed: Offset) -> Vec<FileFrame> {
     let (mut frames, mut at, mut is_led_to) = (Vec::new(), 0, true);
     while at < evidence.bytes.len() {
-        if let Some(&frame) = evidence.frame_at(at) {
-            let worth = match evidence.after_run(&frame) {
+        if let Some(stretch) = evidence.stretch_at(at) {
+            let worth = match evidence.after_run(&stretch.first) {
                 _ if is_led_to => worth::LED_TO,
                 AfterRun::End => worth::LEADS_TO_END,
                 AfterRun::NextOffset => worth::LEADS_ON,
                 AfterRun::Damage => worth::LEADS_TO_DAMAGE,
                 AfterRun::Other => worth::ALONE,
             };
-            frames.push(FileFrame { frame, worth, belongs: false, due: None });
-            (at, due) = (frame.end(), due.max(frame.header.end()));
+            frames.push(FileFrame { stretch, worth, belongs: false, due: None });
+            (at, due) = (stretch.end(), due.max(stretch.last.header.end()));
         } else if let Some(end) = end_of_damaged(evidence, at, due, committed) {
             at = end;
         } else if let Some(next) = evidence.frame_from(at) {
@@ -260,7 +310,7 @@ fn ends_at_frame(evidence: &Evidence<'_>, end: usize, next: Option<Offset>) -> b
 /// Returns true if the damaged frame at `at` can end at `end`, as its header claims, although no intact frame starts
 /// there. `next` is the offset after it.
 fn ends_at_damage(evidence: &Evidence<'_>, at: usize, end: usize, next: Offset) -> bool {
-    let leads_on = |frame: &Intact| frame.at < end && evidence.after_run(frame) != AfterRun::Other;
+    let leads_on = |frame: Intact| frame.at < end && evidence.after_run(&frame) != AfterRun::Other;
     let has_next = || evidence.with_base(next, at).any(|frame| frame.at <= end);
     end < evidence.zeros_from
         && evidence.reach_before(end) < end
@@ -282,5 +332,10 @@ fn has_follower(evidence: &Evidence<'_>, at: usize, header: &DamagedHeader, due:
         base > due && base.since(due) <= (frame.at - at) as u64 * per_byte
     };
     evidence.has_last
-        || evidence.nearest(at).any(|frame| can_follow(frame) && evidence.after_run(frame) != AfterRun::Other)
+        || evidence
+            .nearest(at)
+            .any(|frame| can_follow(&frame) && evidence.after_run(&frame) != AfterRun::Other)
 }
+
+#[cfg(test)]
+mod tests;

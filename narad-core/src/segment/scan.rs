@@ -8,13 +8,14 @@ use std::{io, ops::Range, sync::Arc, vec};
 use super::{
     ReadContext,
     encode::may_hold_frame,
-    evidence::{has_its_records, has_plausible_count, without_zeros},
+    evidence::{Intact, has_its_records, has_plausible_count, without_zeros},
+    pages::Pages,
     reading::{self, Bounds, FileFrame, Reading},
     trial::TrialDecoder,
     window::{WALK_CHUNK, Window},
 };
 use crate::{
-    disk::{File, FileExt},
+    disk::File,
     format::{FrameHeader, HEADER_LEN, Offset, crc32c_append},
 };
 
@@ -166,7 +167,7 @@ impl<'a> Walk<'a> {
             return Ok(!may_hold_frame(payload) && (committed == Offset::ZERO || committed == header.end()));
         }
         let mut hops_left = usize::MAX;
-        Ok(has_its_records(header, payload, &mut hops_left))
+        Ok(has_its_records(header, |at| payload.get(at..)?.first_chunk().copied(), &mut hops_left))
     }
 
     /// Takes one step through the part of a file after the first damage.
@@ -178,23 +179,33 @@ impl<'a> Walk<'a> {
             self.place.pos = self.len;
             return Ok(Step::Torn { pos, only_zeros: self.is_zero_from(pos)?, hides_frames });
         };
-        let start = rest.start + found.frame.at as u64;
+        let frame = found.stretch.first;
+        let start = rest.start + frame.at as u64;
         if start > pos {
             let lost_to = found.due.unwrap_or(expected);
             self.place = Place { pos: start, expected: lost_to };
             return Ok(Step::Damage { pos, lost: expected..lost_to });
         }
-        rest.frames.next();
-        self.place.pos = start + found.frame.header.frame_len();
+        let end = start + frame.header.frame_len();
+        if let Some(open) = rest.frames.as_mut_slice().first_mut().filter(|open| open.stretch.count > 1) {
+            // The header was valid a moment ago.
+            let header = self.window.get(end, HEADER_LEN)?.first_chunk().map(FrameHeader::decode);
+            let header = header.and_then(Result::ok).ok_or(io::ErrorKind::InvalidData)?;
+            open.stretch.first = Intact { at: frame.end(), header };
+            open.stretch.count -= 1;
+        } else {
+            rest.frames.next();
+        }
+        self.place.pos = end;
         if found.belongs {
             rest.follows_frame = true;
-            self.place.expected = found.frame.header.end();
-            return Ok(Step::Frame { pos, header: found.frame.header });
+            self.place.expected = frame.header.end();
+            return Ok(Step::Frame { pos, header: frame.header });
         }
         // No later frame belongs to the file. This one may hold real messages under a damaged base offset, so count
         // them as lost.
         let could_reach = || {
-            let may_continue = rest.follows_frame || found.frame.header.base >= expected;
+            let may_continue = rest.follows_frame || frame.header.base >= expected;
             let most = if may_continue { found.most_records() } else { 0 };
             expected.saturating_add(most).min(self.bounds.lost_to())
         };
@@ -210,13 +221,11 @@ impl<'a> Walk<'a> {
     fn read_rest(&mut self) -> io::Result<Rest> {
         let start = self.place.pos;
         let len = usize::try_from(self.len - start).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        let mut bytes = Vec::new();
-        bytes.try_reserve_exact(len).map_err(|_| io::ErrorKind::OutOfMemory)?;
-        bytes.resize(len, 0);
-        // If the file ends before its length, the read fails: the missing bytes must not count as damage.
-        self.window.file().read_exact_at(&mut bytes, start)?;
+        let bytes = Pages::new(Arc::clone(self.window.file()), start, len);
         let trial = self.context.map(|context| TrialDecoder::new(context, len));
         let Reading { frames, hides_frames } = reading::read(&bytes, self.place.expected, self.bounds, trial);
+        // If the file ends before its length, a read fails: the missing bytes must not count as damage.
+        bytes.finish()?;
         Ok(Rest { start, frames: frames.into_iter(), follows_frame: start > 0, hides_frames })
     }
 

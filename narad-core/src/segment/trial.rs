@@ -1,6 +1,6 @@
 //! Trial decoding of compressed frames, to detect headers that are wrong despite a valid checksum.
 
-use std::cell::Cell;
+use std::{cell::Cell, ops::Range};
 
 use bytes::Bytes;
 use tracing::{
@@ -8,7 +8,7 @@ use tracing::{
     subscriber::NoSubscriber,
 };
 
-use super::{ReadContext, Unreadable, decoded::undo, evidence::has_plausible_count};
+use super::{ReadContext, Unreadable, decoded::undo, evidence::has_plausible_count, pages::Pages};
 use crate::format::{FrameHeader, MAX_FRAME_BYTES, record_starts};
 
 /// The fixed part of a file's budget, in bytes.
@@ -37,26 +37,32 @@ impl<'a> TrialDecoder<'a> {
 
     /// Returns true if `stored` decodes to the records that the header states. `None` if it was not decoded: the codec
     /// or its key is missing, or the budget is used up.
-    pub(super) fn has_records(&self, header: &FrameHeader, stored: &[u8]) -> Option<bool> {
-        let raw = self.decode(header, stored)?;
+    pub(super) fn has_records(
+        &self,
+        header: &FrameHeader,
+        bytes: &Pages,
+        stored: Range<usize>,
+    ) -> Option<bool> {
+        let raw = self.decode(header, bytes, stored)?;
         Some(raw.is_some_and(|raw| record_starts(&raw, header.count).is_ok()))
     }
 
     /// Returns true if `stored` decodes to the uncompressed length that the header states. The header's count and
     /// stored length may be wrong.
-    pub(super) fn is_payload(&self, header: &FrameHeader, stored: &[u8]) -> bool {
+    pub(super) fn is_payload(&self, header: &FrameHeader, bytes: &Pages, stored: Range<usize>) -> bool {
         // `undo` refuses an impossible count before it calls the codec.
         let count = if has_plausible_count(header) { header.count } else { 1 };
         (1..=MAX_FRAME_BYTES as usize).contains(&stored.len())
-            && matches!(self.decode(&FrameHeader { count, ..*header }, stored), Some(Some(_)))
+            && stored.end <= bytes.len()
+            && matches!(self.decode(&FrameHeader { count, ..*header }, bytes, stored), Some(Some(_)))
     }
 
     /// Decodes `stored`. Returns `None` if decoding was not possible, and `Some(None)` if the codec rejects the bytes.
-    fn decode(&self, header: &FrameHeader, stored: &[u8]) -> Option<Option<Bytes>> {
+    fn decode(&self, header: &FrameHeader, bytes: &Pages, stored: Range<usize>) -> Option<Option<Bytes>> {
         let cost = ATTEMPT_COST + stored.len() as u64 + u64::from(header.uncompressed_len);
         self.budget.set(self.budget.get().checked_sub(cost)?);
         let ReadContext { codecs, log, .. } = self.context;
-        let stored = Bytes::copy_from_slice(stored);
+        let stored = bytes.with(stored, Bytes::copy_from_slice)?;
         match with_default(&self.silent, || undo(header, &stored, codecs, log)) {
             Ok((raw, _)) => Some(Some(raw)),
             Err(Unreadable::Corrupt(_)) => Some(None),
