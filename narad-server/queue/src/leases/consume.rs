@@ -70,8 +70,13 @@ pub(super) async fn consume(
         if reader.waiter.held.is_empty() {
             return Ok(Vec::new());
         }
+        let assigned = reader.waiter.held.len();
         let failure = reader.read_all().await.err();
         let deliveries = reader.lease();
+        if (1..assigned).contains(&deliveries.len()) {
+            // Records that have to wait, or were passed over, no longer count as in flight.
+            shared.assign(queue);
+        }
         match failure {
             _ if !deliveries.is_empty() => return Ok(deliveries),
             Some(_) if queue.with(|state| state.deleted) => return Ok(Vec::new()),

@@ -99,6 +99,8 @@ impl Shared {
             Ok(Err(_)) | Err(_) => false,
         };
         queue.with(|state| state.moved(partition, offset, copied, &self.store));
+        // The next message of its key is free now, or this one must be tried again.
+        self.assign(queue);
         copied
     }
 
@@ -119,14 +121,12 @@ impl Shared {
                 Some(deliveries)
             })
             .ok_or(QueueError::Gone)?;
+        // The lease has ended, so another one may begin while the copy is made.
+        self.assign(queue);
         let dead = Dead { partition, offset, deliveries, reason };
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
         // Spawn a task, so that the move finishes even if the caller disconnects.
-        let moved = tokio::spawn(async move {
-            let moved = shared.move_one(&queue, dead).await;
-            shared.assign(&queue);
-            moved
-        });
+        let moved = tokio::spawn(async move { shared.move_one(&queue, dead).await });
         if moved.await.unwrap_or(false) { Ok(()) } else { Err(QueueError::NotMoved) }
     }
 }

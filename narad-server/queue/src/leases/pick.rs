@@ -58,7 +58,10 @@ impl Queues {
             let (log, leases) = self.lease_waiting(&queue, partition, next, most)?;
             let Some(last) = leases.last() else { break };
             next = last.offset.saturating_add(1);
-            if let Err(error) = self.read_picked(&queue, &log, leases, &mut picked).await {
+            let read = self.read_picked(&queue, &log, leases, &mut picked).await;
+            // Consumers may wait for the messages that were given back.
+            self.shared.assign(&queue);
+            if let Err(error) = read {
                 return if picked.is_empty() { Err(error.into()) } else { Ok(picked) };
             }
         }

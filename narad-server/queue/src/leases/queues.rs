@@ -121,9 +121,10 @@ impl Queues {
         let shared = &self.shared;
         // Leases exist only in memory, so a queue that was not used since the start has none.
         let queue = shared.find(topic.id()).ok_or(QueueError::Gone)?;
-        queue.settle(receipt, how, shared).map_err(|_| QueueError::Gone)?;
+        let settled = queue.settle(receipt, how, shared);
+        // Do this after an error too: other leases may have expired.
         shared.assign(&queue);
-        Ok(())
+        settled.map_err(|_| QueueError::Gone)
     }
 
     /// Moves a leased message to the dead-letter topic, with `reason`. Its lease ends. When this returns `Ok`, the copy

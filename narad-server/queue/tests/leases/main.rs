@@ -4,6 +4,7 @@
 mod clock;
 mod delivery;
 mod faults;
+mod freed;
 mod histories;
 #[path = "../common/newest_segment.rs"]
 mod newest_segment;

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     clock::{Clock, SystemClock},
-    format::{Batch, Offset},
+    format::{Batch, Headers, Offset, RecordParts},
     identity::{Incarnation, PartitionId},
     log::Log,
     runtime::{Runtime, RuntimeOptions},
@@ -88,6 +88,18 @@ impl Bed {
         }
     }
 
+    /// Commits one message with a key and headers to partition 0.
+    pub(crate) fn put_with(&self, key: &str, headers: &[(&str, &str)], text: &str) {
+        let headers =
+            Headers::new(headers.iter().map(|(name, value)| (*name, Some(value.as_bytes())))).unwrap();
+        let mut batch = Batch::new();
+        batch.push_parts(RecordParts {
+            headers: headers.view(),
+            ..RecordParts::new(key.as_bytes(), text.as_bytes())
+        });
+        self.log(0).commit(batch).unwrap();
+    }
+
     pub(crate) async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, QueueError> {
         self.queues.consume(&self.topic, request).await
     }
@@ -130,7 +142,7 @@ impl Bed {
     }
 }
 
-fn poll<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
+pub(crate) fn poll<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
     match std::pin::Pin::new(future).poll(&mut std::task::Context::from_waker(std::task::Waker::noop())) {
         std::task::Poll::Ready(output) => Some(output),
         std::task::Poll::Pending => None,
