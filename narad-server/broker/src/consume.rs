@@ -18,7 +18,7 @@ use crate::{
     catalog::TopicEntry,
     counters::{Outcome, TopicLife},
     groups::InUse,
-    headers::trace_context,
+    headers::{hide_own, trace_context},
     produce::check_partition,
 };
 
@@ -91,7 +91,7 @@ impl Broker {
             since: clock.monotonic(),
             outcome: Outcome::Cancelled,
         };
-        let deliveries = match self.0.queues.consume(&queue, request).await {
+        let mut deliveries = match self.0.queues.consume(&queue, request).await {
             Ok(deliveries) => deliveries,
             Err(QueueError::Storage(error)) => return Err(self.failed(entry, error).await),
             Err(error) => return Err(error.into()),
@@ -106,7 +106,8 @@ impl Broker {
             self.still_there(entry).await?;
             entry.life.empty.fetch_add(1, Ordering::Relaxed);
         }
-        for delivery in &deliveries {
+        for delivery in &mut deliveries {
+            hide_own(&mut delivery.record);
             if let Some(counters) = entry.counters(delivery.partition) {
                 counters.consumed(delivery.record.payload.len() as u64);
             }

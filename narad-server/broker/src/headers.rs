@@ -1,7 +1,7 @@
 //! Checks the headers of messages, and adds the trace context of their request.
 
-use narad_core::format::{Header, Headers};
-use narad_queue::headers::{DELIVER_AT, PREFIX};
+use narad_core::format::{Header, Headers, Record};
+use narad_queue::headers::{DELIVER_AT, DUE, PREFIX, own};
 
 use crate::BrokerError;
 
@@ -47,17 +47,26 @@ pub(crate) fn with_trace(headers: Headers, trace: Headers) -> Headers {
         return trace;
     }
     // Drop the message's own tracestate: it does not belong to the request's traceparent.
-    let own = headers.iter().filter(|(name, _)| !is(name, TRACESTATE));
+    let kept = headers.iter().filter(|(name, _)| !is(name, TRACESTATE));
     // This fails only for empty names, and these headers have none.
-    Headers::new(own.chain(trace.iter())).unwrap_or_default()
+    Headers::new(kept.chain(trace.iter())).unwrap_or_default()
 }
 
-/// Adds the time of delivery, in Unix milliseconds.
-pub(crate) fn with_delivery(headers: Headers, at_ms: Option<i64>) -> Headers {
-    let Some(at_ms) = at_ms.map(|at_ms| at_ms.to_string()) else { return headers };
-    let due = (DELIVER_AT, Some(at_ms.as_bytes()));
+/// Adds the time of delivery, in Unix milliseconds. `due` is the value of the header [`DUE`], if it needs one.
+pub(crate) fn with_delivery(headers: &Headers, at_ms: i64, due: Option<String>) -> Headers {
+    let at_ms = at_ms.to_string();
+    let due = due.as_ref().map(|due| (DUE, Some(due.as_bytes())));
     // This fails only for empty names, and these headers have none.
-    Headers::new(headers.iter().chain([due])).unwrap_or_default()
+    Headers::new(headers.iter().chain([(DELIVER_AT, Some(at_ms.as_bytes()))]).chain(due)).unwrap_or_default()
+}
+
+/// Removes the header that only the broker reads, before a client gets the record.
+pub(crate) fn hide_own(record: &mut Record) {
+    if !record.headers.is_empty() && own(&record.headers, DUE).is_some() {
+        // This fails only for empty names, and these headers have none.
+        record.headers =
+            Headers::new(record.headers.iter().filter(|(name, _)| *name != DUE)).unwrap_or_default();
+    }
 }
 
 /// Returns the trace context of a message, as W3C Trace Context writes it: `traceparent` and `tracestate`.

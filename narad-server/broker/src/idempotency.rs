@@ -17,6 +17,7 @@ use narad_core::{
     identity::{Incarnation, PartitionId},
     log::Log,
     store::{Store, TopicSpec},
+    units::duration::millis,
 };
 use narad_meta::Durability;
 use narad_produce_log::Staged;
@@ -99,7 +100,7 @@ pub(crate) struct Requests {
 #[derive(Debug, Default)]
 struct Known {
     by_name: HashMap<u128, Request>,
-    /// The accepted ones, oldest first.
+    /// The accepted ones, oldest first. Times in memory are milliseconds of the monotonic clock.
     by_age: VecDeque<(i64, u128)>,
 }
 
@@ -114,9 +115,9 @@ enum Request {
 }
 
 impl Known {
-    fn accept(&mut self, note: Note) {
-        self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms: note.at_ms });
-        self.by_age.push_back((note.at_ms, note.name));
+    fn accept(&mut self, note: Note, at_ms: i64) {
+        self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms });
+        self.by_age.push_back((at_ms, note.name));
     }
 
     fn forget_old(&mut self, now_ms: i64) {
@@ -159,7 +160,8 @@ impl FirstRun {
 
     /// Called once the messages and the note are stored.
     pub(crate) fn accepted(self) {
-        self.broker.0.requests.known.lock().accept(self.note);
+        let now_ms = millis(self.broker.0.runtime.clock().monotonic());
+        self.broker.0.requests.known.lock().accept(self.note, now_ms);
     }
 }
 
@@ -188,8 +190,8 @@ impl Broker {
         loop {
             let mut running = {
                 let mut known = self.0.requests.known.lock();
-                let at_ms = self.0.runtime.clock().unix_ms();
-                known.forget_old(at_ms);
+                let clock = self.0.runtime.clock();
+                known.forget_old(millis(clock.monotonic()));
                 match known.by_name.get(&name) {
                     Some(Request::Accepted { content: before, .. }) if *before == content => break,
                     Some(Request::Accepted { .. }) => {
@@ -199,7 +201,7 @@ impl Broker {
                     None => {
                         let (ending, ended) = watch::channel(());
                         known.by_name.insert(name, Request::Running(ended));
-                        let note = Note { name, content, at_ms };
+                        let note = Note { name, content, at_ms: clock.unix_ms() };
                         return Ok(Some(Box::new(FirstRun { broker: self.clone(), note, _ended: ending })));
                     }
                 }
@@ -228,7 +230,12 @@ impl Broker {
         }
         notes.sort_unstable_by_key(|note| note.at_ms);
         let mut known = self.0.requests.known.lock();
-        notes.into_iter().for_each(|note| known.accept(note));
+        let clock = self.0.runtime.clock();
+        let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
+        for note in notes {
+            let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
+            known.accept(note, now_ms.saturating_sub(age_ms));
+        }
         Ok(())
     }
 }

@@ -4,7 +4,6 @@ use std::{cell::LazyCell, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
-    clock::Clock,
     format::{FULL_RECORD_VERSION, Headers},
     identity::PartitionId,
     units::{
@@ -56,7 +55,7 @@ pub struct Message {
 pub enum DeliverTime {
     /// In Unix milliseconds.
     At(i64),
-    /// Counted from now.
+    /// Counted from now. While the broker runs, setting its clock does not change this time.
     After(Duration),
 }
 
@@ -75,8 +74,7 @@ impl Broker {
         let entry = self.0.catalog.topic(topic).await?;
         let _in_flight = entry.life.in_flight.begin();
         check_takes_produce(&entry, 1)?;
-        let clock = &**self.0.runtime.clock();
-        let staged = vec![stage(&entry, self.traced(message), &turn(&entry), clock)?];
+        let staged = vec![stage(&entry, self.traced(message), &turn(&entry), self)?];
         self.refuse_missing_partitions(&entry, &staged).await?;
         if let Some((_, refusal)) = self.refused_by_schema(&entry, &staged).await? {
             return Err(refusal);
@@ -104,7 +102,7 @@ impl Broker {
             return Err(BrokerError::invalid("messages", reason));
         }
         let messages = messages.into_iter().map(|message| self.traced(message));
-        let staged = stage_all(&entry, messages, &**self.0.runtime.clock())?;
+        let staged = stage_all(&entry, messages, self)?;
         let count = staged.len();
         self.refuse_missing_partitions(&entry, &staged).await?;
         if let Some((index, refusal)) = self.refused_by_schema(&entry, &staged).await? {
@@ -218,13 +216,13 @@ fn turn(entry: &TopicEntry) -> LazyCell<PartitionId, impl FnOnce() -> PartitionI
 fn stage_all(
     entry: &TopicEntry,
     messages: impl ExactSizeIterator<Item = Message>,
-    clock: &dyn Clock,
+    broker: &Broker,
 ) -> Result<Vec<Staged>, BrokerError> {
     let turn = turn(entry);
     let mut staged = Vec::with_capacity(messages.len());
     for (index, message) in messages.enumerate() {
         let refused = |source| BrokerError::Message { index, source: Box::new(source) };
-        staged.push(stage(entry, message, &turn, clock).map_err(refused)?);
+        staged.push(stage(entry, message, &turn, broker).map_err(refused)?);
     }
     Ok(staged)
 }
@@ -234,12 +232,12 @@ fn stage(
     entry: &TopicEntry,
     message: Message,
     turn: &LazyCell<PartitionId, impl FnOnce() -> PartitionId>,
-    clock: &dyn Clock,
+    broker: &Broker,
 ) -> Result<Staged, BrokerError> {
     let Message { key, payload, partition, deliver, headers, trace } = message;
     headers::check_headers(headers.iter())?;
     let deliver_at = match deliver {
-        Some(time) => deliver_at(entry, time, clock.unix_ms())?,
+        Some(time) => deliver_at(entry, time, broker.0.runtime.clock().unix_ms())?,
         None => None,
     };
     if payload.is_empty() {
@@ -260,7 +258,14 @@ fn stage(
         None if key.is_empty() => **turn,
         None => partitioner::of_key(&key, partitions),
     };
-    let headers = headers::with_delivery(headers::with_trace(headers, trace), deliver_at);
+    let mut headers = headers::with_trace(headers, trace);
+    if let Some(at_ms) = deliver_at {
+        let due = match deliver {
+            Some(DeliverTime::After(pause)) => Some(broker.0.queues.due_after(pause)),
+            _ => None,
+        };
+        headers = headers::with_delivery(&headers, at_ms, due);
+    }
     Ok(Staged { pinned, ..entry.staged(partition, key, payload, headers)? })
 }
 

@@ -12,7 +12,7 @@ use narad_core::{
 use narad_produce_log::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{Broker, BrokerError, produce::check_partition};
+use crate::{Broker, BrokerError, headers::hide_own, produce::check_partition};
 
 /// What a replay found at an offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,10 @@ impl Broker {
         let entry = self.0.catalog.topic(topic).await?;
         check_partition(partition, entry.topic.settings.partitions)?;
         match self.with_log(entry.spec()?, partition, |log| log.read_async(offset)).await {
-            Ok(record) => Ok(Replayed::Record(record)),
+            Ok(mut record) => {
+                hide_own(&mut record);
+                Ok(Replayed::Record(record))
+            }
             Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
             Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
             Err(source @ (Error::Corrupt { .. } | Error::UnknownCodec { .. })) => {
@@ -98,7 +101,8 @@ impl Broker {
                 }
                 Err(error) => return Err(self.failed(&entry, error).await),
             };
-            let run = Run { records: batch.records, next: batch.next };
+            let mut run = Run { records: batch.records, next: batch.next };
+            run.records.iter_mut().for_each(hide_own);
             let is_at_end = run.next == from;
             if !run.records.is_empty() || (is_at_end && Instant::now() >= until) {
                 return Ok(run);

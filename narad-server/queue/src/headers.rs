@@ -6,6 +6,9 @@ use narad_core::format::Headers;
 pub const PREFIX: &str = "narad-";
 /// The earliest time of the message's delivery, in Unix milliseconds.
 pub const DELIVER_AT: &str = "narad-deliver-at";
+/// Stands beside [`DELIVER_AT`] if the producer gave a duration. It has the time on the monotonic clock of the process
+/// that accepted the message, and means nothing to another process. Clients never see it.
+pub const DUE: &str = "narad-due";
 /// The only consumer group that gets the message; empty for the default group.
 pub const GROUP: &str = "narad-group";
 

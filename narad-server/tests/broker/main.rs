@@ -10,6 +10,7 @@ mod secured;
 
 mod backups;
 mod builder;
+mod clock_steps;
 #[cfg(feature = "codec-aead")]
 mod codec_plugins;
 mod durations;
@@ -24,6 +25,7 @@ mod metrics;
 mod race_links;
 mod race_messages;
 mod retention_consumed;
+mod simulated;
 mod stock_plugins;
 mod topic_plugins;
 mod wake_http;

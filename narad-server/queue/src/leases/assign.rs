@@ -116,8 +116,9 @@ impl State {
         let cells = || self.watched.iter().filter_map(|partition| self.cells.get(partition.0 as usize));
         let queues = || cells().filter_map(|cell| cell.queue.as_ref());
         let expiry = queues().filter_map(PartitionQueue::next_expiry).min();
-        let due = queues().filter_map(PartitionQueue::next_due).min().filter(|_| has_waiters).map(|due| {
-            let left = u64::try_from(due.saturating_sub(shared.unix_ms())).unwrap_or_default();
+        let times = queues().flat_map(PartitionQueue::next_due).filter(|_| has_waiters);
+        let due = times.map(|due| due.left(shared.clocks())).min().map(|left| {
+            let left = u64::try_from(left).unwrap_or_default();
             now.saturating_add(Duration::from_millis(left).min(LOOK))
         });
         let next = expiry.into_iter().chain(due).min();

@@ -5,8 +5,8 @@ use std::time::Duration;
 use narad_core::format::{Headers, Record};
 use narad_produce_log::partitioner;
 
-use super::{Receipt, shared::Shared, topic::State};
-use crate::headers::{DELIVER_AT, GROUP, own};
+use super::{Receipt, due::Due, shared::Shared, topic::State};
+use crate::headers::{GROUP, own};
 
 impl State {
     /// Starts the lease of a record for `length`, and returns how often the record was delivered, including this time.
@@ -20,7 +20,7 @@ impl State {
     ) -> Option<u32> {
         let &Receipt { partition, offset, nonce } = grant;
         let (is_ours, due) =
-            if record.headers.is_empty() { (true, None) } else { self.read(&record.headers) };
+            if record.headers.is_empty() { (true, None) } else { self.read(&record.headers, shared) };
         let (ordered, now, store) = (self.topic.ordered, shared.now(), &shared.store);
         let queue = self.queue(partition)?;
         let delivered = if !is_ours {
@@ -34,7 +34,7 @@ impl State {
             && !queue.keep_order(offset, nonce, partitioner::hash(&record.key)).ok()?
         {
             None
-        } else if let Some(due) = due.filter(|&due| due > shared.unix_ms()) {
+        } else if let Some(due) = due.filter(|due| due.left(shared.clocks()) > 0) {
             queue.postpone(offset, nonce, due).ok()?;
             None
         } else {
@@ -45,9 +45,8 @@ impl State {
     }
 
     /// Returns whether a message is for this group, and when it is due.
-    pub(super) fn read(&self, headers: &Headers) -> (bool, Option<i64>) {
+    pub(super) fn read(&self, headers: &Headers, shared: &Shared) -> (bool, Option<Due>) {
         let group = own(headers, GROUP);
-        let due = own(headers, DELIVER_AT).and_then(|due| std::str::from_utf8(due).ok()?.parse().ok());
-        (group.is_none_or(|group| group == self.topic.group.name.as_bytes()), due)
+        (group.is_none_or(|group| group == self.topic.group.name.as_bytes()), shared.due(headers))
     }
 }

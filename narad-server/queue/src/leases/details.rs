@@ -54,7 +54,7 @@ impl ConsumerDetails for PartitionDetails {
         let save = |shared: Arc<Shared>| {
             let save = |group| {
                 let queue = shared.find(QueueId { topic: self.topic, group })?;
-                Some((group, queue.save(self.partition, shared.is_closed())?))
+                Some((group, queue.save(self.partition, shared.is_closed(), shared.clocks())?))
             };
             changed.into_iter().filter_map(save).collect::<Vec<_>>()
         };

@@ -13,6 +13,7 @@ mod consume;
 mod dead_letters;
 mod deliver;
 mod details;
+mod due;
 mod error;
 mod group;
 mod group_stats;

@@ -22,7 +22,7 @@ use self::{
     aside::{EXPIRED, RETURNED},
     unsettled::{Unsettled, Wait},
 };
-use super::offset_set::OffsetSet;
+use super::{due::Due, offset_set::OffsetSet};
 
 /// The maximum number of settled offsets above the frontier that the store's file can hold.
 const MAX_ACKED_SAVED: usize = 4096;
@@ -308,13 +308,13 @@ impl PartitionQueue {
         Ok(())
     }
 
-    /// Gives a delivered record back, to be delivered again: at once, or at `not_before` in Unix milliseconds.
+    /// Gives a delivered record back, to be delivered again: at once, or at `not_before`.
     pub(super) fn release(
         &mut self,
         offset: Offset,
         nonce: u64,
         now: Duration,
-        not_before: Option<i64>,
+        not_before: Option<Due>,
     ) -> Result<(), LeaseGone> {
         let lease = self.end_lease(offset, nonce, now)?;
         self.put_back(offset, lease.deliveries, RETURNED, not_before);

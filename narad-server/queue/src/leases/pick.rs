@@ -12,6 +12,7 @@ use narad_produce_log::partitioner;
 
 use super::{
     Delivery, QueueError, QueueTopic, Queues, Receipt,
+    shared::Shared,
     topic::{State, TopicQueue},
 };
 
@@ -20,15 +21,15 @@ const LEASE: Duration = Duration::from_secs(60);
 
 impl State {
     /// Returns true if a consumer could get the message now, or once the messages in `picked` are settled.
-    fn may_go(&mut self, lease: &Receipt, record: &Record, picked: &[Delivery], unix_ms: i64) -> bool {
-        let (is_ours, due) = self.read(&record.headers);
+    fn may_go(&mut self, lease: &Receipt, record: &Record, picked: &[Delivery], shared: &Shared) -> bool {
+        let (is_ours, due) = self.read(&record.headers, shared);
         let is_ordered = self.topic.ordered && !record.key.is_empty();
         let Some(queue) = self.queue(lease.partition) else { return false };
         let before = is_ordered.then(|| queue.first_of_key(partitioner::hash(&record.key))).flatten();
         let is_next = before.is_none_or(|before| {
             before >= lease.offset || picked.iter().any(|one| one.receipt.offset == before)
         });
-        is_ours && is_next && due.is_none_or(|due| due <= unix_ms)
+        is_ours && is_next && due.is_none_or(|due| due.left(shared.clocks()) <= 0)
     }
 }
 
@@ -107,8 +108,7 @@ impl Queues {
             match log.read_async(lease.offset).await {
                 Ok(record)
                     if outcome.is_ok()
-                        && queue
-                            .with(|state| state.may_go(&lease, &record, picked, self.shared.unix_ms())) =>
+                        && queue.with(|state| state.may_go(&lease, &record, picked, &self.shared)) =>
                 {
                     picked.push(Delivery {
                         partition: lease.partition,

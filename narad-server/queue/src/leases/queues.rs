@@ -79,6 +79,7 @@ impl Queues {
             closed: watch::Sender::new(false),
             details: Mutex::new(HashMap::new()),
             dead_letters: OnceLock::new(),
+            run: format!("{:x}.", rand::random::<u64>() >> 16),
         });
         tokio::spawn(pump::run(Arc::downgrade(&shared), signals));
         Self { shared }

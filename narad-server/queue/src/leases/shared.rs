@@ -30,6 +30,8 @@ pub(super) struct Shared {
     /// The stored queue state of the partitions that were opened.
     pub(super) details: Mutex<HashMap<(Incarnation, PartitionId), Arc<PartitionDetails>>>,
     pub(super) dead_letters: OnceLock<Arc<dyn DeadLetters>>,
+    /// Tells the monotonic clock of this process from those of others, in the header `narad-due`.
+    pub(super) run: String,
 }
 
 /// The queues that were used since the start.
@@ -61,10 +63,6 @@ impl Shared {
 
     pub(super) fn is_closed(&self) -> bool {
         *self.closed.borrow()
-    }
-
-    pub(super) fn unix_ms(&self) -> i64 {
-        self.clock().unix_ms()
     }
 
     /// Gives available records to the consumers in line. Wakes the pump if a partition has to be opened first.

@@ -4,13 +4,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store, units::duration};
+use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store};
 use parking_lot::Mutex;
 
 use super::{
     Blocked, QueueStats, QueueTopic, Receipt, Settle,
     dead_letters::Dead,
     details::PartitionDetails,
+    due::{Due, Now},
     group::QueueId,
     opening::Opening,
     partition::{LeaseGone, PartitionQueue, SavedQueue},
@@ -139,7 +140,7 @@ impl TopicQueue {
                 Settle::Ack => queue.ack(offset, nonce, now),
                 Settle::Extend => queue.renew(offset, nonce, now),
                 Settle::Release { after } => {
-                    let at = shared.unix_ms().saturating_add(duration::millis(after));
+                    let at = Due::Steady(shared.steady_after(after));
                     queue.release(offset, nonce, now, (!after.is_zero()).then_some(at))
                 }
                 Settle::Undelivered => queue.undeliver(offset, nonce, now),
@@ -155,8 +156,8 @@ impl TopicQueue {
     }
 
     /// Returns the state of a partition to store, or `None` if its position is enough.
-    pub(super) fn save(&self, partition: PartitionId, with_leases: bool) -> Option<SavedQueue> {
-        self.with(|state| state.queue(partition)?.save(with_leases))
+    pub(super) fn save(&self, partition: PartitionId, with_leases: bool, now: Now) -> Option<SavedQueue> {
+        self.with(|state| state.queue(partition)?.save(with_leases, now))
     }
 
     /// Returns the partitions that one message blocks.
@@ -216,18 +217,18 @@ impl State {
 
     /// Expires leases and makes due messages available. Returns true if there are dead letters.
     fn end_waits(&mut self, shared: &Shared, now: Duration) -> bool {
-        let (unix_ms, mut has_dead, mut changed) = (shared.unix_ms(), false, Vec::new());
+        let (clocks, mut has_dead, mut changed) = (shared.clocks(), false, Vec::new());
         let cells = &mut self.cells;
         self.watched.retain(|&partition| {
             let Some(cell) = cells.get_mut(partition.0 as usize) else { return false };
             cell.is_watched = cell.queue.as_mut().is_some_and(|queue| {
                 queue.expire(now);
-                queue.recall(unix_ms);
+                queue.recall(clocks);
                 has_dead |= queue.has_dead();
                 if queue.take_change() {
                     changed.push(partition);
                 }
-                queue.next_expiry().is_some() || queue.next_due().is_some() || queue.has_dead()
+                queue.next_expiry().is_some() || queue.next_due().next().is_some() || queue.has_dead()
             });
             cell.is_watched
         });
@@ -356,10 +357,16 @@ impl State {
         store.record_details(&spec, partition, details);
     }
 
-    /// Saves the open leases at shutdown, so that the next process knows how often their records were delivered.
+    /// Saves the open leases at shutdown, so that the next process knows how often their records were delivered. Also
+    /// saves durations again, because the wall clock may have been set since they began.
     pub(super) fn keep_leases(&mut self, store: &Store) {
         for partition in self.watched.clone() {
-            if self.queue(partition).is_some_and(|queue| queue.has_leases() || queue.take_change()) {
+            let has_durations =
+                |queue: &PartitionQueue| queue.next_due().any(|due| matches!(due, Due::Steady(_)));
+            if self
+                .queue(partition)
+                .is_some_and(|queue| queue.has_leases() || has_durations(queue) || queue.take_change())
+            {
                 self.record_details(partition, store);
             }
         }

@@ -7,6 +7,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use narad_core::format::Offset;
 
 use super::{LeaseGone, PartitionQueue, unsettled::Wait};
+use crate::leases::due::{Due, Now};
 
 /// Why a message goes to the dead-letter topic: its last lease has expired.
 pub(super) const EXPIRED: &str = "expired";
@@ -19,25 +20,25 @@ impl PartitionQueue {
         self.unsettled.waiting()
     }
 
-    /// Returns the earliest time that a message waits for, in Unix milliseconds.
-    pub(in crate::leases) fn next_due(&self) -> Option<i64> {
+    /// Returns the earliest time that a message waits for, on each clock.
+    pub(in crate::leases) fn next_due(&self) -> impl Iterator<Item = Due> {
         self.unsettled.next_due()
     }
 
-    /// Makes the messages that are due at `now_ms` available.
-    pub(in crate::leases) fn recall(&mut self, now_ms: i64) {
-        while let Some(offset) = self.unsettled.first_due(now_ms) {
+    /// Makes the messages that are due at `now` available.
+    pub(in crate::leases) fn recall(&mut self, now: Now) {
+        while let Some(offset) = self.unsettled.first_due(now) {
             self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
             self.recalled.insert(offset);
         }
     }
 
-    /// Gives a record back and delays it until `until`, in Unix milliseconds.
+    /// Gives a record back and delays it until `until`.
     pub(in crate::leases) fn postpone(
         &mut self,
         offset: Offset,
         nonce: u64,
-        until: i64,
+        until: Due,
     ) -> Result<(), LeaseGone> {
         self.end_reading(offset, nonce)?;
         self.set_aside(offset, self.deliveries(offset), Wait::Until(until));
@@ -169,7 +170,7 @@ impl PartitionQueue {
         offset: Offset,
         deliveries: u32,
         reason: &str,
-        not_before: Option<i64>,
+        not_before: Option<Due>,
     ) {
         if self.max_deliveries > 0 && deliveries >= self.max_deliveries {
             return self.set_aside(offset, deliveries, Wait::DeadLetter(reason.into()));

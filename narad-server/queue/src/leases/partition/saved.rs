@@ -12,6 +12,7 @@ use super::{
     PartitionQueue, Recovery,
     unsettled::{Message, Wait},
 };
+use crate::leases::due::{Due, Now};
 
 /// The stored state of a queue. Numbers are offsets unless noted otherwise.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +61,7 @@ impl SavedQueue {
 impl PartitionQueue {
     /// Returns the state to store, or `None` if the position is enough. With `with_leases`, it also includes messages
     /// on their first lease, because leases end with the process.
-    pub(in crate::leases) fn save(&self, with_leases: bool) -> Option<SavedQueue> {
+    pub(in crate::leases) fn save(&self, with_leases: bool, now: Now) -> Option<SavedQueue> {
         if !(self.has_details || with_leases && self.has_leases()) {
             return None;
         }
@@ -80,7 +81,7 @@ impl PartitionQueue {
             }
             saved.keys.extend(message.key.map(|key| (at, key)));
             match &message.wait {
-                Wait::Until(time) => saved.until.push((at, *time)),
+                Wait::Until(time) => saved.until.push((at, time.unix_ms(now))),
                 Wait::DeadLetter(reason) => saved.dead.push((at, Arc::clone(reason))),
                 Wait::Nothing | Wait::ForKey => {}
             }
@@ -127,7 +128,7 @@ impl PartitionQueue {
             change(at, &|message| message.deliveries = deliveries);
         }
         for &(at, time) in &saved.until {
-            change(at, &|message| message.wait = Wait::Until(time));
+            change(at, &|message| message.wait = Wait::Until(Due::Wall(time)));
         }
         for (at, reason) in &saved.dead {
             change(*at, &|message| message.wait = Wait::DeadLetter(Arc::clone(reason)));

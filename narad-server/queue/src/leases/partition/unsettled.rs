@@ -10,14 +10,16 @@ use std::{
 
 use narad_core::format::Offset;
 
+use crate::leases::due::{Due, Now};
+
 /// What a message waits for before it can be leased.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum Wait {
     /// Nothing. It may be leased now.
     #[default]
     Nothing,
-    /// A time, in Unix milliseconds.
-    Until(i64),
+    /// A time.
+    Until(Due),
     /// An earlier message with the same key.
     ForKey,
     /// Its copy in the dead-letter topic, for this reason. It is not leased again.
@@ -40,8 +42,8 @@ pub(super) struct Message {
 #[derive(Debug, Default)]
 pub(super) struct Unsettled {
     messages: BTreeMap<Offset, Message>,
-    /// Those that wait for a time, earliest first.
-    due: BTreeSet<(i64, Offset)>,
+    /// Those that wait for a time, earliest first for each clock.
+    due: BTreeSet<(Due, Offset)>,
     /// Those that wait for a dead-letter topic, except those being copied.
     dead: BTreeSet<Offset>,
     /// The messages of each key. Only the first one can be leased.
@@ -125,14 +127,19 @@ impl Unsettled {
         self.get(next).filter(|message| message.wait == Wait::ForKey).map(|_| next)
     }
 
-    /// Returns a message that is due at `now_ms`.
-    pub(super) fn first_due(&self, now_ms: i64) -> Option<Offset> {
-        self.due.first().filter(|(at, _)| *at <= now_ms).map(|&(_, offset)| offset)
+    /// Returns a message that is due at `now`.
+    pub(super) fn first_due(&self, now: Now) -> Option<Offset> {
+        self.earliest().find(|(at, _)| at.left(now) <= 0).map(|&(_, offset)| offset)
     }
 
-    /// Returns the earliest time that a message waits for.
-    pub(super) fn next_due(&self) -> Option<i64> {
-        self.due.first().map(|&(at, _)| at)
+    /// Returns the earliest time that a message waits for, on each clock.
+    pub(super) fn next_due(&self) -> impl Iterator<Item = Due> {
+        self.earliest().map(|&(at, _)| at)
+    }
+
+    fn earliest(&self) -> impl Iterator<Item = &(Due, Offset)> {
+        let steady = (Due::Steady(i64::MIN), Offset::ZERO);
+        self.due.range(..steady).next().into_iter().chain(self.due.range(steady..).next())
     }
 
     /// Returns true if [`take_dead`](Self::take_dead) would return a message.

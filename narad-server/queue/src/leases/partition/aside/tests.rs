@@ -120,7 +120,7 @@ impl Model {
     }
 
     fn consume(&mut self) -> Result<Option<u32>, TestCaseError> {
-        self.queue.recall(self.unix_ms());
+        self.queue.recall(Now::at(self.unix_ms()));
         let Some(offset) = self.queue.take(self.clock(), at(self.end), CAPS, 7) else { return Ok(None) };
         let number = u32::try_from(offset.get()).unwrap();
         let known = self.unsettled.get(&number).copied();
@@ -138,7 +138,7 @@ impl Model {
             }
         }
         if due(number) > self.unix_ms() {
-            self.queue.postpone(offset, 7, due(number)).unwrap();
+            self.queue.postpone(offset, 7, Due::Wall(due(number))).unwrap();
             self.unsettled.get_mut(&number).unwrap().until = due(number);
             return Ok(Some(number));
         }
@@ -173,7 +173,7 @@ impl Model {
             Step::GiveBack(n, after) => {
                 if let Some(offset) = self.leased(n) {
                     let until = after.map(|after| self.unix_ms() + after);
-                    self.queue.release(at(offset), 7, now, until).unwrap();
+                    self.queue.release(at(offset), 7, now, until.map(Due::Steady)).unwrap();
                     self.release(offset, until.unwrap_or(0));
                 }
             }
@@ -243,7 +243,7 @@ impl Model {
 
     /// Simulates a restart. A clean shutdown keeps all state except the leases.
     fn restart(&mut self, in_order: bool) -> Result<(), TestCaseError> {
-        let saved = self.queue.save(in_order);
+        let saved = self.queue.save(in_order, Now::at(self.unix_ms()));
         let text = serde_json::to_vec(&saved).unwrap();
         let saved: Option<super::super::SavedQueue> = serde_json::from_slice(&text).unwrap();
         let (saved, position) = (saved.unwrap_or_default(), self.queue.position());

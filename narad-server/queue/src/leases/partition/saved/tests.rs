@@ -44,13 +44,13 @@ proptest! {
         let position = ConsumerPosition { frontier: Some(at(frontier)), acked: vec![at(frontier + 2)] };
         let (mut queue, _) = PartitionQueue::restore(&saved, &position, at(oldest), end);
 
-        let stored = queue.save(false).unwrap_or_else(|| SavedQueue::from_start(queue.base));
+        let stored = queue.save(false, Now::at(0)).unwrap_or_else(|| SavedQueue::from_start(queue.base));
         let (again, _) = PartitionQueue::restore(&stored, &queue.position(), at(oldest), end);
         prop_assert_eq!(again.frontier(), queue.frontier());
 
         let mut taken = BTreeSet::new();
         for nonce in 0..2 * END {
-            queue.recall(i64::MAX);
+            queue.recall(Now::at(i64::MAX));
             while let Some((offset, ..)) = queue.take_dead() {
                 queue.moved(offset);
             }

@@ -1,0 +1,152 @@
+//! A whole broker on the simulated disk and the manual clock, used through a session.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use narad_core::{
+    clock::Clock,
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{ManualClock, SimDisk, seed},
+};
+use narad_server::broker::{
+    Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionReport,
+    Readiness, Session, Settle, Topic, default_plugins,
+};
+use serde_json::Value;
+
+/// Longer than anything takes unless it is stuck.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+/// How often retention runs.
+pub(crate) const SWEEP: Duration = Duration::from_millis(5);
+
+pub(crate) struct Simulated {
+    pub(crate) disk: SimDisk,
+    pub(crate) clock: ManualClock,
+    pub(crate) broker: Broker,
+    pub(crate) session: Session,
+}
+
+impl Simulated {
+    pub(crate) async fn start() -> Self {
+        let clock = ManualClock::new();
+        Self::start_on(SimDisk::with_clock(seed(), Arc::new(clock.clone())), clock).await
+    }
+
+    pub(crate) async fn start_on(disk: SimDisk, clock: ManualClock) -> Self {
+        let mut options = RuntimeOptions::default();
+        (options.disk, options.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
+        let config = crate::http_support::config(Path::new("/data"));
+        let broker =
+            Broker::open_with(Runtime::new(options), default_plugins().unwrap(), &config, |options| {
+                (options.sweep_interval, options.cold_walk) = (SWEEP, Some(SWEEP));
+            });
+        let broker = broker.await.unwrap();
+        until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
+        Self { disk, clock, session: crate::session(&broker), broker }
+    }
+
+    pub(crate) async fn stop(self) -> (SimDisk, ManualClock) {
+        self.broker.close(PATIENCE).await.unwrap();
+        (self.disk, self.clock)
+    }
+
+    pub(crate) async fn restart(self) -> Self {
+        let (disk, clock) = self.stop().await;
+        Self::start_on(disk, clock).await
+    }
+
+    /// Moves only the wall clock.
+    pub(crate) fn step_clock(&self, hours: i64) {
+        self.clock.set_unix_ms(self.clock.unix_ms() + hours * 3_600_000);
+    }
+
+    /// Creates a topic, with one partition unless `settings` has a number.
+    pub(crate) async fn create(&self, name: &str, mut settings: Value) -> Topic {
+        settings.as_object_mut().unwrap().entry("partitions").or_insert(1.into());
+        let settings = serde_json::from_value(settings).unwrap();
+        self.session
+            .create_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() })
+            .await
+            .unwrap()
+    }
+
+    pub(crate) async fn partitions(&self, topic: &str) -> Vec<PartitionReport> {
+        self.session.describe(topic, None, None).await.unwrap().partitions
+    }
+
+    /// Returns how many offsets the partitions of a topic have given out.
+    pub(crate) async fn end(&self, topic: &str) -> u64 {
+        self.partitions(topic).await.iter().map(|partition| partition.end().get()).sum()
+    }
+
+    /// Produces a message, and waits until it is in its partition.
+    pub(crate) async fn put(&self, topic: &str, message: Message) {
+        let before = self.end(topic).await;
+        self.session.producer(topic).unwrap().produce(message).await.unwrap();
+        until(async || self.end(topic).await > before).await;
+    }
+
+    /// Produces a message with an idempotency key, and waits until the produce log has passed everything on.
+    pub(crate) async fn put_once(&self, topic: &str, key: &str, message: Message) {
+        let key = IdempotencyKey::new(key, [&*message.payload]).unwrap();
+        self.session.producer(topic).unwrap().idempotent(key).produce(message).await.unwrap();
+        until(async || self.broker.gauges().await.backlog == 0).await;
+    }
+
+    /// Leases what a group can get now. The empty name is the default group.
+    pub(crate) async fn take(&self, topic: &str, group: &str) -> Vec<Delivery> {
+        self.take_within(topic, group, Duration::ZERO).await
+    }
+
+    pub(crate) async fn take_within(&self, topic: &str, group: &str, wait: Duration) -> Vec<Delivery> {
+        let request = Consume { wait, max: 100, max_bytes: 8 << 20, ..Consume::default() };
+        self.consumer(topic, group).consume(request).await.unwrap()
+    }
+
+    pub(crate) async fn settle(&self, topic: &str, group: &str, delivery: &Delivery, how: Settle) {
+        self.consumer(topic, group).settle(delivery.receipt, how).await.unwrap();
+    }
+
+    /// Consumes and acks what a group can get now. Returns the payloads.
+    pub(crate) async fn drain(&self, topic: &str, group: &str) -> Vec<String> {
+        let deliveries = self.take(topic, group).await;
+        for delivery in &deliveries {
+            self.settle(topic, group, delivery, Settle::Ack).await;
+        }
+        deliveries.iter().map(text).collect()
+    }
+
+    pub(crate) fn consumer<'a>(
+        &'a self,
+        topic: &'a str,
+        group: &'a str,
+    ) -> narad_server::broker::Consumer<'a> {
+        let consumer = self.session.consumer(topic).unwrap();
+        if group.is_empty() { consumer } else { consumer.in_group(group, GroupStart::Earliest) }
+    }
+}
+
+/// Waits until `is_so` returns true.
+pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !is_so().await {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, wait).await.expect("what is waited for does not come");
+}
+
+pub(crate) fn message(payload: &str) -> Message {
+    Message { payload: payload.to_owned().into(), ..Message::default() }
+}
+
+pub(crate) fn after(pause: Duration, payload: &str) -> Message {
+    Message { deliver: Some(DeliverTime::After(pause)), ..message(payload) }
+}
+
+pub(crate) fn text(delivery: &Delivery) -> String {
+    String::from_utf8(delivery.record.payload.to_vec()).unwrap()
+}
+
+pub(crate) const NOTHING: [&str; 0] = [];
