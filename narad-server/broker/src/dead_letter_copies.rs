@@ -24,6 +24,10 @@ const DEAD_DELIVERIES: &str = "narad-dead-deliveries";
 const DEAD_REASON: &str = "narad-dead-reason";
 /// The header with the group in which the message was dead-lettered. Absent for the default group.
 pub(crate) const DEAD_GROUP: &str = "narad-dead-group";
+/// The prefix of the headers about the last death of a message.
+const DEAD: &str = "narad-dead-";
+/// The prefix of the same headers for the first death of a message that died again.
+const FIRST: &str = "narad-first-";
 /// The default reason of a reject.
 const REJECTED: &str = "rejected";
 /// The maximum length of a reason, in bytes.
@@ -67,7 +71,10 @@ impl Broker {
         if !group.is_default() {
             dead.push((DEAD_GROUP, &group.name));
         }
-        let dead = dead.into_iter().map(|(name, value)| (name, Some(value.as_bytes())));
+        let before = if has_first_death(&record.headers) { FIRST } else { DEAD };
+        let first = renamed(&record.headers, before, FIRST);
+        let dead = dead.into_iter().map(|(name, value)| (name, Some(value.as_bytes()))).chain(first.iter());
+        let _in_flight = target.life.in_flight.begin();
         self.take(&target, vec![restage(&target, record, dead)?], None).await
     }
 
@@ -194,6 +201,25 @@ impl Broker {
         }
         false
     }
+}
+
+fn has_first_death(headers: &Headers) -> bool {
+    headers.iter().any(|(name, _)| name.starts_with(FIRST))
+}
+
+/// Returns the headers that a message had after its first death, if it died again. They go back with it, so that it can
+/// go on to its first origin.
+pub(crate) fn first_death(headers: &Headers) -> Headers {
+    renamed(headers, FIRST, DEAD)
+}
+
+/// Returns the headers whose names begin with `from`, with `to` in its place.
+fn renamed(headers: &Headers, from: &str, to: &str) -> Headers {
+    let found =
+        headers.iter().filter_map(|(name, value)| Some((format!("{to}{}", name.strip_prefix(from)?), value)));
+    let found: Vec<_> = found.collect();
+    // This fails only for empty names, and these headers have none.
+    Headers::new(found.iter().map(|(name, value)| (name.as_str(), *value))).unwrap_or_default()
 }
 
 /// Prepares a copy of a record for the topic `target`. Replaces the broker's headers with `own` and keeps the

@@ -16,7 +16,7 @@ use narad_core::{
     identity::{Incarnation, PartitionId},
     store::TopicDirectory,
 };
-use narad_meta::{GivenSettings, Topic, UpTo};
+use narad_meta::{GivenSettings, Topic, TopicSettings, UpTo};
 
 use crate::{Broker, BrokerError, broker::Inner, catalog::TopicEntry, security::Caller, tasks::blocking};
 
@@ -85,6 +85,10 @@ impl Broker {
                 None => settings,
             };
             let settings = fitting(settings, &directory)?;
+            let _route = broker.0.routes.lock().await;
+            broker
+                .check_dead_letter(&caller, &directory.topic, &settings, &TopicSettings::default(), None)
+                .await?;
             let mut topic = broker.new_topic(&caller, id, &directory.topic, settings).await?;
             // The next start finds out which partitions have messages.
             (topic.history, topic.is_adopted) = (None, true);

@@ -75,11 +75,7 @@ impl Broker {
         let _in_flight = entry.life.in_flight.begin();
         check_takes_produce(&entry, 1)?;
         let staged = vec![stage(&entry, self.traced(message), &turn(&entry), self)?];
-        self.refuse_missing_partitions(&entry, &staged).await?;
-        if let Some((_, refusal)) = self.refused_by_schema(&entry, &staged).await? {
-            return Err(refusal);
-        }
-        self.count_against_quotas(&entry, &staged, &payer).await?;
+        self.admit(&entry, &staged, &payer, |_, refusal| refusal).await?;
         self.take(&entry, staged, first_run).await
     }
 
@@ -104,13 +100,26 @@ impl Broker {
         let messages = messages.into_iter().map(|message| self.traced(message));
         let staged = stage_all(&entry, messages, self)?;
         let count = staged.len();
-        self.refuse_missing_partitions(&entry, &staged).await?;
-        if let Some((index, refusal)) = self.refused_by_schema(&entry, &staged).await? {
-            return Err(BrokerError::Message { index, source: Box::new(refusal) });
-        }
-        self.count_against_quotas(&entry, &staged, &payer).await?;
+        let refused = |index, refusal| BrokerError::Message { index, source: Box::new(refusal) };
+        self.admit(&entry, &staged, &payer, refused).await?;
         self.take(&entry, staged, first_run).await?;
         Ok(count)
+    }
+
+    /// Checks messages that a caller sends to a topic, and counts them against the quotas. Each way into a topic calls
+    /// this before [`take`](Self::take), except the broker's own copies. `refused` makes the error for one message.
+    pub(crate) async fn admit(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        payer: &Payer,
+        refused: impl FnOnce(usize, BrokerError) -> BrokerError,
+    ) -> Result<(), BrokerError> {
+        self.refuse_missing_partitions(entry, staged).await?;
+        if let Some((index, refusal)) = self.refused_by_schema(entry, staged).await? {
+            return Err(refused(index, refusal));
+        }
+        self.count_against_quotas(entry, staged, payer).await
     }
 
     /// Removes the request's trace context, unless messages are configured to carry it.
@@ -183,7 +192,8 @@ impl Broker {
     }
 }
 
-fn check_takes_produce(entry: &TopicEntry, messages: usize) -> Result<(), BrokerError> {
+/// Fails if the topic takes no new messages from callers.
+pub(crate) fn check_takes_produce(entry: &TopicEntry, messages: usize) -> Result<(), BrokerError> {
     // Messages of a topic that is not served would wait in the produce log until its plugins can be built.
     entry.queue().inspect_err(|_| entry.life.reject("unserved", messages as u64))?;
     match &entry.topic.parent {

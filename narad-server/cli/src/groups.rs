@@ -70,13 +70,25 @@ async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), Cl
 }
 
 async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {
-    let waiting = client.topic(&args.topic, None).await?.partition_stats;
-    let waiting: u64 = waiting.iter().filter_map(|stats: &PartitionStats| stats.lag_messages).sum();
-    let (progress, mut moved) = (progress(waiting), 0);
-    loop {
-        match client.redrive(&args.topic, args.to.as_deref(), STEP).await? {
-            0 => break,
-            more => moved += more,
+    let partitions = client.topic(&args.topic, None).await?.partition_stats;
+    let waiting: u64 = partitions.iter().filter_map(|stats: &PartitionStats| stats.lag_messages).sum();
+    // A message that dies again comes back behind these ends.
+    let ends: Vec<u64> = partitions.iter().map(|stats| stats.high_watermark.unwrap_or(u64::MAX)).collect();
+    let (progress, mut moved, mut before) = (progress(waiting), 0, Some(&*ends));
+    while before.is_some() || moved < waiting {
+        let step = if before.is_some() { STEP } else { STEP.min(waiting - moved) };
+        match client.redrive(&args.topic, args.to.as_deref(), step, before).await {
+            Ok(0) => break,
+            Ok(more) => moved += more,
+            // An older broker takes no ends. Move as many as were waiting.
+            Err(error) if before.is_some() && error.to_string().contains("unknown field") => before = None,
+            Err(error) => {
+                progress.finish_and_clear();
+                if moved > 0 {
+                    out.remark(format!("moved {} before this error", counted(moved, "message")));
+                }
+                return Err(error.into());
+            }
         }
         progress.set_position(moved);
     }
@@ -86,7 +98,7 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     }
     if moved == 0 && waiting > 0 {
         out.remark(
-            "what is there stays: a consumer has it, its topic or group is gone, or it never died; --to moves the last two",
+            "what is there stays: a consumer has it, a schema refuses it, its topic or group is gone, or it never died; --to moves the last two",
         );
     }
     Ok(out.line(format_args!("moved {}", counted(moved, "message")))?)

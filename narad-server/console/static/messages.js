@@ -92,9 +92,10 @@ function redrive(name) {
     const { partition_stats } = await get(path)
     const waiting = partition_stats.reduce((sum, { lag_messages }) => sum + (lag_messages ?? 0), 0)
     // A letter that fails again comes back here, so this ends with those that are waiting now.
+    const before = partition_stats.map(({ high_watermark }) => high_watermark ?? Number.MAX_SAFE_INTEGER)
     let total = 0
     while (total < waiting) {
-      const { moved } = await post([...path, "redrive"], to ? { to } : {})
+      const { moved } = await post([...path, "redrive"], to ? { to, before } : { before })
       if (moved === 0) break
       total += moved
     }

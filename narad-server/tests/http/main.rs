@@ -38,6 +38,7 @@ mod missing;
 mod openapi;
 mod quotas;
 mod reads;
+mod redrive;
 mod schemas;
 mod tokens;
 mod topics;

@@ -84,11 +84,27 @@ impl<'a> Consumer<'a> {
     }
 
     /// Moves messages that wait in the default group of this dead-letter topic back to their original topics, or to the
-    /// topic `to`. Returns how many were moved, at most `max`. Messages that cannot go back stay.
+    /// topic `to`. Returns how many were moved, at most `max`. Messages that cannot go back stay, and so do those that
+    /// the schema of their destination refuses, and those that arrive during the call.
     ///
     /// # Errors
-    /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`.
+    /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`; the errors of a produce to `to`, if no
+    /// message was moved.
     pub async fn redrive(&self, to: Option<&str>, max: usize) -> Result<usize, BrokerError> {
+        self.redrive_before(to, max, None).await
+    }
+
+    /// Like [`redrive`](Self::redrive), but moves only messages below the offset that `before` has for their partition.
+    /// Pass the same ends to each call of a series. It then ends even if the messages die again.
+    ///
+    /// # Errors
+    /// As [`redrive`](Self::redrive).
+    pub async fn redrive_before(
+        &self,
+        to: Option<&str>,
+        max: usize,
+        before: Option<Vec<Offset>>,
+    ) -> Result<usize, BrokerError> {
         self.take_slot()?;
         let change = Change::new("topic.redrive", self.topic).with("to", to);
         let (topic, to) = (self.topic.to_owned(), to.map(str::to_owned));
@@ -97,7 +113,10 @@ impl<'a> Consumer<'a> {
             if let Some(to) = &to {
                 session.check(Action::Produce, to)?;
             }
-            session.broker.redrive(&session.caller, &session.payer(), &topic, to.as_deref(), max).await
+            session
+                .broker
+                .redrive((&session.caller, &session.payer()), &topic, to.as_deref(), max, before.as_deref())
+                .await
         };
         self.session.audited(change, redrive).await
     }

@@ -2,7 +2,7 @@
 
 use axum::{Extension, Json};
 use bytes::Bytes;
-use narad_broker::Session;
+use narad_broker::{Offset, Session};
 use narad_meta::UpTo;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,9 @@ pub(crate) struct RedriveBody {
     /// The maximum number of messages to move: 1000 if absent.
     #[schemars(range(min = 1))]
     max: Option<UpTo<MAX_MOVED>>,
+    /// An offset for each partition: only messages below it move. Give the high watermarks from before the first
+    /// request, so that a message which dies again is not moved again.
+    before: Option<Vec<u64>>,
 }
 
 /// How many messages were moved.
@@ -43,6 +46,9 @@ pub(crate) async fn redrive(
     if max == 0 {
         return Err(ApiError::bad_request(format!("max: 1 to {MAX_MOVED}, not 0")));
     }
-    let moved = consumer.redrive(body.to.as_deref(), usize::try_from(max).unwrap_or(usize::MAX)).await?;
+    let offset = |value| Offset::new(value).unwrap_or(Offset::MAX);
+    let before = body.before.map(|before| before.into_iter().map(offset).collect());
+    let max = usize::try_from(max).unwrap_or(usize::MAX);
+    let moved = consumer.redrive_before(body.to.as_deref(), max, before).await?;
     Ok(Json(Moved { moved }))
 }

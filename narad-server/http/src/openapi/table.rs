@@ -263,7 +263,7 @@ static ROUTES: &[Route] = &[
             answers: &[Answer::json(200, "How many were moved; repeat it until that is 0", |answers| {
                 answers.subschema_for::<redrive::Moved>()
             })],
-            errors: &[404],
+            errors: &[404, 409],
             ..POST
         }],
     },

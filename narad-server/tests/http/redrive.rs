@@ -1,0 +1,128 @@
+//! MS-34, MS-35: a redrive passes the checks of a produce, ends, and finds the first origin of a message.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::http_support::{Answer, Narad};
+
+impl Narad {
+    async fn create_single(&self, name: &str, mut settings: Value) {
+        (settings["name"], settings["partitions"]) = (name.into(), 1.into());
+        self.post("/v1/topics", settings.to_string()).await.is(201);
+    }
+
+    /// Waits until the only partition of a topic ends at `end`.
+    async fn reaches(&self, topic: &str, end: u64) {
+        let is_there = |answer: &Answer| answer.json()["partition_stats"][0]["high_watermark"] == end;
+        self.until(&format!("/v1/topics/{topic}"), is_there).await;
+    }
+
+    async fn redrive(&self, topic: &str, body: Value) -> Answer {
+        self.post(&format!("/v1/topics/{topic}/redrive"), body.to_string()).await
+    }
+
+    async fn reject_next(&self, topic: &str, query: &str) -> Value {
+        let message = self.take_next(topic, query).await;
+        self.settle(topic, &message, &format!("reject=true&{query}")).await.is(204);
+        message
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_34_what_a_produce_may_not_store_stays_and_holds_up_nothing() {
+    let narad = Narad::start().await;
+    narad.create_single("junk", json!({})).await;
+    narad.create_single("payments", json!({"schema": {"type": "integer"}})).await;
+    narad.create_single("later", json!({"parent": "payments", "fanout_delay_ms": 600_000})).await;
+    narad.put("junk", "", "no JSON").await.is(202);
+    narad.put("junk", "", "7").await.is(202);
+    narad.reaches("junk", 2).await;
+
+    assert!(narad.redrive("junk", json!({"to": "later"})).await.error(409).contains("delay"));
+    assert_eq!(narad.redrive("junk", json!({"to": "payments"})).await.is(200).json()["moved"], 1);
+    assert!(narad.redrive("junk", json!({"to": "payments"})).await.error(400).contains("schema"));
+
+    assert_eq!(narad.take_next("payments", "").await["payload"], 7);
+    let stayed = narad.take_next("junk", "").await;
+    assert_eq!((&stayed["payload"], &stayed["deliveries"]), (&json!("no JSON"), &json!(1)));
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_35_a_dead_letter_stays_if_its_topic_has_got_a_schema_that_refuses_it() {
+    let narad = Narad::start().await;
+    narad.create_single("dead", json!({})).await;
+    narad.create_single("t", json!({"dead_letter": "dead"})).await;
+    narad.put("t", "", "no JSON").await.is(202);
+    narad.reject_next("t", "").await;
+    narad.reaches("dead", 1).await;
+    narad
+        .send(Method::PATCH, "/v1/topics/t", json!({"schema": {"type": "integer"}}).to_string())
+        .await
+        .is(200);
+
+    assert_eq!(narad.redrive("dead", json!({})).await.is(200).json()["moved"], 0);
+
+    assert_eq!(narad.take_next("dead", "").await["payload"], "no JSON");
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_34_a_message_that_dies_again_lies_behind_the_ends_of_its_redrive() {
+    let narad = Narad::start().await;
+    narad.create_single("dead", json!({})).await;
+    narad.create_single("t", json!({"dead_letter": "dead"})).await;
+    narad.put("t", "", "x").await.is(202);
+
+    for (end, moved) in [(1, 1), (2, 0)] {
+        narad.reject_next("t", "").await;
+        narad.reaches("dead", end).await;
+        assert_eq!(narad.redrive("dead", json!({"before": [1]})).await.is(200).json()["moved"], moved);
+    }
+
+    assert_eq!(narad.take_next("dead", "").await["deliveries"], 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_34_one_request_does_not_move_what_arrives_meanwhile() {
+    let narad = Narad::start().await;
+    narad.create_single("from", json!({})).await;
+    narad.create_single("to", json!({})).await;
+    // Each moved message comes back as a copy.
+    narad.post("/v1/topics/to/children", json!({"child": "from"}).to_string()).await.is(200);
+    let batch = json!({"messages": vec![json!({"payload": "x".repeat(2000)}); 450]});
+    narad.post("/v1/topics/from/produce/batch", batch.to_string()).await.is(202);
+    narad.reaches("from", 450).await;
+
+    assert_eq!(narad.redrive("from", json!({"to": "to"})).await.is(200).json()["moved"], 450);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_33_a_message_that_dies_again_keeps_its_first_origin() {
+    let narad = Narad::start().await;
+    narad.create_single("last", json!({})).await;
+    for (name, dead_letter) in [("parked", "last"), ("retry", "parked"), ("jobs", "retry")] {
+        narad.create_single(name, json!({"dead_letter": dead_letter})).await;
+    }
+    narad.put("jobs", "", "job").await.is(202);
+    narad.send(Method::PUT, "/v1/topics/jobs/groups/billing", r#"{"start":"earliest"}"#).await.is(201);
+    narad.reject_next("jobs", "group=billing").await;
+    narad.reject_next("retry", "").await;
+
+    let headers = narad.reject_next("parked", "").await["headers"].clone();
+
+    assert_eq!((&headers["narad-dead-topic"], headers.get("narad-dead-group")), (&json!("retry"), None));
+    assert_eq!(
+        (&headers["narad-first-topic"], &headers["narad-first-group"]),
+        (&json!("jobs"), &json!("billing"))
+    );
+    for (topic, end) in [("last", 1), ("parked", 2)] {
+        narad.reaches(topic, end).await;
+        assert_eq!(narad.redrive(topic, json!({})).await.is(200).json()["moved"], 1, "{topic}");
+    }
+    narad.reaches("jobs", 2).await;
+    assert_eq!(narad.take_next("jobs", "group=billing").await["headers"], json!({"narad-group": "billing"}));
+    narad.stop().await;
+}
