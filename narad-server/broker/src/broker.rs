@@ -30,6 +30,7 @@ use crate::{
     metrics::ExtraSeries,
     partition_gauges::PartitionGaugeCache,
     readiness::Startup,
+    reused_offsets::Readers,
     security::{
         Access, Authenticator, PasswordFile,
         audit::RefusalLimit,
@@ -134,8 +135,19 @@ impl Broker {
             configured_wake,
         );
         let plugins = plugins.with_store(store.clone(), Arc::new(wake));
-        let catalog = Arc::new(Catalog::new(runtime.clone(), Arc::new(meta), store.clone(), plugins));
+        let groups = Arc::<Groups>::default();
+        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
+        let catalog =
+            Arc::new(Catalog::new(runtime.clone(), Arc::new(meta), store.clone(), plugins, readers));
         catalog.recognize_unused_topics().await;
+        // The produce log commits as soon as it is open, and a first commit needs the groups.
+        match catalog.meta().groups().await {
+            Ok(found) => groups.load(found, &**runtime.clock()),
+            Err(error) => {
+                warn_if_unclean(close_files(&catalog, store).await);
+                return Err(error.into());
+            }
+        }
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
         let mut options = ProduceLogOptions::default();
         options.prepare_segments = settings.storage.prepare_segments;
@@ -148,13 +160,6 @@ impl Broker {
             }
         };
         let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, (&settings.fanout).into());
-        let groups = match catalog.meta().groups().await {
-            Ok(groups) => Arc::new(Groups::new(groups, &**runtime.clock())),
-            Err(error) => {
-                warn_if_unclean(close_files(&catalog, store).await);
-                return Err(error.into());
-            }
-        };
         let user_quotas = UserQuotas::default();
         match catalog.meta().users().await {
             Ok(users) => users.iter().for_each(|user| user_quotas.set_limits(&user.name, &user.limits)),

@@ -1,7 +1,7 @@
 //! The catalog: each topic with its metastore record, its plugins and its counters, ready for use.
 //!
 //! A lookup reads the metastore only after the metadata have changed. A topic whose plugins cannot be built is found
-//! but not served: none of its files is opened. The catalog knows nothing of leases or of the produce log. The produce
+//! but not served: none of its files is opened. The catalog knows nothing of the produce log. The produce
 //! log's dispatcher finds its partitions here.
 
 use std::{
@@ -33,6 +33,7 @@ use crate::{
     BrokerError,
     counters::{PartitionCounters, TopicLife},
     idempotency,
+    reused_offsets::Readers,
     security::quotas::RateLimits,
     tasks::blocking,
     topic_plugins::Plugins,
@@ -106,12 +107,19 @@ pub(super) struct Catalog {
     store: Store,
     plugins: Arc<Plugins>,
     entries: DashMap<Arc<str>, Cached, RandomState>,
+    pub(super) readers: Readers,
 }
 
 impl Catalog {
-    pub(super) fn new(runtime: Runtime, meta: Arc<dyn MetaStore>, store: Store, plugins: Plugins) -> Self {
+    pub(super) fn new(
+        runtime: Runtime,
+        meta: Arc<dyn MetaStore>,
+        store: Store,
+        plugins: Plugins,
+        readers: Readers,
+    ) -> Self {
         let (plugins, entries) = (Arc::new(plugins), DashMap::default());
-        Self { runtime, version: meta.version(), meta, store, plugins, entries }
+        Self { runtime, version: meta.version(), meta, store, plugins, entries, readers }
     }
 
     pub(super) fn meta(&self) -> &Arc<dyn MetaStore> {
@@ -300,6 +308,11 @@ impl Catalog {
         });
     }
 
+    /// Returns a topic as it was last used. Does no I/O.
+    pub(super) fn cached(&self, name: &str, id: Incarnation) -> Option<Arc<TopicEntry>> {
+        self.entries.get(name).map(|cached| Arc::clone(&cached.entry)).filter(|entry| entry.topic.id == id)
+    }
+
     pub(super) fn forget(&self, name: &str) {
         self.entries.remove(name);
     }
@@ -366,6 +379,7 @@ impl Partitions for Catalog {
         };
         let opened = async {
             let log = self.store.log_async(&spec, partition).await?;
+            self.cut_readers(&spec, partition, &log).await;
             self.before_commit(&spec, partition, &log).await?;
             Ok(log)
         };
@@ -373,9 +387,8 @@ impl Partitions for Catalog {
     }
 
     fn open_log(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Option<Log> {
-        let entry = self.entries.get(topic).map(|cached| Arc::clone(&cached.entry))?;
-        let spec = entry.spec().ok().filter(|_| entry.topic.id == id)?;
-        let log = self.store.opened(spec, partition)?;
+        let entry = self.cached(topic, id).filter(|entry| entry.has_cut_readers(partition))?;
+        let log = self.store.opened(entry.spec().ok()?, partition)?;
         // Otherwise the caller uses `partition`, which first records that the partition has messages.
         entry.history.of(partition).covers(log.next_offset()).then_some(log)
     }

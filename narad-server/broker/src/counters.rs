@@ -22,6 +22,8 @@ use crate::{running_calls::RunningCalls, security::quotas::StoredBytes};
 pub(super) struct PartitionCounters {
     produced: Flow,
     consumed: Flow,
+    /// Set once no group and no child is beyond the end of the log.
+    pub(super) readers_cut: tokio::sync::OnceCell<()>,
 }
 
 /// Messages, and the bytes of their payloads.

@@ -92,6 +92,7 @@ impl Broker {
             let mut topic = broker.new_topic(&caller, id, &directory.topic, settings).await?;
             // The next start finds out which partitions have messages.
             (topic.history, topic.is_adopted) = (None, true);
+            topic.adoption = rand::random_range(1..=u32::MAX);
             let mut schema = None;
             if let Some(record) = &record {
                 (topic.former_codecs, topic.record_version) =

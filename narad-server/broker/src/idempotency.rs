@@ -3,6 +3,8 @@
 //! A note of the request goes into the produce log in the same batch as its messages, so a crash keeps both or neither.
 //! The note is then dispatched like a message, to a dedicated log that is stored like a topic. The broker reads that
 //! log after a restart. Requests without a key have no overhead.
+//!
+//! A key ends with its messages: when its topic is restored, or when the loss of a partition is accepted.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -19,7 +21,7 @@ use narad_core::{
     store::{Store, TopicSpec},
     units::duration::millis,
 };
-use narad_meta::Durability;
+use narad_meta::{Durability, Topic};
 use narad_produce_log::Staged;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -29,7 +31,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{Broker, BrokerError};
+use crate::{Broker, BrokerError, catalog::TopicEntry};
 
 /// How long a request is remembered.
 const KEPT: Duration = Duration::from_secs(600);
@@ -66,8 +68,10 @@ impl IdempotencyKey {
         Ok(Self { key: key.to_owned(), content: digest(content) })
     }
 
-    fn name(&self, topic: Incarnation) -> u128 {
-        digest([topic.to_string().as_bytes(), self.key.as_bytes()])
+    fn name(&self, topic: &Topic) -> u128 {
+        let adoption = topic.adoption.to_be_bytes();
+        let adoption = (topic.adoption != 0).then_some(adoption.as_slice());
+        digest([topic.id.to_string().as_bytes(), self.key.as_bytes()].into_iter().chain(adoption))
     }
 }
 
@@ -88,6 +92,31 @@ struct Note {
     name: u128,
     content: u128,
     at_ms: i64,
+    #[serde(default)]
+    place: Place,
+}
+
+/// Where the messages of a request are stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Place {
+    /// `None` if they can be in any partition.
+    partition: Option<u32>,
+    /// The sum of the offsets at which the logs of these partitions began. Each accepted loss changes it.
+    starts: u64,
+}
+
+impl Place {
+    fn now(entry: &TopicEntry, partition: Option<u32>) -> Self {
+        let starts = match partition {
+            Some(partition) => entry.history.of(PartitionId(partition)).start.get(),
+            None => entry.history.all().iter().map(|one| one.start.get()).fold(0, u64::wrapping_add),
+        };
+        Self { partition, starts }
+    }
+
+    fn is_lost(self, entry: &TopicEntry) -> bool {
+        self != Self::now(entry, self.partition)
+    }
 }
 
 /// The recent requests.
@@ -111,12 +140,13 @@ enum Request {
     Accepted {
         content: u128,
         at_ms: i64,
+        place: Place,
     },
 }
 
 impl Known {
     fn accept(&mut self, note: Note, at_ms: i64) {
-        self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms });
+        self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms, place: note.place });
         self.by_age.push_back((at_ms, note.name));
     }
 
@@ -139,8 +169,18 @@ pub(crate) struct FirstRun {
 }
 
 impl FirstRun {
-    /// Returns the note to store with the messages.
-    pub(crate) fn note(&self, is_local: bool) -> Result<Staged, BrokerError> {
+    /// Returns the note to store with the messages in `staged`.
+    pub(crate) fn note(
+        &mut self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        is_local: bool,
+    ) -> Result<Staged, BrokerError> {
+        // A message that is not pinned may be rerouted to any partition.
+        let is_only =
+            |partition: &PartitionId| staged.iter().all(|one| one.pinned && one.partition == *partition);
+        let partition = staged.first().map(|first| first.partition).filter(is_only);
+        self.note.place = Place::now(entry, partition.map(|partition| partition.0));
         let payload = serde_json::to_vec(&self.note)
             .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;
         Ok(Staged {
@@ -184,15 +224,16 @@ impl Broker {
         topic: &str,
         request: &IdempotencyKey,
     ) -> Result<Option<Box<FirstRun>>, BrokerError> {
-        let topic = self.0.catalog.topic(topic).await?.topic.id;
+        let entry = self.0.catalog.topic(topic).await?;
         self.0.requests.loaded.get_or_try_init(|| self.load_requests()).await?;
-        let (name, content) = (request.name(topic), request.content);
+        let (name, content) = (request.name(&entry.topic), request.content);
         loop {
             let mut running = {
                 let mut known = self.0.requests.known.lock();
                 let clock = self.0.runtime.clock();
                 known.forget_old(millis(clock.monotonic()));
-                match known.by_name.get(&name) {
+                let is_lost = |known: &&Request| matches!(known, Request::Accepted { place, .. } if place.is_lost(&entry));
+                match known.by_name.get(&name).filter(|known| !is_lost(known)) {
                     Some(Request::Accepted { content: before, .. }) if *before == content => break,
                     Some(Request::Accepted { .. }) => {
                         return Err(BrokerError::KeyReused(request.key.clone()));
@@ -201,7 +242,7 @@ impl Broker {
                     None => {
                         let (ending, ended) = watch::channel(());
                         known.by_name.insert(name, Request::Running(ended));
-                        let note = Note { name, content, at_ms: clock.unix_ms() };
+                        let note = Note { name, content, at_ms: clock.unix_ms(), place: Place::default() };
                         return Ok(Some(Box::new(FirstRun { broker: self.clone(), note, _ended: ending })));
                     }
                 }
@@ -228,7 +269,7 @@ impl Broker {
                 read_notes(&open(&self.0.store, name).await?, &mut notes).await?;
             }
         }
-        notes.sort_unstable_by_key(|note| note.at_ms);
+        notes.sort_by_key(|note| note.at_ms);
         let mut known = self.0.requests.known.lock();
         let clock = self.0.runtime.clock();
         let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));

@@ -37,6 +37,7 @@ mod redrive;
 mod replay;
 mod replica;
 mod retry_after;
+mod reused_offsets;
 mod running_calls;
 mod schemas;
 mod session;

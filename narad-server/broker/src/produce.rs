@@ -133,7 +133,7 @@ impl Broker {
         &self,
         entry: &TopicEntry,
         mut staged: Vec<Staged>,
-        first_run: Option<Box<FirstRun>>,
+        mut first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         if entry.topic.record_version < NEWEST_VERSION && staged.iter().any(Staged::is_full) {
             // Boxed: this runs only once for each topic.
@@ -157,8 +157,8 @@ impl Broker {
                 .inspect_err(|_| entry.life.reject("bucket_away", sizes.len() as u64))?;
         }
         let log = local.unwrap_or(&self.0.produce_logs.main);
-        if let Some(first_run) = &first_run {
-            staged.push(first_run.note(local.is_some())?);
+        if let Some(first_run) = &mut first_run {
+            staged.push(first_run.note(entry, &staged, local.is_some())?);
         }
         let taken = pin!(log.produce(staged)).instrument(span).await;
         match &taken {

@@ -27,6 +27,8 @@ struct Stored {
     #[serde(default, skip_serializing_if = "is_zero")]
     record_version: u32,
     created_at_ms: i64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    adoption: u32,
     /// Missing in records that predate users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
@@ -92,6 +94,7 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         schema_version: topic.schema_version,
         record_version: topic.record_version,
         created_at_ms: topic.created_at_ms,
+        adoption: topic.adoption,
         owner: topic.owner.as_deref().map(str::to_owned),
         children: topic.children.iter().map(StoredLink::of_child).collect(),
         parent: topic.parent.as_ref().map(StoredLink::of_parent),
@@ -125,6 +128,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         schema_version: stored.schema_version,
         record_version: stored.record_version,
         created_at_ms: stored.created_at_ms,
+        adoption: stored.adoption,
         owner: stored.owner.map(Into::into),
         children: stored.children.into_iter().map(child).collect::<Result<_, _>>()?,
         parent: stored.parent.map(|link| link.into_parent(name)).transpose()?,

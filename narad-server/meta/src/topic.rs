@@ -25,6 +25,9 @@ pub struct Topic {
     pub record_version: u32,
     /// The creation time in Unix milliseconds.
     pub created_at_ms: i64,
+    /// A random number if the topic was adopted from a directory, otherwise 0. A restored topic has the id that it had
+    /// before, but not all of the messages. This number tells its lives apart.
+    pub adoption: u32,
     /// The user that created the topic and may change, delete and link it. `None` if security was off or the user was
     /// deleted.
     pub owner: Option<Arc<str>>,
@@ -52,6 +55,7 @@ impl Topic {
             schema_version: 0,
             record_version: 0,
             created_at_ms,
+            adoption: 0,
             owner: None,
             children: Vec::new(),
             parent: None,

@@ -20,6 +20,7 @@ mod front_ends;
 mod group_metrics;
 #[cfg(feature = "codec-aead")]
 mod keys;
+mod lost_messages;
 mod metadata_comes_back;
 mod metrics;
 mod race_links;

@@ -6,6 +6,7 @@
 
 mod ahead;
 mod committer;
+mod cut;
 mod details;
 mod positions;
 mod recover;

@@ -107,14 +107,12 @@ impl KnownGroup {
 pub(crate) struct Groups(DashMap<Incarnation, BTreeMap<Arc<str>, Arc<KnownGroup>>>);
 
 impl Groups {
-    /// Creates the set from the groups that exist at startup.
-    pub(crate) fn new(groups: Vec<Group>, clock: &dyn Clock) -> Self {
-        let known = Self::default();
+    /// Adds the groups that exist at startup.
+    pub(crate) fn load(&self, groups: Vec<Group>, clock: &dyn Clock) {
         let kept_until = clock.monotonic().saturating_add(KEPT_AFTER_START);
         for group in groups {
-            known.insert(KnownGroup::new(group, clock, kept_until));
+            self.insert(KnownGroup::new(group, clock, kept_until));
         }
-        known
     }
 
     pub(super) fn insert(&self, group: KnownGroup) -> Arc<KnownGroup> {

@@ -7,12 +7,13 @@ use std::{
 
 use narad_core::{
     Error,
+    format::Offset,
     identity::{Incarnation, PartitionId},
     store::{ConsumerDetails, TopicSpec},
 };
 use parking_lot::Mutex;
 
-use super::{group::QueueId, partition::SavedQueue, shared::Shared};
+use super::{Group, Queues, group::QueueId, partition::SavedQueue, shared::Shared};
 
 /// The stored state of a partition's queues.
 #[derive(Debug)]
@@ -67,6 +68,39 @@ impl ConsumerDetails for PartitionDetails {
         }
         // This fails only for types that JSON cannot express.
         serde_json::to_vec(&*saved).unwrap_or_default()
+    }
+}
+
+impl Queues {
+    /// Makes the default group and `groups` forget the offsets from `end` on, where the open log of a partition ends.
+    /// They know of such offsets only if the log has lost records, whose offsets new messages will get. So call it
+    /// before the first commit to the partition. The result survives a power loss. Blocking.
+    ///
+    /// # Errors
+    /// The state of the groups could not be read or written.
+    pub fn cut(
+        &self,
+        spec: &TopicSpec,
+        partition: PartitionId,
+        end: Offset,
+        groups: &[Group],
+    ) -> Result<(), Error> {
+        let (store, details) = (&self.shared.store, self.shared.details(spec, partition)?);
+        let is_cut = {
+            let mut saved = details.saved.lock();
+            for group in groups.iter().filter(|group| group.start(partition) > end) {
+                saved.entry(group.id).or_insert_with(|| SavedQueue::from_start(group.start(partition)));
+            }
+            saved.values_mut().map(|queue| usize::from(queue.cut(end))).sum::<usize>() > 0
+        };
+        if is_cut {
+            tracing::warn!(topic = &*spec.name, %partition, %end, "consumers knew of messages beyond the end of the log");
+            store.record_details(spec, partition, details);
+        }
+        if store.cut_position(spec, partition, end)? || is_cut {
+            store.sync_positions()?;
+        }
+        Ok(())
     }
 }
 

@@ -46,6 +46,21 @@ impl SavedQueue {
         Self { base: base.get(), ..Self::default() }
     }
 
+    /// Forgets all offsets from `end` on. Returns true if it had any.
+    pub(in crate::leases) fn cut(&mut self, end: Offset) -> bool {
+        let (end, before) = (end.get(), self.clone());
+        self.base = self.base.min(end);
+        for runs in [&mut self.settled, &mut self.aside] {
+            runs.retain(|run| run.0 < end);
+            runs.iter_mut().for_each(|run| run.1 = run.1.min(end));
+        }
+        self.deliveries.retain(|(at, _)| *at < end);
+        self.until.retain(|(at, _)| *at < end);
+        self.keys.retain(|(at, _)| *at < end);
+        self.dead.retain(|(at, _)| *at < end);
+        *self != before
+    }
+
     /// Returns true if messages were delivered before and not acked, or are dead.
     pub(in crate::leases) fn has_repeats(&self) -> bool {
         !self.deliveries.is_empty() || !self.dead.is_empty()

@@ -1,0 +1,117 @@
+//! What describes a message ends with it: its idempotency key, its acks, its deliveries and its copies.
+
+use std::{path::PathBuf, time::Duration};
+
+use narad_core::{disk::Disk, testkit::SimDisk};
+use narad_server::broker::{GivenSettings, GroupStart, Message, PartitionId, Settle};
+use serde_json::json;
+
+use crate::simulated::{HOUR, Simulated, message, text, until};
+
+fn to(partition: u32, payload: &str) -> Message {
+    Message { partition: Some(PartitionId(partition)), ..message(payload) }
+}
+
+/// Returns the files below `dir` with their content.
+fn files(disk: &SimDisk, dir: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = disk.paths().into_iter().filter(|path| path.starts_with(dir));
+    paths.filter_map(|path| Some((path.clone(), disk.contents(&path)?))).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_70_keys_end_when_their_topic_is_restored() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({})).await;
+    narad.put("t", message("saved")).await;
+    let narad = narad.restart().await;
+    let backup = files(&narad.disk, "/data/topics/t");
+    narad.put_once("t", "key", message("newer")).await;
+    narad.session.delete_topic(&topic).await.unwrap();
+    for (path, bytes) in backup {
+        narad.disk.plant(path, bytes);
+    }
+    narad.session.adopt_topic("t", GivenSettings::default()).await.unwrap();
+
+    narad.put_once("t", "key", to(0, "newer")).await;
+
+    let narad = narad.restart().await;
+    narad.put_once("t", "key", to(0, "newer")).await;
+    assert_eq!(narad.drain("t", "").await, ["saved", "newer"]);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_70_keys_end_with_the_partition_whose_loss_is_accepted() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({"partitions": 2})).await;
+    let send = async |narad: &Simulated| {
+        for (key, message) in [("a", to(0, "lost")), ("b", message("anywhere")), ("c", to(1, "kept"))] {
+            narad.put_once("t", key, message).await;
+        }
+    };
+    send(&narad).await;
+    let (disk, clock) = narad.stop().await;
+    disk.rename("/data/topics/t/p00000".as_ref(), "/elsewhere".as_ref()).unwrap();
+    let narad = Simulated::start_on(disk, clock).await;
+    narad.session.accept_loss(&topic).await.unwrap();
+
+    send(&narad).await;
+
+    let narad = narad.restart().await;
+    send(&narad).await;
+    let mut stored = narad.drain("t", "").await;
+    stored.sort();
+    assert_eq!(stored, ["anywhere", "kept", "lost"]);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
+    for crashes in [false, true] {
+        let narad = Simulated::start().await;
+        let (parent, child) = (narad.create("t", json!({})).await, narad.create("child", json!({})).await);
+        narad.session.attach(&parent, &child, 0).await.unwrap();
+        narad.put("t", message("old")).await;
+        let narad = narad.restart().await;
+        let shorter = files(&narad.disk, "/data/topics/t");
+        for payload in ["acked", "retried", "postponed"] {
+            narad.put("t", message(payload)).await;
+        }
+        for group in ["", "named"] {
+            let leased = narad.take("t", group).await;
+            let release = |after| Settle::Release { after };
+            for (one, how) in
+                leased.iter().zip([Settle::Ack, Settle::Ack, release(Duration::ZERO), release(HOUR)])
+            {
+                narad.settle("t", group, one, how).await;
+            }
+        }
+        narad.consumer("t", "").create_group("late", GroupStart::Latest).await.unwrap();
+        until(async || narad.end("child").await == 4).await;
+        let (disk, clock) = narad.stop().await;
+        let is_of_log =
+            |path: &PathBuf| path.ends_with("hwm") || path.extension().is_some_and(|end| end == "log");
+        shorter
+            .into_iter()
+            .filter(|(path, _)| is_of_log(path))
+            .for_each(|(path, bytes)| disk.plant(path, bytes));
+        let mut narad = Simulated::start_on(disk, clock).await;
+
+        for payload in ["a", "b", "c"] {
+            narad.put("t", message(payload)).await;
+        }
+
+        if crashes {
+            narad.disk.power_loss();
+            narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
+        }
+        for group in ["", "named", "late"] {
+            let leased = narad.take("t", group).await;
+            let got: Vec<_> =
+                leased.iter().take(3).map(|one| format!("{} {}", text(one), one.deliveries)).collect();
+            assert_eq!(got, ["a 1", "b 1", "c 1"], "group {group:?}, crashes: {crashes}");
+        }
+        until(async || narad.end("child").await >= 7).await;
+        narad.stop().await;
+    }
+}
