@@ -208,7 +208,7 @@ impl Inner {
     fn advance(&self, writer: &mut Writer, end: Offset) {
         writer.commit();
         self.high_watermark.fetch_max(end.get(), Ordering::AcqRel);
-        if writer.is_full(self.options.segment_bytes)
+        if writer.is_full(self.segment_bytes())
             && let Err(error) = self.roll(writer, end)
         {
             tracing::warn!(log = %self.options.identity, %error, "the segment is full and could not be rolled yet");

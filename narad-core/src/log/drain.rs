@@ -134,7 +134,7 @@ impl Inner {
             Failure::Clean(error) => error,
             Failure::Poison(error) => self.poison_from_drain(writer, error),
         })?;
-        if writer.is_full(self.options.segment_bytes) {
+        if writer.is_full(self.segment_bytes()) {
             self.sync(writer).map_err(|error| self.poison_from_drain(writer, error))?;
         }
         Ok(())

@@ -69,6 +69,8 @@ pub(super) struct Inner {
     pub(super) retention: RwLock<Arc<dyn RetentionPolicy>>,
     /// How many partitions the topic has.
     pub(super) partitions: AtomicU32,
+    /// The size at which a segment is full.
+    pub(super) segment_bytes: AtomicU64,
     pub(super) announced: Event,
     pub(super) is_silent: bool,
     /// True if a record was read since newly written frames were last cached.
@@ -174,6 +176,12 @@ impl Log {
         self.on_a_worker_unless(cached, move |log| log.read_batch(from, max_records, max_bytes))
     }
 
+    /// Drops the frames whose last record lies in `range` from the cache. Call it after reading records that will not
+    /// be read again soon, so that they take no memory and displace no others.
+    pub fn uncache(&self, range: std::ops::Range<Offset>) {
+        self.0.runtime.cache().forget_ending_in(self.0.cache_id, range);
+    }
+
     /// Returns `known` at once if there is one, or else the result of `read`, which runs on a worker.
     pub(super) fn on_a_worker_unless<T, F>(
         &self,
@@ -246,7 +254,7 @@ impl Log {
     /// # Errors
     /// Fails when an idle active segment cannot be sealed. A failed unlink is not an error: it is counted and retried.
     pub fn sweep(&self, frontier: Option<Offset>) -> Result<Swept> {
-        self.0.sweep(frontier)
+        self.sweep_for(frontier, None, &|_| None)
     }
 
     /// Replaces the retention policy, its roll age included, from the next write and the next sweep on.
@@ -258,6 +266,11 @@ impl Log {
     /// Sets how many partitions the topic has. The retention policy sees the number from the next sweep on.
     pub fn set_partitions(&self, partitions: u32) {
         self.0.partitions.store(partitions, Ordering::Relaxed);
+    }
+
+    /// Replaces the size at which a segment is full, from the next write on.
+    pub(crate) fn set_segment_bytes(&self, bytes: u64) {
+        self.0.segment_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Scans a poisoned log again, durably cuts everything above its watermark, and makes it writable again. Does
@@ -337,7 +350,7 @@ impl Inner {
             disk: &**self.runtime.disk(),
             codec: &*codecs.writing,
             log: &self.options.identity,
-            segment_bytes: self.options.segment_bytes,
+            segment_bytes: self.segment_bytes(),
             now: self.runtime.clock().monotonic(),
             now_ms: self.runtime.clock().unix_ms(),
         }

@@ -83,6 +83,7 @@ impl Inner {
             group: Arc::clone(&options.identity.name),
             retention: RwLock::new(Arc::clone(&options.retention)),
             partitions: AtomicU32::new(options.partitions),
+            segment_bytes: AtomicU64::new(options.segment_bytes),
             is_silent,
             codecs: RwLock::new(Arc::new(codecs)),
             metrics: runtime.metrics().log(&options.identity),
@@ -221,7 +222,7 @@ impl Inner {
             return Err(self.poison_at_close(writer, error));
         }
         let boundary = self.high_watermark();
-        if writer.wants_roll(self.options.segment_bytes, None, 0) {
+        if writer.wants_roll(self.segment_bytes(), None, 0) {
             let base = writer.committed_end().unwrap_or_default().max(boundary);
             _ = self.roll(writer, base).inspect_err(|error| tracing::warn!(%error, "not rolled at close"));
         }

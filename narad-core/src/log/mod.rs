@@ -51,6 +51,7 @@ mod watermark;
 mod writer;
 
 use self::handle::Inner;
+pub(crate) use self::retain::{not_held, with_wanted};
 pub use self::{
     by_time::OffsetAt,
     commit_observer::CommitObserver,

@@ -1,6 +1,7 @@
 //! Retention: asks the policy which segments have expired, and deletes them.
 
 use std::{
+    borrow::Cow,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
@@ -36,23 +37,53 @@ impl Log {
     pub fn segments(&self) -> Vec<SegmentInfo> {
         self.0.segment_infos()
     }
+
+    /// Like [`sweep`](Self::sweep), and makes room for `wanted` bytes: see [`with_wanted`]. `hold` gets the expired
+    /// segments, and returns the first offset that must stay anyway.
+    pub(crate) fn sweep_for(
+        &self,
+        frontier: Option<Offset>,
+        wanted: Option<u64>,
+        hold: Hold<'_>,
+    ) -> Result<Swept> {
+        let swept = self.0.detach_expired(frontier, wanted, hold);
+        self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
+        swept
+    }
+}
+
+type Hold<'a> = &'a dyn Fn(&[SegmentInfo]) -> Option<Offset>;
+
+/// Returns the segments as they would be if `wanted` more bytes had gone to a new one. A log that may not grow never
+/// gets that segment. A policy that deletes only when the log grows would then keep it full for ever.
+pub(crate) fn with_wanted(
+    segments: &[SegmentInfo],
+    wanted: Option<u64>,
+    now_ms: i64,
+) -> Cow<'_, [SegmentInfo]> {
+    let Some((bytes, last)) = wanted.zip(segments.last()) else { return segments.into() };
+    let next =
+        SegmentInfo { sealed: false, ..SegmentInfo::sealed(last.end, last.end, bytes, now_ms, now_ms) };
+    segments.iter().map(|segment| SegmentInfo { sealed: true, ..*segment }).chain([next]).collect()
+}
+
+/// Returns those of the `expired` segments that `hold` lets go.
+pub(crate) fn not_held<'a>(expired: &'a [SegmentInfo], hold: Hold<'_>) -> &'a [SegmentInfo] {
+    let held = if expired.is_empty() { None } else { hold(expired) };
+    let free = expired.partition_point(|segment| held.is_none_or(|held| segment.end <= held));
+    expired.get(..free).unwrap_or_default()
 }
 
 impl Inner {
-    /// Asks the policy, detaches expired segments under the view's lock, and unlinks them outside it.
-    pub(super) fn sweep(&self, frontier: Option<Offset>) -> Result<Swept> {
-        let swept = self.detach_expired(frontier);
-        self.sweep_span(swept.as_ref().ok()).in_scope(|| self.unlink_detached());
-        swept
-    }
-
-    fn detach_expired(&self, frontier: Option<Offset>) -> Result<Swept> {
+    /// Asks the policy, and detaches expired segments under the view's lock. The caller unlinks them outside it.
+    fn detach_expired(&self, frontier: Option<Offset>, wanted: Option<u64>, hold: Hold<'_>) -> Result<Swept> {
         let infos = self.segment_infos();
         let policy = self.retention.read().clone();
         let high_watermark = self.high_watermark();
         let now_ms = self.runtime.clock().unix_ms();
         let partitions = self.partitions.load(Ordering::Relaxed);
-        let view = RetentionView::new(now_ms, &infos, high_watermark)
+        let shown = with_wanted(&infos, wanted, now_ms);
+        let view = RetentionView::new(now_ms, &shown, high_watermark)
             .with_frontier(frontier)
             .with_partitions(partitions);
         let decision = catch_unwind(AssertUnwindSafe(|| policy.decide(&view))).unwrap_or_else(|_| {
@@ -62,7 +93,7 @@ impl Inner {
         });
         // Whatever the policy says, only visible records can expire.
         let visible = infos.iter().take_while(|info| info.end <= high_watermark).count();
-        let expired = infos.get(..decision.expire.min(visible)).unwrap_or_default();
+        let expired = not_held(infos.get(..decision.expire.min(visible)).unwrap_or_default(), hold);
         let Some((last, before)) = expired.split_last() else { return Ok(Swept::default()) };
         // The successor of the last segment must exist before that segment is deleted, so that offsets never start
         // over. If it cannot be created, for example on a full disk, the other segments are deleted anyway.

@@ -16,6 +16,7 @@ use crate::{
     disk::{Disk, File, OpenMode, parent_of},
     error::{Error, Result},
     format::{HEADER_LEN, Offset},
+    sync::atomic::Ordering,
     units::duration,
 };
 
@@ -40,6 +41,10 @@ impl Writer {
 }
 
 impl Inner {
+    pub(super) fn segment_bytes(&self) -> u64 {
+        self.segment_bytes.load(Ordering::Relaxed)
+    }
+
     /// Makes sure that the next frame, which begins at `base`, has a segment to go to.
     pub(super) fn ensure_segment(&self, writer: &mut Writer, base: Offset) -> Result<()> {
         if writer.active.is_some() && !self.wants_roll(writer) {
@@ -58,7 +63,7 @@ impl Inner {
         if roll_age.is_some() {
             self.learn_first_write(writer);
         }
-        writer.wants_roll(self.options.segment_bytes, roll_age, self.runtime.clock().unix_ms())
+        writer.wants_roll(self.segment_bytes(), roll_age, self.runtime.clock().unix_ms())
     }
 
     /// Starts the segment for the frames from `base` on and seals the previous one.

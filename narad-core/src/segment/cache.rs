@@ -120,6 +120,16 @@ impl FrameCache {
         self.retain(id, |frame| frame.base() >= to);
     }
 
+    /// Removes the frames whose last record lies in `range`.
+    pub(crate) fn forget_ending_in(&self, id: CacheId, range: std::ops::Range<Offset>) {
+        let mut state = self.state.lock();
+        let before = state.frames.range((id, Offset::ZERO)..(id, range.end)).rev();
+        let touched = before.take_while(|(_, entry)| entry.frame.end() > range.start);
+        let gone: Vec<_> =
+            touched.filter(|(_, entry)| entry.frame.end() <= range.end).map(|(key, _)| *key).collect();
+        gone.into_iter().for_each(|key| state.remove(key));
+    }
+
     /// Removes all frames of a log.
     pub(crate) fn forget(&self, id: CacheId) {
         self.retain(id, |_| false);
@@ -181,6 +191,8 @@ mod tests {
         let held = |id| [5u32, 15, 25].map(|offset| cache.get(id, Offset::from(offset)).is_some());
         assert_eq!(held(id), [false, true, false]);
         assert_eq!(held(other), [true, true, true]);
+        cache.forget_ending_in(other, Offset::from(15)..Offset::from(25));
+        assert_eq!(held(other), [true, false, true]);
         cache.forget(other);
         assert_eq!(held(other), [false, false, false]);
     }

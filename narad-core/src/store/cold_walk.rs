@@ -21,7 +21,7 @@ use crate::{
     format::Offset,
     identity::PartitionId,
     log::{Log, peek_segments},
-    plugin::{RetentionView, SegmentInfo},
+    plugin::SegmentInfo,
 };
 
 /// How long to skip a partition after its visit panicked.
@@ -109,13 +109,7 @@ fn try_visit(
     };
     let recorded = topic.consumers.recorded(spec.incarnation, partition);
     let consumers = recorded.map_or(frontier, |position| position.frontier);
-    let frontier = store.settled_by_all(topic, spec.incarnation, partition, consumers);
-    let end = segments.last().map_or(Offset::ZERO, |last| last.end);
-    let view = RetentionView::new(store.runtime.clock().unix_ms(), &segments, end)
-        .with_frontier(frontier)
-        .with_partitions(spec.partitions);
-    let policy = store.runtime.metrics().timed_retention(spec.retention.clone());
-    if policy.decide(&view).expire == 0 {
+    if !store.has_expired(topic, (spec, partition), &segments, consumers) {
         return Ok(());
     }
     match guard_of_closed(topic, spec, partition) {
@@ -182,7 +176,7 @@ fn sweep_once(
     };
     let log = Log::open(&store.runtime, paths.dir(), spec.log_options(partition))?;
     let swept = catch_unwind(AssertUnwindSafe(|| {
-        log.sweep(store.settled_by_all(topic, spec.incarnation, partition, position.frontier))
+        store.sweep(topic, (spec.incarnation, partition), &log, position.frontier)
     }));
     let segments = log.segments();
     let closed = log.close();

@@ -9,10 +9,13 @@ use std::{fmt::Debug, sync::Arc};
 
 use parking_lot::RwLock;
 
-use super::{Inner, topic::Topic};
+use super::{Inner, Store, TopicSpec, files, topic::Topic};
 use crate::{
+    Result,
     format::Offset,
     identity::{Incarnation, PartitionId},
+    log::{Log, Swept, not_held, with_wanted},
+    plugin::{RetentionView, SegmentInfo},
 };
 
 /// Returns the positions of a topic's followers. Set with [`Store::set_followers`](super::Store::set_followers).
@@ -20,6 +23,46 @@ pub trait Followers: Debug + Send + Sync + 'static {
     /// Returns how far a partition's followers have read. Called by the store's background threads, outside every lock
     /// of the store. Must do no I/O and must not block.
     fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed;
+
+    /// Returns true if the followers alone decide what is settled in a topic that never had consumers. By default,
+    /// nothing is settled there. See [`Store::note_consumers`].
+    fn decide_without_consumers(&self) -> bool {
+        false
+    }
+
+    /// Returns the first offset that must stay, although the policy has expired it. May read the log.
+    fn hold(&self, _expired: &Expired<'_>) -> Option<Offset> {
+        None
+    }
+
+    /// Returns how many bytes each partition of a topic is waiting to store, if a quota keeps it from growing. The
+    /// policy then sees them as the newest segment. Must do no I/O and must not block.
+    fn wanted_bytes(&self, _topic: &str, _incarnation: Incarnation) -> Option<u64> {
+        None
+    }
+
+    /// Called after retention has deleted records of a topic. Must do no I/O and must not block.
+    fn swept(&self, _incarnation: Incarnation) {}
+}
+
+/// Segments that a retention policy has expired.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Expired<'a> {
+    /// The topic's name.
+    pub topic: &'a str,
+    /// The topic's incarnation.
+    pub incarnation: Incarnation,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The segments, oldest first. At least one.
+    pub segments: &'a [SegmentInfo],
+    /// As [`RetentionView::frontier`](crate::plugin::RetentionView::frontier).
+    pub frontier: Option<Offset>,
+    /// The frontier of the consumers alone, if they have one and it is known.
+    pub consumers: Option<Offset>,
+    /// The log, or `None` if it is closed. Unless all segments are held then, the store opens it and asks again.
+    pub log: Option<&'a Log>,
 }
 
 /// How far the followers of a partition have read.
@@ -44,25 +87,137 @@ impl FollowersSeat {
     }
 }
 
+impl Store {
+    /// Notes that consumers have begun to read a topic. From now on, retention by consumption waits for them in every
+    /// partition. If the topic has no position file yet, `partition` gets an empty one. That survives a crash of the
+    /// process at once, and a power loss a moment later. Blocking, but does not wait for a sync.
+    ///
+    /// # Errors
+    /// The file could not be created. The note then holds until the store is closed.
+    pub fn note_consumers(&self, spec: &TopicSpec, partition: PartitionId) -> Result<()> {
+        let store = &*self.inner;
+        store.check_open()?;
+        let topic = store.topics.get_or_create(&spec.name)?;
+        // Partitions open in parallel, and one file is enough.
+        if store.has_consumers(&topic, spec.incarnation) == Some(true)
+            || topic.consumed.lock().replace(true) == Some(true)
+        {
+            return Ok(());
+        }
+        let (guarded, disk) = (topic.directory.lock(), Arc::clone(store.runtime.disk()));
+        let Some(paths) = guarded.owned(store, spec.incarnation, partition)? else { return Ok(()) };
+        files::open_or_create(&*disk, &paths.consumer_offset())?;
+        drop(guarded);
+        // Nothing waits for this. If it fails, the first ack makes the name durable.
+        drop(store.runtime.run_blocking(&spec.name, move || _ = files::sync_dir(&*disk, paths.dir())));
+        Ok(())
+    }
+}
+
 impl Inner {
+    /// Applies retention to a log. `consumers` is their frontier.
+    pub(super) fn sweep(
+        &self,
+        topic: &Topic,
+        (incarnation, partition): (Incarnation, PartitionId),
+        log: &Log,
+        consumers: Option<Offset>,
+    ) -> Result<Swept> {
+        let Some(followers) = self.followers.0.read().clone() else { return log.sweep(consumers) };
+        let frontier = self.settled_by_all(topic, incarnation, partition, consumers);
+        let (topic, wanted) = (&**topic.name(), followers.wanted_bytes(topic.name(), incarnation));
+        let oldest = log.oldest_offset();
+        let swept = log.sweep_for(frontier, wanted, &|segments| {
+            followers.hold(&Expired {
+                topic,
+                incarnation,
+                partition,
+                segments,
+                frontier,
+                consumers,
+                log: Some(log),
+            })
+        });
+        if log.oldest_offset() > oldest {
+            followers.swept(incarnation);
+        }
+        swept
+    }
+
+    /// Returns true if a sweep may delete some of the `segments` of a closed log.
+    pub(super) fn has_expired(
+        &self,
+        topic: &Topic,
+        (spec, partition): (&TopicSpec, PartitionId),
+        segments: &[SegmentInfo],
+        consumers: Option<Offset>,
+    ) -> bool {
+        let (followers, incarnation) = (self.followers.0.read().clone(), spec.incarnation);
+        let frontier = self.settled_by_all(topic, incarnation, partition, consumers);
+        let (topic, now_ms) = (&**topic.name(), self.runtime.clock().unix_ms());
+        let wanted = followers.as_ref().and_then(|followers| followers.wanted_bytes(topic, incarnation));
+        let end = segments.last().map_or(Offset::ZERO, |last| last.end);
+        let shown = with_wanted(segments, wanted, now_ms);
+        let view =
+            RetentionView::new(now_ms, &shown, end).with_frontier(frontier).with_partitions(spec.partitions);
+        let expire = self.runtime.metrics().timed_retention(spec.retention.clone()).decide(&view).expire;
+        let free = not_held(segments.get(..expire).unwrap_or(segments), &|segments| {
+            followers.as_ref()?.hold(&Expired {
+                topic,
+                incarnation,
+                partition,
+                segments,
+                frontier,
+                consumers,
+                log: None,
+            })
+        });
+        !free.is_empty()
+    }
+
     /// Returns the highest offset at and below which the consumers (at `consumers`) and every follower are done.
     ///
     /// The consumers' position must be read first: a follower that joins later starts at or after it.
-    pub(super) fn settled_by_all(
+    fn settled_by_all(
         &self,
         topic: &Topic,
         incarnation: Incarnation,
         partition: PartitionId,
         consumers: Option<Offset>,
     ) -> Option<Offset> {
-        let consumers = consumers?;
-        let Some(followers) = self.followers.0.read().clone() else { return Some(consumers) };
+        let Some(followers) = self.followers.0.read().clone() else { return consumers };
+        if consumers.is_none() && !followers.decide_without_consumers() {
+            return None;
+        }
         match followers.followed(topic.name(), incarnation, partition) {
-            Followed::ByNobody => Some(consumers),
+            Followed::ByNobody => consumers,
             Followed::Below(next) => {
-                next.get().checked_sub(1).and_then(Offset::new).map(|last| last.min(consumers))
+                let last = next.get().checked_sub(1).and_then(Offset::new)?;
+                match consumers {
+                    Some(consumers) => Some(last.min(consumers)),
+                    None => (self.has_consumers(topic, incarnation) == Some(false)).then_some(last),
+                }
             }
             Followed::Unknown => None,
         }
+    }
+
+    /// Returns true if any partition of the topic has a consumer position. `None` if that is not known.
+    fn has_consumers(&self, topic: &Topic, incarnation: Incarnation) -> Option<bool> {
+        let spec = topic.spec().filter(|spec| spec.incarnation == incarnation)?;
+        if let Some(known) = *topic.consumed.lock() {
+            return Some(known);
+        }
+        let (disk, paths) = (&**self.runtime.disk(), self.layout.topic(&spec.name).ok()?);
+        let partitions = (0..spec.partitions).map(|partition| paths.partition(PartitionId(partition)));
+        let mut kinds = partitions
+            .flat_map(|paths| [paths.consumer_ahead(), paths.consumer_offset()])
+            .map(|path| files::kind(disk, &path));
+        let found = kinds.find_map(Result::transpose).transpose().ok()?.is_some();
+        if !found && !topic.missing.lock().is_empty() {
+            return None;
+        }
+        // A position may have been recorded meanwhile.
+        Some(*topic.consumed.lock().get_or_insert(found))
     }
 }

@@ -204,6 +204,14 @@ impl Store {
         }
     }
 
+    /// Replaces the size at which the segments of a topic's open logs are full. Logs that are opened later use their
+    /// [`TopicSpec`]. Never blocks on file I/O.
+    pub fn set_segment_bytes(&self, topic: &str, bytes: u64) {
+        if let Some(topic) = self.inner.topics.get(topic) {
+            topic.set_segment_bytes(bytes);
+        }
+    }
+
     /// Sets the source of follower positions. Retention asks it how far the topic's followers have read, in addition to
     /// its consumers. Call it before [`start`](Self::start). Without it, topics have no followers.
     pub fn set_followers(&self, followers: Arc<dyn Followers>) {

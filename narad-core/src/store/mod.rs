@@ -70,7 +70,7 @@ mod topics;
 use self::handle::Inner;
 pub use self::{
     consumer_state::{ConsumerDetails, ConsumerPosition, RecoveredPosition},
-    followers::{Followed, Followers},
+    followers::{Expired, Followed, Followers},
     handle::Store,
     history::{PartitionHistory, TopicHistory},
     incarnation::mark_directory,

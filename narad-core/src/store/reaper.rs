@@ -136,7 +136,7 @@ fn heal(store: &Inner, topic: &Topic, open: &OpenLog, now: Duration) -> bool {
 fn sweep(store: &Inner, topic: &Topic, open: &OpenLog) -> bool {
     let consumers = open.frontier();
     let swept = catch_unwind(AssertUnwindSafe(|| {
-        open.log.sweep(store.settled_by_all(topic, open.incarnation, open.partition, consumers))
+        store.sweep(topic, (open.incarnation, open.partition), &open.log, consumers)
     }));
     match swept {
         Ok(Ok(_)) => true,

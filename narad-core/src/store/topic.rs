@@ -34,6 +34,8 @@ pub(super) struct Topic {
     pub(super) codecs: Mutex<HashMap<PartitionId, KnownCodecs>>,
     /// The partitions whose files were missing when they were last used.
     pub(super) missing: Mutex<BTreeSet<PartitionId>>,
+    /// True if any partition has a consumer position; `None` until the files were looked at.
+    pub(super) consumed: Mutex<Option<bool>>,
     settings: Mutex<Settings>,
     /// True while a codec of the topic is being maintained.
     pub(super) maintaining: AtomicBool,
@@ -91,6 +93,7 @@ impl Topic {
                 cold: Mutex::default(),
                 codecs: Mutex::default(),
                 missing: Mutex::default(),
+                consumed: Mutex::default(),
                 settings: Mutex::default(),
                 maintaining: AtomicBool::new(false),
             }
@@ -178,6 +181,8 @@ impl Topic {
         let open = Arc::new(open);
         self.logs.write().insert(open.partition, open.clone());
         self.cold.lock().remove(&open.partition);
+        // Its directory may have been away.
+        self.consumed.lock().take_if(|consumed| !*consumed);
         let (policy, codec, (partitions, has_grown)) = {
             let mut settings = self.settings.lock();
             let (policy, codec) =
@@ -223,6 +228,11 @@ impl Topic {
         }
     }
 
+    /// Replaces the size at which the segments of the open logs are full.
+    pub(super) fn set_segment_bytes(&self, bytes: u64) {
+        self.open_logs().iter().for_each(|open| open.log.set_segment_bytes(bytes));
+    }
+
     /// Replaces the codec of the open logs. `codec` must be in `readable`.
     pub(super) fn set_codec(&self, codec: &Arc<dyn Codec>, readable: &CodecSet) {
         {
@@ -257,6 +267,7 @@ impl Tenant for Topic {
                 self.cold.lock().clear();
                 self.codecs.lock().clear();
                 self.missing.lock().clear();
+                *self.consumed.lock() = None;
             }
         }
         self.close_those(|open| open.incarnation == id);

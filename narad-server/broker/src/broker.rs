@@ -25,11 +25,12 @@ use crate::{
     data_dir::DataDir,
     dead_letter_copies::Copies,
     durability::ProduceLogs,
-    groups::{GroupFollowers, Groups},
+    groups::Groups,
     idempotency::Requests,
     metrics::ExtraSeries,
     partition_gauges::PartitionGaugeCache,
     readiness::Startup,
+    retention::Needs,
     reused_offsets::Readers,
     security::{
         Access, Authenticator, PasswordFile,
@@ -168,10 +169,9 @@ impl Broker {
                 return Err(error.into());
             }
         }
-        store.set_followers(Arc::new(GroupFollowers {
+        store.set_followers(Arc::new(Needs {
             children: fanout.followers(),
-            groups: Arc::clone(&groups),
-            queues: Arc::downgrade(&queues),
+            catalog: Arc::downgrade(&catalog),
         }));
         let group_expiry = Duration::from_millis(settings.topic.group_expiry_ms);
         let broker = Self(Arc::new(Inner {

@@ -285,6 +285,7 @@ impl Catalog {
     /// Gives the open logs a new retention and codec if they have changed. Never waits for a file.
     fn change_open_logs(&self, spec: &TopicSpec, before: &TopicEntry) {
         let old = before.spec().ok();
+        self.store.set_segment_bytes(&spec.name, spec.segment_bytes);
         if old.is_none_or(|old| !Arc::ptr_eq(&old.retention, &spec.retention)) {
             self.store.set_retention(&spec.name, Arc::clone(&spec.retention));
         }

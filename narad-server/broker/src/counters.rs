@@ -133,6 +133,8 @@ pub(super) struct TopicLife {
     pub(super) storage: StoredBytes,
     /// When a storage quota last refused a produce, by the monotonic clock. Reset to `None` when a produce is accepted.
     pub(super) full_at: Mutex<Option<Duration>>,
+    /// The size of the last produce that a storage quota refused, until one is accepted. Retention makes room for it.
+    pub(super) refused_bytes: Mutex<Option<u64>>,
     partitions: Mutex<Vec<Arc<PartitionCounters>>>,
     rejections: Mutex<BTreeMap<&'static str, u64>>,
 }

@@ -78,15 +78,19 @@ impl Broker {
         self.take(&target, vec![restage(&target, record, dead)?], None).await
     }
 
-    /// Looks for dead letters of the topic's groups, so that they move even without consumers.
+    /// Loads the state of the topic's groups, so that dead letters move and retention goes on even without consumers.
     pub(crate) async fn watch_dead_letters(&self, entry: &TopicEntry) {
-        let Some(queue) = entry.queue().ok().filter(|queue| queue.has_dead_letter) else { return };
+        let groups = self.0.groups.of(entry.topic.id);
+        let Some(queue) = entry.queue().ok().filter(|queue| queue.has_dead_letter || !groups.is_empty())
+        else {
+            return;
+        };
         if let Err(error) = self.load_positions(entry).await {
-            tracing::warn!(topic = %entry.topic.name, %error, "dead letters wait until a consumer comes");
+            tracing::warn!(topic = %entry.topic.name, %error, "dead letters and retention wait until a consumer comes");
         }
-        self.0.queues.watch(queue);
-        for group in self.0.groups.of(entry.topic.id) {
-            self.0.queues.watch(&group.queue_of(queue));
+        if queue.has_dead_letter {
+            self.0.queues.watch(queue);
+            groups.iter().for_each(|group| self.0.queues.watch(&group.queue_of(queue)));
         }
     }
 

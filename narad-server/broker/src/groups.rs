@@ -14,7 +14,7 @@ use narad_core::{format::Offset, identity::PartitionId, units::duration::millis}
 use narad_meta::{Group, GroupStart, Topic, is_group_name};
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::known::{GroupFollowers, Groups, InUse, KnownGroup};
+pub(crate) use self::known::{Groups, InUse, KnownGroup};
 use crate::{Broker, BrokerError, PartitionReport, broker::Inner, catalog::TopicEntry};
 
 /// The longest interval between two sweeps for unused groups.

@@ -36,6 +36,7 @@ mod readiness;
 mod redrive;
 mod replay;
 mod replica;
+mod retention;
 mod retry_after;
 mod reused_offsets;
 mod running_calls;

@@ -29,6 +29,10 @@ use crate::{
 
 /// The largest plugin configuration that a topic can have, in bytes as JSON.
 const MAX_SPEC_BYTES: usize = 16 << 10;
+/// How many segments fill a partition's share of `max_bytes`.
+const SEGMENTS_PER_QUOTA: u64 = 8;
+/// The smallest size of a full segment, in bytes.
+const SMALLEST_SEGMENT: u64 = 256 << 10;
 
 pub(super) struct Plugins {
     registry: Registry,
@@ -103,6 +107,11 @@ impl Plugins {
             Some((_, spec)) => Arc::clone(&spec.retention),
             None => self.retention(topic, &context)?,
         };
+        // Retention deletes whole segments. If one segment could fill the quota, it would have to delete everything.
+        if topic.settings.max_bytes > 0 && ![AGE, "forever"].contains(&spec.retention.name()) {
+            let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));
+            spec.segment_bytes = (share / SEGMENTS_PER_QUOTA).max(SMALLEST_SEGMENT).min(spec.segment_bytes);
+        }
         spec.sync = match before {
             Some((_, spec)) => Arc::clone(&spec.sync),
             None => self.registry.build_sync(&self.settings.sync, &context)?,

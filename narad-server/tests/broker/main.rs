@@ -26,6 +26,7 @@ mod metrics;
 mod race_links;
 mod race_messages;
 mod retention_consumed;
+mod retention_promises;
 mod simulated;
 mod stock_plugins;
 mod topic_plugins;

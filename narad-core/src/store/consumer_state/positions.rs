@@ -119,6 +119,9 @@ impl Inner {
             }
         };
         if let Change::Position(position) = &change {
+            if !topic.directory.is_retired(spec.incarnation) {
+                *topic.consumed.lock() = Some(true);
+            }
             if let Some(open) = topic.find(spec.incarnation, partition) {
                 open.set_frontier(position.frontier);
             } else if let Some(cold) = topic.cold.lock().get_mut(&partition) {

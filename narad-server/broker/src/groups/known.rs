@@ -1,24 +1,18 @@
-//! Keeps the consumer groups in memory and reports their positions to retention.
+//! Keeps the consumer groups in memory.
 
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Weak,
+        Arc,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use dashmap::DashMap;
-use narad_core::{
-    clock::Clock,
-    format::Offset,
-    identity::{Incarnation, PartitionId},
-    store::{Followed, Followers},
-    units::duration::millis,
-};
+use narad_core::{clock::Clock, identity::Incarnation, units::duration::millis};
 use narad_meta::Group;
-use narad_queue::leases::{self, QueueTopic, Queues};
+use narad_queue::leases::{self, QueueTopic};
 
 /// The minimum time for which groups that exist at startup are kept.
 const KEPT_AFTER_START: Duration = Duration::from_secs(3600);
@@ -148,31 +142,5 @@ impl Groups {
 
     pub(crate) fn forget_topic(&self, topic: Incarnation) {
         self.0.remove(&topic);
-    }
-}
-
-/// Reports the positions of a topic's groups and children to retention.
-#[derive(Debug)]
-pub(crate) struct GroupFollowers {
-    pub(crate) children: Arc<dyn Followers>,
-    pub(crate) groups: Arc<Groups>,
-    pub(crate) queues: Weak<Queues>,
-}
-
-impl Followers for GroupFollowers {
-    fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
-        let mut followed = self.children.followed(topic, incarnation, partition);
-        for group in self.groups.of(incarnation) {
-            let queues = self.queues.upgrade();
-            let known = queues.and_then(|queues| queues.frontier(incarnation, &group.queue, partition));
-            let Some(frontier) = known else { return Followed::Unknown };
-            let next = frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1));
-            followed = match followed {
-                Followed::ByNobody => Followed::Below(next),
-                Followed::Below(other) => Followed::Below(other.min(next)),
-                other => other,
-            };
-        }
-        followed
     }
 }

@@ -24,6 +24,8 @@ impl Broker {
         let owner = self.0.user_quotas.owner(entry.topic.owner.as_ref());
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {
+            // A quota may have been lifted.
+            entry.life.refused_bytes.lock().take();
             return Ok(());
         }
         // Boxed: most topics have no quotas, and their futures should stay small.
@@ -64,10 +66,14 @@ impl Broker {
         for (scope, storage, most) in &storages {
             if let Err(stored) = storage.check(amount.bytes, *most) {
                 *entry.life.full_at.lock() = Some(now);
+                if amount.bytes <= *most {
+                    *entry.life.refused_bytes.lock() = Some(amount.bytes);
+                }
                 return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
             }
         }
         *entry.life.full_at.lock() = None;
+        *entry.life.refused_bytes.lock() = None;
         rates().for_each(|rates| rates.take(amount, now));
         storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
         Ok(())

@@ -8,18 +8,22 @@ use std::{fmt, sync::Weak};
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{Followed, Followers},
+    store::{Expired, Followed, Followers},
 };
 
 use super::shared::Shared;
 
-/// A placeholder that reports all positions as unknown, used until the fan-out has started.
+/// A placeholder that reports all positions as unknown and holds all records, used until the fan-out has started.
 #[derive(Debug, Clone, Copy)]
 pub struct NotKnownYet;
 
 impl Followers for NotKnownYet {
     fn followed(&self, _: &str, _: Incarnation, _: PartitionId) -> Followed {
         Followed::Unknown
+    }
+
+    fn hold(&self, _: &Expired<'_>) -> Option<Offset> {
+        Some(Offset::ZERO)
     }
 }
 

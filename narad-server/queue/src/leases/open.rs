@@ -95,7 +95,11 @@ impl Shared {
             let (shared, reading, is_default) = (Arc::clone(self), Arc::clone(&spec), group.is_default());
             let read = move || {
                 let position = if is_default {
-                    shared.store.recover_position(&reading, partition)?
+                    let found = shared.store.recover_position(&reading, partition)?;
+                    if let Err(error) = shared.store.note_consumers(&reading, partition) {
+                        tracing::debug!(topic = &*reading.name, %partition, %error, "the first use of the default group is not stored");
+                    }
+                    found
                 } else {
                     RecoveredPosition::default()
                 };

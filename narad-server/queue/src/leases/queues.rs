@@ -78,6 +78,7 @@ impl Queues {
             topics: RwLock::default(),
             closed: watch::Sender::new(false),
             details: Mutex::new(HashMap::new()),
+            searched: Mutex::default(),
             dead_letters: OnceLock::new(),
             run: format!("{:x}.", rand::random::<u64>() >> 16),
         });
@@ -170,11 +171,18 @@ impl Queues {
         self.shared.signals.ready(topic.spec.incarnation);
     }
 
+    /// Serves the waiting consumers of a topic. Call it when retention has deleted messages: they may have held up
+    /// others.
+    pub fn wake(&self, id: Incarnation) {
+        self.shared.signals.ready(id);
+    }
+
     /// Forgets a deleted topic. Its leases end, waiting consumers get an empty answer, and late requests find nothing.
     pub fn forget(&self, _topic: &str, id: Incarnation) {
         let queues = self.shared.queues_of(id);
         self.remove(QueueId { topic: id, group: 0 }, &queues);
         self.shared.details.lock().retain(|(topic, _), _| *topic != id);
+        self.shared.searched.lock().retain(|(topic, _), _| *topic != id);
     }
 
     /// Serves a deleted topic again. Call it when the topic was restored with its id.

@@ -16,7 +16,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    DeadLetters, QueueTopic, details::PartitionDetails, group::QueueId, signals::Signals, topic::TopicQueue,
+    DeadLetters, QueueTopic, details::PartitionDetails, group::QueueId, hold::Searched, signals::Signals,
+    topic::TopicQueue,
 };
 
 /// State shared by the calls, the pump and the consumers. Dropping the last handle stops the pump.
@@ -29,6 +30,8 @@ pub(super) struct Shared {
     pub(super) closed: watch::Sender<bool>,
     /// The stored queue state of the partitions that were opened.
     pub(super) details: Mutex<HashMap<(Incarnation, PartitionId), Arc<PartitionDetails>>>,
+    /// How far retention has searched each partition for messages that are not due.
+    pub(super) searched: Mutex<HashMap<(Incarnation, PartitionId), Searched>>,
     pub(super) dead_letters: OnceLock<Arc<dyn DeadLetters>>,
     /// Tells the monotonic clock of this process from those of others, in the header `narad-due`.
     pub(super) run: String,

@@ -1,0 +1,199 @@
+//! Retention keeps what is not due, waits for no group that was never used, and leaves no topic full for ever.
+
+use std::time::Duration;
+
+use narad_server::broker::{BrokerError, Consume, GroupStart, Message, PartitionId, Topic, TopicEdit};
+use serde_json::{Value, json};
+
+use crate::simulated::{HOUR, NOTHING, PATIENCE, SECOND, SWEEP, Simulated, after, message, text, until};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+impl Simulated {
+    /// Waits until a sweep that began after this call has covered all topics. It watches a topic of its own to see this.
+    async fn sweep(&self) {
+        if self.session.topic("probe").await.is_err() {
+            self.create("probe", json!({"retention": "consumed"})).await;
+        }
+        for _ in 0..3 {
+            self.put("probe", message("x")).await;
+            assert_eq!(self.drain("probe", "").await, ["x"]);
+            while self.kept("probe").await > 0 {
+                self.clock.advance(SWEEP);
+                tokio::time::sleep(SWEEP).await;
+            }
+        }
+    }
+
+    async fn pass(&self, time: Duration) {
+        self.clock.advance(time);
+        tokio::time::timeout(PATIENCE, self.sweep()).await.expect("retention does not run");
+    }
+
+    /// Returns how many messages a topic keeps.
+    async fn kept(&self, topic: &str) -> u64 {
+        self.partitions(topic).await.iter().map(|one| one.end().since(one.oldest())).sum()
+    }
+
+    async fn edit(&self, topic: &Topic, settings: Value) {
+        let edit = TopicEdit { settings: serde_json::from_value(settings).unwrap(), ..TopicEdit::default() };
+        self.session.update_topic(topic, edit).await.unwrap();
+    }
+
+    /// Produces messages of 200,000 bytes until the topic refuses one.
+    async fn fill(&self, topic: &str) {
+        let large = message(&"x".repeat(200_000));
+        loop {
+            match self.session.producer(topic).unwrap().produce(large.clone()).await {
+                Ok(()) => until(async || self.broker.gauges().await.backlog == 0).await,
+                Err(error) => return assert!(matches!(error, BrokerError::Quota(_)), "{error}"),
+            }
+        }
+    }
+}
+
+fn any_with_one_hour() -> Value {
+    json!({"retention": {"name": "any", "of": [{"name": "age", "retention_ms": 3_600_000}, "consumed"]}})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_40_retention_keeps_a_message_until_an_hour_after_it_is_due() {
+    let narad = Simulated::start().await;
+    let shortened = narad.create("shortened", json!({})).await;
+    let child = narad.create("child", json!({"retention_ms": 3_600_000})).await;
+    narad.session.attach(&shortened, &child, 0).await.unwrap();
+    narad.create("any", any_with_one_hour()).await;
+    for topic in ["shortened", "any"] {
+        narad.put(topic, after(2 * DAY, "renew")).await;
+    }
+    until(async || narad.end("child").await == 1).await;
+    narad.edit(&shortened, json!({"retention_ms": 3_600_000})).await;
+
+    narad.pass(DAY).await;
+    let narad = narad.restart().await;
+    narad.pass(DAY + 60 * SECOND).await;
+
+    for topic in ["shortened", "child", "any"] {
+        assert_eq!(narad.take(topic, "").await.iter().map(text).collect::<Vec<_>>(), ["renew"], "{topic}");
+    }
+    narad.pass(HOUR).await;
+    for topic in ["shortened", "child", "any"] {
+        assert_eq!(narad.kept(topic).await, 0, "{topic}");
+    }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_40_retention_deletes_the_segments_before_a_message_that_is_not_due() {
+    let narad = Simulated::start().await;
+    narad.create("t", any_with_one_hour()).await;
+    narad.put("t", after(DAY, "first")).await;
+    narad.pass(2 * HOUR).await;
+    narad.put("t", after(2 * DAY, "second")).await;
+
+    narad.pass(DAY).await;
+
+    assert_eq!(narad.kept("t").await, 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_keeps_a_message_until_a_child_with_a_delay_has_its_copy() {
+    let narad = Simulated::start().await;
+    let (parent, child) =
+        (narad.create("t", any_with_one_hour()).await, narad.create("child", json!({})).await);
+    narad.session.attach(&parent, &child, 24 * 3_600_000).await.unwrap();
+    narad.put("t", message("x")).await;
+
+    narad.pass(3 * HOUR).await;
+    narad.clock.advance(21 * HOUR);
+
+    assert_eq!(narad.take_within("child", "", PATIENCE).await.len(), 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consumed_waits_for_the_default_group_only_if_it_was_ever_used() {
+    let narad = Simulated::start().await;
+    for topic in ["unread", "named", "polled"] {
+        narad.create(topic, json!({"retention": "consumed", "partitions": 2})).await;
+    }
+    let other_partition = Consume { partition: Some(PartitionId(1)), ..Consume::default() };
+    assert!(narad.consumer("polled", "").consume(other_partition).await.unwrap().is_empty());
+    for topic in ["unread", "named", "polled"] {
+        narad.put(topic, Message { partition: Some(PartitionId(0)), ..message("x") }).await;
+    }
+    for topic in ["named", "polled"] {
+        narad.consumer(topic, "").create_group("slow", GroupStart::Earliest).await.unwrap();
+        assert_eq!(narad.drain(topic, "quick").await, ["x"]);
+    }
+    narad.pass(SECOND).await;
+    assert_eq!(narad.kept("named").await, 1, "one group has not read it");
+    for topic in ["named", "polled"] {
+        assert_eq!(narad.drain(topic, "slow").await, ["x"]);
+    }
+
+    let narad = narad.restart().await;
+    narad.pass(SECOND).await;
+
+    assert_eq!(
+        [narad.kept("unread").await, narad.kept("named").await, narad.kept("polled").await],
+        [1, 0, 1]
+    );
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn size_below_max_bytes_makes_room_and_keeps_the_newest_messages() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({"retention": {"name": "size", "max": "1MiB"}})).await;
+    narad.put("t", message("the log is open")).await;
+    narad.edit(&topic, json!({"max_bytes": 4_000_000})).await;
+    narad.fill("t").await;
+
+    narad.pass(2 * SECOND).await;
+
+    assert!((2..=5).contains(&narad.kept("t").await), "{}", narad.kept("t").await);
+    narad.clock.advance(2 * SECOND);
+    narad.put("t", message(&"x".repeat(200_000))).await;
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn size_makes_room_in_a_topic_that_one_segment_fills_or_whose_quota_is_close() {
+    for (size, max_bytes, limited_at_first) in [(1_000_000, 2_000_000, false), (1_050_000, 1_100_000, true)] {
+        let narad = Simulated::start().await;
+        let topic = narad.create("t", json!({"retention": {"name": "size", "max": size}})).await;
+        for _ in 0..if limited_at_first { 0 } else { 10 } {
+            narad.put("t", message(&"x".repeat(200_000))).await;
+        }
+        narad.edit(&topic, json!({"max_bytes": max_bytes})).await;
+        narad.fill("t").await;
+
+        narad.pass(2 * SECOND).await;
+
+        narad.clock.advance(2 * SECOND);
+        narad.put("t", message(&"x".repeat(200_000))).await;
+        narad.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_is_woken_when_retention_deletes_the_message_before_its_own() {
+    let narad = Simulated::start().await;
+    let settings = json!({"ordered": true, "retention_ms": 7_200_000, "visibility_timeout_ms": 864_000_000});
+    narad.create("t", settings).await;
+    narad.put("t", Message { key: "k".into(), ..message("first") }).await;
+    narad.take("t", "").await;
+    narad.clock.advance(HOUR);
+    narad.put("t", message("the segment is younger now")).await;
+    narad.clock.advance(HOUR + SECOND);
+    narad.put("t", Message { key: "k".into(), ..message("second") }).await;
+    narad.drain("t", "").await;
+    assert_eq!(narad.drain("t", "").await, NOTHING);
+
+    let (woken, ()) = tokio::join!(biased; narad.take_within("t", "", PATIENCE), narad.pass(HOUR));
+
+    assert_eq!(woken.iter().map(text).collect::<Vec<_>>(), ["second"]);
+    narad.stop().await;
+}
