@@ -136,11 +136,15 @@ impl Broker {
         }
     }
 
-    /// Loads the positions of a topic's groups, which retention needs.
+    /// Loads the positions of a topic's groups, which retention needs. A partition that fails stops no other.
     pub(crate) async fn load_positions(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
         let (queues, spec) = (Arc::clone(&self.0.queues), Arc::clone(entry.spec()?));
         let load = move || {
-            (0..spec.partitions).map(PartitionId).try_for_each(|partition| queues.load(&spec, partition))
+            let mut outcome = Ok(());
+            for partition in (0..spec.partitions).map(PartitionId) {
+                outcome = outcome.and(queues.load(&spec, partition));
+            }
+            outcome
         };
         Ok(self.0.runtime.run_blocking(&entry.topic.name, load).await?)
     }
