@@ -6,6 +6,7 @@ use narad_core::{
     disk::{Disk, FileExt, OpenMode},
     format::Offset,
     identity::Incarnation,
+    store::PartitionHistory,
 };
 use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSettings, UpTo};
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub struct TopicRecord {
     #[serde(default)]
     pub created_at_ms: i64,
     groups: Vec<GroupRecord>,
+    /// Where the log of each partition begins: above 0 after an accepted loss.
+    #[serde(default)]
+    starts: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -61,6 +65,7 @@ impl TopicRecord {
             owner: topic.owner.clone(),
             created_at_ms: topic.created_at_ms,
             groups: groups.collect(),
+            starts: topic.history.as_deref().unwrap_or_default().iter().map(|one| one.start.get()).collect(),
         }
     }
 
@@ -104,6 +109,14 @@ impl TopicRecord {
             *given = given.or_else(|| UpTo::new(*own).ok());
         }
         given
+    }
+
+    /// Returns where the partitions begin, if a loss was accepted. Without this, the offsets that were skipped then
+    /// would count as messages that retention has deleted.
+    pub fn history(&self) -> Option<Arc<[PartitionHistory]>> {
+        let begin =
+            |&start: &u64| PartitionHistory { start: Offset::new(start).unwrap_or_default(), limit: None };
+        self.starts.iter().any(|start| *start > 0).then(|| self.starts.iter().map(begin).collect())
     }
 
     /// Returns the consumer groups, for the topic `id`.

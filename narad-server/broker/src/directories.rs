@@ -91,7 +91,7 @@ impl Broker {
                 .await?;
             let mut topic = broker.new_topic(&caller, id, &directory.topic, settings).await?;
             // The next start finds out which partitions have messages.
-            (topic.history, topic.is_adopted) = (None, true);
+            (topic.history, topic.is_adopted) = (record.as_ref().and_then(TopicRecord::history), true);
             topic.adoption = rand::random_range(1..=u32::MAX);
             let mut schema = None;
             if let Some(record) = &record {

@@ -8,6 +8,7 @@ mod http_support;
 #[path = "../secured/mod.rs"]
 mod secured;
 
+mod after_a_loss;
 mod backups;
 mod builder;
 mod clock_steps;
