@@ -96,7 +96,9 @@ impl State {
         };
         self.jump(partition, oldest, &shared.store);
         let nonce = rand::random();
-        let taken = self.queue(partition)?.take(now, end, caps, nonce);
+        let queue = self.queue(partition)?;
+        queue.pass_known(|| shared.clocks());
+        let taken = queue.take(now, end, caps, nonce);
         self.note_details(partition, &shared.store);
         let offset = taken?;
         if ordered {

@@ -121,8 +121,8 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// Reads the assigned records up to the byte limit. Skips those that cannot be read.
     async fn read_all(&mut self) -> Result<(), Error> {
-        let mut wanted = self.waiter.held.clone();
-        wanted.sort_unstable_by_key(|grant| (grant.partition, grant.offset));
+        self.waiter.held.sort_unstable_by_key(place);
+        let wanted = self.waiter.held.clone();
         let mut rest = wanted.as_slice();
         while let Some((partition, run)) = first_run(rest).filter(|_| self.has_room()) {
             let find = |reopen| self.shared.log(self.queue, partition, reopen);
@@ -183,8 +183,8 @@ impl Reader<'_> {
             self.pass_over(partition, range);
         }
         for record in batch.records {
-            let of_record = |grant: &&Receipt| (grant.partition, grant.offset) == (partition, record.offset);
-            let Some(&grant) = self.waiter.held.iter().find(of_record) else { continue };
+            let index = self.waiter.held.binary_search_by_key(&(partition, record.offset), place);
+            let Some(&grant) = index.ok().and_then(|index| self.waiter.held.get(index)) else { continue };
             let bytes = self.bytes.saturating_add(record.size());
             if bytes > self.max_bytes && !self.read.is_empty() {
                 // The byte limit is reached: this record and the following ones go back.
@@ -214,7 +214,8 @@ impl Reader<'_> {
         let read = std::mem::take(&mut self.read);
         self.bytes = 0;
         let now = self.shared.now();
-        self.waiter.held.retain(|held| !read.iter().any(|(grant, _)| grant == held));
+        let grants: Vec<Receipt> = read.iter().map(|(grant, _)| *grant).collect();
+        self.waiter.held.retain(|held| grants.binary_search_by_key(&place(held), place).is_err());
         let deliveries = self.queue.with(|state| {
             let length = self.visibility.unwrap_or(state.topic.visibility);
             let mut deliveries = Vec::new();
@@ -226,12 +227,20 @@ impl Reader<'_> {
                     deliveries.push(Delivery { partition, record, receipt: grant, deliveries: count });
                 }
             }
+            if deliveries.is_empty() {
+                state.uncache(&grants);
+            }
             state.arm(self.queue.id, self.shared, now);
             deliveries
         });
         self.waiter.give_back();
         deliveries
     }
+}
+
+/// Returns where the record of a lease is. Records are read in this order.
+fn place(grant: &Receipt) -> (PartitionId, Offset) {
+    (grant.partition, grant.offset)
 }
 
 /// Returns the consecutive offsets at the front that belong to one partition.

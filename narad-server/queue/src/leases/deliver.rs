@@ -23,15 +23,16 @@ impl State {
             if record.headers.is_empty() { (true, None) } else { self.read(&record.headers, shared) };
         let (ordered, now, store) = (self.topic.ordered, shared.now(), &shared.store);
         let queue = self.queue(partition)?;
-        let delivered = if !is_ours {
+        let key = (ordered && !record.key.is_empty()).then(|| partitioner::hash(&record.key));
+        // No message of a key is settled before a parked one.
+        let delivered = if !is_ours && !key.is_some_and(|key| queue.is_behind_parked(key, offset)) {
             // This dead letter was moved back for another group only.
             if queue.ack(offset, nonce, now).is_ok() {
                 self.record(partition, store);
             }
             None
-        } else if ordered
-            && !record.key.is_empty()
-            && !queue.keep_order(offset, nonce, partitioner::hash(&record.key)).ok()?
+        } else if let Some(key) = key
+            && !queue.keep_order(offset, nonce, key).ok()?
         {
             None
         } else if let Some(due) = due.filter(|due| due.left(shared.clocks()) > 0) {
@@ -42,6 +43,17 @@ impl State {
         };
         self.note_details(partition, store);
         delivered
+    }
+
+    /// Frees the memory of records that were read and have to wait. `grants` are sorted by partition and offset.
+    pub(super) fn uncache(&mut self, grants: &[Receipt]) {
+        for run in grants.chunk_by(|one, next| one.partition == next.partition) {
+            if let Some((first, last)) = run.first().zip(run.last())
+                && let Some(log) = self.cell(first.partition).and_then(|cell| cell.log.as_ref())
+            {
+                log.uncache(first.offset..last.offset.saturating_add(1));
+            }
+        }
     }
 
     /// Returns whether a message is for this group, and when it is due.

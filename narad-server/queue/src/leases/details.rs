@@ -13,7 +13,12 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use super::{Group, Queues, group::QueueId, partition::SavedQueue, shared::Shared};
+use super::{
+    Group, Queues,
+    group::QueueId,
+    partition::{Facts, SavedQueue},
+    shared::Shared,
+};
 
 /// The stored state of a partition's queues.
 #[derive(Debug)]
@@ -25,6 +30,8 @@ pub(super) struct PartitionDetails {
     saved: Mutex<BTreeMap<u64, SavedQueue>>,
     /// The groups that have changed since.
     changed: Mutex<BTreeSet<u64>>,
+    /// What the groups know of the messages that they have parked. It is not stored.
+    pub(super) facts: Arc<Facts>,
 }
 
 impl PartitionDetails {
@@ -130,6 +137,7 @@ impl Shared {
             shared: Arc::downgrade(self),
             saved: Mutex::new(saved),
             changed: Mutex::default(),
+            facts: Arc::default(),
         };
         // Another call may have read them meanwhile.
         Ok(Arc::clone(self.details.lock().entry(key).or_insert_with(|| Arc::new(read))))

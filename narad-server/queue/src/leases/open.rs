@@ -122,6 +122,7 @@ impl Shared {
             let Some((found, saved, details)) = stored else { return };
             let position = if group.is_default() { found.position } else { settled_below(start) };
             let (mut recovered, recovery) = PartitionQueue::restore(&saved, &position, oldest, end);
+            recovered.share(&details.facts);
             if !group.is_default() {
                 recovered.always_save();
             }

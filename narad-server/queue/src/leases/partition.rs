@@ -6,6 +6,10 @@
 //! Messages are delivered in offset order. One that has to wait is set aside, so that it does not block later ones.
 
 mod aside;
+mod bits;
+mod facts;
+mod parked;
+mod parking;
 mod saved;
 mod unsettled;
 
@@ -17,17 +21,20 @@ use std::{
 
 use narad_core::{format::Offset, store::ConsumerPosition};
 
-pub(super) use self::saved::SavedQueue;
 use self::{
     aside::{EXPIRED, RETURNED},
-    unsettled::{Unsettled, Wait},
+    parked::Parked,
+    unsettled::Unsettled,
 };
+pub(super) use self::{facts::Facts, saved::SavedQueue};
 use super::{due::Due, offset_set::OffsetSet};
 
 /// The maximum number of settled offsets above the frontier that the store's file can hold.
 const MAX_ACKED_SAVED: usize = 4096;
-/// If more messages than this are set aside, the partition gives out no new ones.
-const MAX_ASIDE: usize = 100_000;
+/// Once this many messages are set aside and tracked in full, further ones are parked if they were never delivered.
+const MOST_IN_FULL: usize = 1000;
+/// If more messages than this are set aside and cannot be parked, the partition gives out no new ones.
+const MAX_ASIDE: usize = 1_000_000;
 
 /// Limits on a partition's unsettled records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +91,9 @@ pub(super) struct PartitionQueue {
     /// Records that were set aside and can be delivered now.
     recalled: BTreeSet<Offset>,
     unsettled: Unsettled,
+    parked: Parked,
+    /// See [`MOST_IN_FULL`].
+    most_in_full: usize,
     /// True if there is a dead-letter topic.
     has_dead_letter: bool,
     /// How many times a message is delivered before it goes to the dead-letter topic; 0 for no limit.
@@ -106,6 +116,8 @@ impl PartitionQueue {
             returned: BTreeSet::new(),
             recalled: BTreeSet::new(),
             unsettled: Unsettled::default(),
+            parked: Parked::default(),
+            most_in_full: MOST_IN_FULL,
             has_dead_letter: false,
             max_deliveries: 0,
             has_details: false,
@@ -115,14 +127,21 @@ impl PartitionQueue {
 
     /// Returns the highest offset up to which everything is settled.
     pub(super) fn frontier(&self) -> Option<Offset> {
+        self.first_unsettled().get().checked_sub(1).and_then(Offset::new)
+    }
+
+    fn first_unsettled(&self) -> Offset {
         let first = self.unsettled.first().map_or(self.base, |first| first.min(self.base));
-        first.get().checked_sub(1).and_then(Offset::new)
+        if self.parked.is_empty() {
+            return first;
+        }
+        self.parked.first(0).map_or(first, |parked| first.min(parking::at(parked)))
     }
 
     /// Returns the position to store. While messages are set aside, it omits the acks above the frontier: there can be
     /// very many, and the saved details include them.
     pub(super) fn position(&self) -> ConsumerPosition {
-        let most = if self.unsettled.aside() > 0 { 0 } else { MAX_ACKED_SAVED };
+        let most = if self.unsettled.aside() > 0 || !self.parked.is_empty() { 0 } else { MAX_ACKED_SAVED };
         ConsumerPosition { frontier: self.frontier(), acked: self.passed.iter().take(most).collect() }
     }
 
@@ -159,6 +178,11 @@ impl PartitionQueue {
         is_blocked.then_some((self.base, deliveries))
     }
 
+    /// Returns true if the queue gives out no new messages, because too many wait that were delivered before.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.unsettled.aside() > MAX_ASIDE
+    }
+
     /// Returns when the next lease ends.
     pub(super) fn next_expiry(&self) -> Option<Duration> {
         self.expiries.first().map(|&(at, _)| at)
@@ -167,14 +191,14 @@ impl PartitionQueue {
     /// Moves the frontier up to `oldest` if retention has passed it, and ends the leases below. Returns the number of
     /// offsets that were deleted before they were settled.
     pub(super) fn jump_to(&mut self, oldest: Offset) -> u64 {
-        if oldest <= self.base && self.unsettled.first().is_none_or(|first| first >= oldest) {
+        if oldest <= self.first_unsettled() {
             return 0;
         }
         let kept = self.leases.split_off(&oldest);
         for (offset, lease) in std::mem::replace(&mut self.leases, kept) {
             self.forget_expiry(offset, lease);
         }
-        let mut lost = 0;
+        let mut lost = self.drop_parked(Offset::ZERO..oldest);
         while let Some(first) = self.unsettled.first().filter(|first| *first < oldest) {
             // Messages that are not set aside are counted below.
             lost += u64::from(self.unsettled.get(first).is_some_and(|message| message.is_aside));
@@ -201,7 +225,10 @@ impl PartitionQueue {
             return None;
         }
         let in_order = self.next_in_order(end, caps);
-        let offset = self.recalled.first().copied().into_iter().chain(in_order).min()?;
+        let offset = [self.recalled.first().copied(), self.first_unread(Offset::ZERO), in_order]
+            .into_iter()
+            .flatten()
+            .min()?;
         self.start_reading(offset, nonce, Duration::ZERO);
         Some(offset)
     }
@@ -219,7 +246,7 @@ impl PartitionQueue {
         self.expire(now);
         let returned = [&self.returned, &self.recalled].map(|offsets| offsets.range(from..).next().copied());
         let fresh = Some(self.passed.first_absent(self.next)).filter(|fresh| *fresh < end && *fresh >= from);
-        let offset = returned.into_iter().chain([fresh]).flatten().min()?;
+        let offset = returned.into_iter().chain([fresh, self.first_unread(from)]).flatten().min()?;
         self.start_reading(offset, nonce, length);
         self.begin(offset, nonce, now.saturating_add(length)).ok()?;
         Some(offset)
@@ -227,7 +254,9 @@ impl PartitionQueue {
 
     /// Leases an available message. The lease has no expiry yet.
     fn start_reading(&mut self, offset: Offset, nonce: u64, length: Duration) {
-        if !self.recalled.remove(&offset) && !self.returned.remove(&offset) {
+        if self.parked.unread.remove(offset.get()) {
+            self.unsettled.change(offset, |message| message.is_aside = true);
+        } else if !self.recalled.remove(&offset) && !self.returned.remove(&offset) {
             self.next = offset.saturating_add(1);
         }
         let deliveries = self.deliveries(offset).saturating_add(1);
@@ -238,7 +267,7 @@ impl PartitionQueue {
         let (returned, fresh) = (self.returned.first().copied(), self.passed.first_absent(self.next));
         let offset = returned.unwrap_or(fresh);
         let has_room = self.acked_ahead() < u64::from(caps.max_acked_ahead) || offset == self.base;
-        let has_room = has_room && (returned.is_some() || self.unsettled.aside() <= MAX_ASIDE);
+        let has_room = has_room && (returned.is_some() || !self.is_crowded());
         (offset < end && has_room).then_some(offset)
     }
 
@@ -328,7 +357,7 @@ impl PartitionQueue {
         if range.is_empty() {
             return 0;
         }
-        let aside = self.skip_known(range.clone());
+        let aside = self.drop_parked(range.clone()) + self.skip_known(range.clone());
         let range = range.start.max(self.base)..range.end;
         if range.is_empty() {
             return aside;
@@ -406,9 +435,8 @@ impl PartitionQueue {
 
     /// Forgets a settled record. The next record with the same key can now be delivered.
     fn forget(&mut self, offset: Offset) {
-        if let Some(next) = self.unsettled.remove(offset) {
-            self.unsettled.change(next, |message| message.wait = Wait::Nothing);
-            self.offer(next);
+        if let Some(key) = self.unsettled.remove(offset) {
+            self.free_key(key, offset);
         }
     }
 

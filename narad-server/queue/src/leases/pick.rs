@@ -25,7 +25,11 @@ impl State {
         let (is_ours, due) = self.read(&record.headers, shared);
         let is_ordered = self.topic.ordered && !record.key.is_empty();
         let Some(queue) = self.queue(lease.partition) else { return false };
-        let before = is_ordered.then(|| queue.first_of_key(partitioner::hash(&record.key))).flatten();
+        let key = is_ordered.then(|| partitioner::hash(&record.key));
+        if key.is_some_and(|key| queue.is_behind_parked(key, lease.offset)) {
+            return false;
+        }
+        let before = key.and_then(|key| queue.first_of_key(key));
         let is_next = before.is_none_or(|before| {
             before >= lease.offset || picked.iter().any(|one| one.receipt.offset == before)
         });
@@ -82,6 +86,7 @@ impl Queues {
             let log = state.cell(partition)?.log.clone()?;
             state.jump(partition, log.oldest_offset(), store);
             let (queue, end) = (state.queue(partition)?, log.high_watermark());
+            queue.recall(self.shared.clocks());
             let mut leases = Vec::new();
             while leases.len() < most {
                 let nonce = rand::random();

@@ -1,7 +1,7 @@
 //! The queues of all topics, and the calls that the broker makes.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, OnceLock},
 };
 
@@ -17,8 +17,13 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    Consume, DeadLetters, Delivery, Group, QueueError, QueueTopic, Receipt, Settle, consume, group::QueueId,
-    partition::SavedQueue, pump, shared::Shared, signals::Signals, topic::TopicQueue,
+    Consume, DeadLetters, Delivery, Group, QueueError, QueueTopic, Receipt, Settle, consume,
+    group::QueueId,
+    partition::{PartitionQueue, SavedQueue},
+    pump,
+    shared::Shared,
+    signals::Signals,
+    topic::TopicQueue,
 };
 
 /// How many deleted incarnations to remember, so that a late request does not recreate their queue.
@@ -245,6 +250,28 @@ impl Queues {
             let start = || SavedQueue::from_start(group.start(partition));
             Some(saved.unwrap_or_else(start).frontier())
         })
+    }
+
+    /// Returns how many messages of a partition wait for their time or their key in at least one group. Leaves out the
+    /// first thousand of each group, and those that no group has read yet.
+    pub fn parked(&self, topic: Incarnation, partition: PartitionId) -> usize {
+        self.shared.known_details(topic, partition).map_or(0, |details| details.facts.len())
+    }
+
+    /// Returns the partitions, with their topics, that give out nothing new to a group because more than a million
+    /// delivered messages wait for a retry or for the dead-letter topic.
+    pub fn crowded(&self) -> BTreeSet<(Arc<str>, PartitionId)> {
+        let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
+        let mut crowded = BTreeSet::new();
+        for queue in queues {
+            queue.with(|state| {
+                let cells = state.cells.iter().zip((0..).map(PartitionId));
+                let cells =
+                    cells.filter(|(cell, _)| cell.queue.as_ref().is_some_and(PartitionQueue::is_crowded));
+                crowded.extend(cells.map(|(_, partition)| (Arc::clone(&state.topic.spec.name), partition)));
+            });
+        }
+        crowded
     }
 
     /// Returns the partitions that give out nothing new because one message is never acked.

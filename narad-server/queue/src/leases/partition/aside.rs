@@ -17,12 +17,12 @@ pub(super) const RETURNED: &str = "returned";
 impl PartitionQueue {
     /// Returns how many messages wait for a time, for their key, or for the dead-letter topic.
     pub(in crate::leases) fn waiting(&self) -> usize {
-        self.unsettled.waiting()
+        self.unsettled.waiting() + self.parked.len()
     }
 
     /// Returns the earliest time that a message waits for, on each clock.
     pub(in crate::leases) fn next_due(&self) -> impl Iterator<Item = Due> {
-        self.unsettled.next_due()
+        self.unsettled.next_due().chain(self.next_parked_due())
     }
 
     /// Makes the messages that are due at `now` available.
@@ -31,6 +31,7 @@ impl PartitionQueue {
             self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
             self.recalled.insert(offset);
         }
+        self.recall_parked(now);
     }
 
     /// Gives a record back and delays it until `until`.
@@ -41,7 +42,7 @@ impl PartitionQueue {
         until: Due,
     ) -> Result<(), LeaseGone> {
         self.end_reading(offset, nonce)?;
-        self.set_aside(offset, self.deliveries(offset), Wait::Until(until));
+        self.hold_back(offset, Some(until));
         Ok(())
     }
 
@@ -55,15 +56,15 @@ impl PartitionQueue {
     ) -> Result<bool, LeaseGone> {
         self.leases.get(&offset).filter(|lease| lease.nonce == nonce).ok_or(LeaseGone)?;
         self.details_changed();
-        if self.unsettled.set_key(offset, key) {
+        if self.unsettled.set_key(offset, key) && !self.is_behind_parked(key, offset) {
             return Ok(true);
         }
         self.end_reading(offset, nonce)?;
-        self.set_aside(offset, self.deliveries(offset), Wait::ForKey);
+        self.hold_back(offset, None);
         Ok(false)
     }
 
-    /// Returns the first unsettled record of a key, if it was read.
+    /// Returns the first unsettled record of a key, if it was read and is not parked.
     pub(in crate::leases) fn first_of_key(&self, key: u64) -> Option<Offset> {
         self.unsettled.first_of_key(key)
     }
@@ -194,6 +195,11 @@ impl PartitionQueue {
         self.unsettled.change(offset, |message| {
             (message.deliveries, message.is_aside, message.wait) = (deliveries, true, wait);
         });
+        self.pass(offset);
+    }
+
+    /// Lets the queue go on behind a record that is set aside.
+    pub(super) fn pass(&mut self, offset: Offset) {
         self.details_changed();
         if offset >= self.base {
             let range = offset..offset.saturating_add(1);

@@ -1,15 +1,13 @@
 //! Saves a partition's queue state and restores it after a restart.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::{format::Offset, store::ConsumerPosition};
 use serde::{Deserialize, Serialize};
 
 use super::{
     PartitionQueue, Recovery,
+    bits::{Bits, Part},
     unsettled::{Message, Wait},
 };
 use crate::leases::due::{Due, Now};
@@ -23,9 +21,9 @@ pub(in crate::leases) struct SavedQueue {
     /// Runs of offsets from `base` on that are settled or in `aside`: the first offset, and the one after the last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     settled: Vec<(u64, u64)>,
-    /// Unsettled messages that do not hold back those behind them, as runs.
+    /// Unsettled messages that do not hold back those behind them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    aside: Vec<(u64, u64)>,
+    aside: Vec<Part>,
     /// How often messages were delivered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deliveries: Vec<(u64, u32)>,
@@ -50,10 +48,13 @@ impl SavedQueue {
     pub(in crate::leases) fn cut(&mut self, end: Offset) -> bool {
         let (end, before) = (end.get(), self.clone());
         self.base = self.base.min(end);
-        for runs in [&mut self.settled, &mut self.aside] {
-            runs.retain(|run| run.0 < end);
-            runs.iter_mut().for_each(|run| run.1 = run.1.min(end));
-        }
+        self.settled.retain(|run| run.0 < end);
+        self.settled.iter_mut().for_each(|run| run.1 = run.1.min(end));
+        let cut = |part: &Part| match part.runs(end) {
+            runs if runs == part.runs(u64::MAX) => vec![part.clone()],
+            runs => runs.into_iter().map(|run| Part::Run(run.start, run.end)).collect(),
+        };
+        self.aside = self.aside.iter().flat_map(cut).collect();
         self.deliveries.retain(|(at, _)| *at < end);
         self.until.retain(|(at, _)| *at < end);
         self.keys.retain(|(at, _)| *at < end);
@@ -68,7 +69,8 @@ impl SavedQueue {
 
     /// Returns the highest offset up to which everything is settled.
     pub(in crate::leases) fn frontier(&self) -> Option<Offset> {
-        let first_aside = self.aside.first().map_or(self.base, |run| run.0);
+        let first_aside =
+            self.aside.iter().flat_map(|part| part.runs(u64::MAX)).next().map_or(self.base, |run| run.start);
         first_aside.min(self.base).checked_sub(1).and_then(Offset::new)
     }
 }
@@ -83,12 +85,11 @@ impl PartitionQueue {
         let mut saved = SavedQueue::from_start(self.base);
         saved.settled = self.passed.ranges().map(|range| (range.start.get(), range.end.get())).collect();
         let leased = |offset| self.leases.get(&offset).filter(|lease| lease.expires.is_some());
+        let mut aside = self.parked.all();
         for (offset, message) in self.unsettled.iter() {
             let at = offset.get();
-            match saved.aside.last_mut() {
-                _ if !message.is_aside => {}
-                Some((_, end)) if *end == at => *end += 1,
-                _ => saved.aside.push((at, at + 1)),
+            if message.is_aside {
+                aside.insert(at);
             }
             let deliveries = leased(offset).map_or(message.deliveries, |lease| lease.deliveries);
             if deliveries > 0 {
@@ -101,6 +102,7 @@ impl PartitionQueue {
                 Wait::Nothing | Wait::ForKey => {}
             }
         }
+        saved.aside = aside.parts();
         if with_leases {
             let first = self.leases.iter().filter(|(offset, _)| self.unsettled.get(**offset).is_none());
             let begun = first.filter(|(_, lease)| lease.expires.is_some());
@@ -122,21 +124,26 @@ impl PartitionQueue {
         for &(start, to) in saved.settled.iter().filter(|(start, to)| start < to) {
             queue.passed.insert(offset(start)..offset(to));
         }
-        for at in saved.aside.iter().flat_map(|&(start, to)| start..to.min(end.get())) {
-            queue.unsettled.change(offset(at), |message| message.is_aside = true);
-            if offset(at) >= queue.base {
-                queue.uncounted.insert(offset(at)..offset(at + 1));
-                queue.passed.insert(offset(at)..offset(at + 1));
-            }
+        let mut aside = Bits::default();
+        for run in saved.aside.iter().flat_map(|part| part.runs(end.get())) {
+            let ahead = offset(run.start).max(queue.base)..offset(run.end);
+            queue.uncounted.insert(ahead.clone());
+            queue.passed.insert(ahead);
+            aside.insert_all(run);
         }
+        // Those of which nothing more was saved are read again.
+        queue.parked.unread = aside.clone();
         // Messages at or above the end belong to a log that no longer exists. Settled messages keep no state.
         let passed = queue.passed.clone();
-        let aside: BTreeSet<Offset> = queue.unsettled.iter().map(|(offset, _)| offset).collect();
         let is_open = |at: Offset| at >= queue.base && passed.first_absent(at) == at;
-        let is_here = |at: &u64| offset(*at) < end && (aside.contains(&offset(*at)) || is_open(offset(*at)));
+        let is_here = |at: &u64| offset(*at) < end && (aside.contains(*at) || is_open(offset(*at)));
         let mut change = |at: u64, change: &dyn Fn(&mut Message)| {
             if is_here(&at) {
-                queue.unsettled.change(offset(at), change);
+                queue.parked.unread.remove(at);
+                queue.unsettled.change(offset(at), |message| {
+                    message.is_aside = aside.contains(at);
+                    change(message);
+                });
             }
         };
         for &(at, deliveries) in &saved.deliveries {
@@ -149,6 +156,7 @@ impl PartitionQueue {
             change(*at, &|message| message.wait = Wait::DeadLetter(Arc::clone(reason)));
         }
         let keys: BTreeMap<u64, u64> = saved.keys.iter().copied().filter(|(at, _)| is_here(at)).collect();
+        keys.keys().for_each(|&at| change(at, &|_| ()));
         for (at, key) in keys {
             let is_first = queue.unsettled.set_key(offset(at), key);
             queue.unsettled.change(offset(at), |message| {
@@ -165,6 +173,7 @@ impl PartitionQueue {
         queue.uncounted.remove_from(end);
         queue.jump_to(stored.min(end));
         for &offset in position.acked.iter().filter(|&&offset| offset < end) {
+            queue.parked.unread.remove(offset.get());
             queue.settle(offset);
         }
         queue.advance();
@@ -174,7 +183,7 @@ impl PartitionQueue {
         // Offsets beyond the end will belong to other messages. They must not stay settled on disk.
         queue.has_changed =
             saved.base > end.get() || saved.settled.last().is_some_and(|run| run.1 > end.get());
-        queue.has_details = queue.has_changed || !queue.unsettled.is_empty();
+        queue.has_details = queue.has_changed || !queue.unsettled.is_empty() || !queue.parked.is_empty();
         let lost = queue.jump_to(oldest);
         (queue, Recovery { clamped, lost })
     }

@@ -113,18 +113,21 @@ impl Unsettled {
         self.keys.get(&key)?.first().copied()
     }
 
-    /// Forgets a settled message. Returns the next message with the same key, if it was waiting for this one.
-    pub(super) fn remove(&mut self, offset: Offset) -> Option<Offset> {
+    pub(super) fn last_of_key(&self, key: u64) -> Option<Offset> {
+        self.keys.get(&key)?.last().copied()
+    }
+
+    /// Forgets a settled message. Returns its key, if it has one.
+    pub(super) fn remove(&mut self, offset: Offset) -> Option<u64> {
         let message = self.messages.remove(&offset)?;
         self.leave_indexes(offset, &message);
         let key = message.key?;
         let of_key = self.keys.get_mut(&key)?;
         of_key.remove(&offset);
-        let Some(&next) = of_key.first() else {
+        if of_key.is_empty() {
             self.keys.remove(&key);
-            return None;
-        };
-        self.get(next).filter(|message| message.wait == Wait::ForKey).map(|_| next)
+        }
+        Some(key)
     }
 
     /// Returns a message that is due at `now`.

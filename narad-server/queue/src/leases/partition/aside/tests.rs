@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use narad_core::store::ConsumerPosition;
 use proptest::prelude::*;
 
-use super::{super::Caps, *};
+use super::{
+    super::{Caps, Facts},
+    *,
+};
 
 const CAPS: Caps = Caps { max_in_flight: 100, max_acked_ahead: 3 };
 const LEASE: u64 = 10;
@@ -67,6 +70,8 @@ struct Model {
     now: u64,
     most: u32,
     ordered: bool,
+    most_in_full: usize,
+    facts: Arc<Facts>,
 }
 
 fn at(offset: u32) -> Offset {
@@ -83,12 +88,45 @@ fn due(offset: u32) -> i64 {
 }
 
 impl Model {
-    fn new(most: u32, ordered: bool) -> Self {
+    fn new(most: u32, ordered: bool, most_in_full: usize, facts: &Arc<Facts>) -> Self {
         let queue =
             PartitionQueue::restore(&Default::default(), &ConsumerPosition::default(), at(0), at(0)).0;
-        let mut model = Self { queue, unsettled: BTreeMap::new(), end: 0, oldest: 0, now: 0, most, ordered };
-        model.queue.set_limit(true, most);
+        let mut model = Self {
+            queue,
+            unsettled: BTreeMap::new(),
+            end: 0,
+            oldest: 0,
+            now: 0,
+            most,
+            ordered,
+            most_in_full,
+            facts: Arc::clone(facts),
+        };
+        model.set_up();
         model
+    }
+
+    fn set_up(&mut self) {
+        self.queue.most_in_full = self.most_in_full;
+        self.queue.share(&self.facts);
+        self.queue.set_limit(true, self.most);
+    }
+
+    /// Consumes everything that is left, and checks that nothing is lost.
+    fn finish(&mut self) -> Result<(), TestCaseError> {
+        self.now += 1000;
+        self.expire();
+        for _ in 0..10_000 {
+            self.bury_all(true)?;
+            if self.consume()?.is_none() {
+                break;
+            }
+            while self.leased(0).is_some() {
+                self.run(Step::Ack(0))?;
+            }
+        }
+        prop_assert!(self.unsettled.is_empty(), "never delivered: {:?}", self.unsettled);
+        Ok(())
     }
 
     fn clock(&self) -> Duration {
@@ -120,7 +158,9 @@ impl Model {
     }
 
     fn consume(&mut self) -> Result<Option<u32>, TestCaseError> {
-        self.queue.recall(Now::at(self.unix_ms()));
+        let now = Now::at(self.unix_ms());
+        self.queue.recall(now);
+        self.queue.pass_known(|| now);
         let Some(offset) = self.queue.take(self.clock(), at(self.end), CAPS, 7) else { return Ok(None) };
         let number = u32::try_from(offset.get()).unwrap();
         let known = self.unsettled.get(&number).copied();
@@ -139,7 +179,10 @@ impl Model {
         }
         if due(number) > self.unix_ms() {
             self.queue.postpone(offset, 7, Due::Wall(due(number))).unwrap();
-            self.unsettled.get_mut(&number).unwrap().until = due(number);
+            // A parked message is read again after a restart, and postponed again.
+            if self.queue.unsettled.get(offset).is_some() {
+                self.unsettled.get_mut(&number).unwrap().until = due(number);
+            }
             return Ok(Some(number));
         }
         let count = self.queue.deliver(offset, 7, self.clock(), Duration::from_secs(LEASE)).unwrap();
@@ -250,7 +293,7 @@ impl Model {
         let (queue, recovery) = PartitionQueue::restore(&saved, &position, at(self.oldest), at(self.end));
         prop_assert_eq!(recovery, Default::default());
         self.queue = queue;
-        self.queue.set_limit(true, self.most);
+        self.set_up();
         for (&offset, known) in &mut self.unsettled {
             known.leased_until = None;
             let deliveries = self.queue.unsettled.get(at(offset)).map_or(0, |message| message.deliveries);
@@ -269,23 +312,40 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_message_is_delivered_in_time_and_none_is_lost(steps in steps(), most in 0u32..4, ordered: bool) {
-        let mut model = Model::new(most, ordered);
+    fn every_message_is_delivered_in_time_and_none_is_lost(
+        steps in steps(),
+        most in 0u32..4,
+        ordered: bool,
+        most_in_full in prop_oneof![0..4_usize, Just(1000)],
+    ) {
+        let mut model = Model::new(most, ordered, most_in_full, &Arc::default());
         for step in steps {
             model.run(step)?;
         }
 
-        model.now += 1000;
-        model.expire();
-        for _ in 0..10_000 {
-            model.bury_all(true)?;
-            if model.consume()?.is_none() {
-                break;
-            }
-            while model.leased(0).is_some() {
-                model.run(Step::Ack(0))?;
+        model.finish()?;
+    }
+
+    #[test]
+    fn groups_that_share_their_parked_messages_get_each_of_them(
+        steps in (steps(), steps()),
+        ordered: bool,
+        most_in_full in 0..3_usize,
+    ) {
+        let facts = Arc::default();
+        let mut models = [0, 1].map(|_| Model::new(2, ordered, most_in_full, &facts));
+        for (first, second) in steps.0.into_iter().zip(steps.1) {
+            for (index, step) in [first, second].into_iter().enumerate() {
+                match step {
+                    // No group can read, and so park, what another one has to skip.
+                    Step::Skip(..) => {}
+                    Step::Grow(_) => models.iter_mut().try_for_each(|model| model.run(step))?,
+                    _ => models[index].run(step)?,
+                }
             }
         }
-        prop_assert!(model.unsettled.is_empty(), "never delivered: {:?}", model.unsettled);
+
+        models.iter_mut().try_for_each(Model::finish)?;
+        prop_assert_eq!(facts.len(), 0);
     }
 }

@@ -28,7 +28,7 @@ fn saved() -> impl Strategy<Value = SavedQueue> {
         .prop_map(|(base, settled, aside, deliveries, until, keys, dead)| SavedQueue {
             base,
             settled,
-            aside,
+            aside: aside.into_iter().map(|(start, end)| Part::Run(start, end)).collect(),
             deliveries,
             until,
             keys,
