@@ -15,13 +15,15 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{running_calls::RunningCalls, security::quotas::StoredBytes};
+use crate::{quotas::Delayed, running_calls::RunningCalls, security::quotas::StoredBytes};
 
 /// Counters of one partition.
 #[derive(Debug, Default)]
 pub(super) struct PartitionCounters {
     produced: Flow,
     consumed: Flow,
+    /// The accepted messages that are not due yet.
+    pub(super) delayed: Mutex<Delayed>,
     /// Set once no group and no child is beyond the end of the log.
     pub(super) readers_cut: tokio::sync::OnceCell<()>,
 }

@@ -18,7 +18,13 @@ use narad_produce_log::{
 };
 use tracing::Instrument;
 
-use crate::{Broker, BrokerError, catalog::TopicEntry, headers, idempotency::FirstRun, quotas::Payer};
+use crate::{
+    Broker, BrokerError,
+    catalog::TopicEntry,
+    headers,
+    idempotency::FirstRun,
+    quotas::{Payer, delays},
+};
 
 /// The largest payload of a message, in bytes.
 pub const MAX_PAYLOAD_BYTES: usize = 1 << 20;
@@ -119,6 +125,7 @@ impl Broker {
         if let Some((index, refusal)) = self.refused_by_schema(entry, staged).await? {
             return Err(refused(index, refusal));
         }
+        self.refuse_more_waiting(entry, staged)?;
         self.count_against_quotas(entry, staged, payer).await
     }
 
@@ -140,6 +147,7 @@ impl Broker {
             Box::pin(self.note_record_version(entry)).await?;
         }
         let sizes: Vec<_> = staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
+        let delays = delays(&staged);
         let span = spans::messaging(Operation::Send, &entry.topic.name);
         spans::messages(&span, staged.iter().map(|one| (one.partition.0, one.payload.len())));
         let (_turn, local) = match &self.0.produce_logs.local {
@@ -171,6 +179,7 @@ impl Broker {
             self.settled().await?;
         }
         taken?;
+        self.count_delays(entry, delays);
         for run in sizes.chunk_by(|(one, _), (next, _)| one == next) {
             if let Some(counters) = run.first().and_then(|(partition, _)| entry.counters(*partition)) {
                 counters.produced(run.len() as u64, run.iter().map(|(_, bytes)| bytes).sum());

@@ -165,6 +165,7 @@ impl Broker {
         self.add_failing(&mut degraded);
         degraded.extend(self.missing_dead_letter_topics().await);
         degraded.extend(self.full_topics());
+        degraded.extend(self.crowded_partitions());
         degraded.extend(self.0.queues.blocked().iter().map(blocked));
         Readiness::Ready { degraded }
     }

@@ -30,6 +30,8 @@ pub struct BrokerSettings {
     pub max_consumes_in_flight: u32,
     /// A topic that gets a message for each change of topics and users. Changes are logged in any case.
     pub audit_topic: Option<String>,
+    /// How many messages may wait in a partition for their time or their key; `None` means 10,000,000.
+    pub max_waiting_messages: Option<u64>,
 }
 
 /// The data directory and the plugins of its logs. A plugin is a name, or an object with `name` and the plugin's keys.

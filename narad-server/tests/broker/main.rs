@@ -22,6 +22,7 @@ mod group_metrics;
 #[cfg(feature = "codec-aead")]
 mod keys;
 mod lost_messages;
+mod many_waiting;
 mod metadata_comes_back;
 mod metrics;
 mod race_links;

@@ -9,7 +9,7 @@ use narad_core::{
 };
 use narad_server::broker::{
     Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionReport,
-    Readiness, Session, Settle, Topic, default_plugins,
+    Readiness, Session, Settle, Topic, default_plugins, settings::BrokerSettings,
 };
 use serde_json::Value;
 
@@ -34,11 +34,20 @@ impl Simulated {
     }
 
     pub(crate) async fn start_on(disk: SimDisk, clock: ManualClock) -> Self {
+        Self::start_with(disk, clock, |_| ()).await
+    }
+
+    pub(crate) async fn start_with(
+        disk: SimDisk,
+        clock: ManualClock,
+        change: impl FnOnce(&mut BrokerSettings),
+    ) -> Self {
         let mut options = RuntimeOptions::default();
         (options.disk, options.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
-        let config = crate::http_support::config(Path::new("/data"));
+        let mut settings = BrokerSettings::from(&crate::http_support::config(Path::new("/data")));
+        change(&mut settings);
         let broker =
-            Broker::open_with(Runtime::new(options), default_plugins().unwrap(), &config, |options| {
+            Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, |options| {
                 (options.sweep_interval, options.cold_walk) = (SWEEP, Some(SWEEP));
             });
         let broker = broker.await.unwrap();

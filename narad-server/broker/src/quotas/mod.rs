@@ -6,5 +6,7 @@
 mod produce;
 mod stored;
 mod users;
+mod waiting;
 
 pub(crate) use users::Payer;
+pub(crate) use waiting::{Delayed, MAX_WAITING, delays};

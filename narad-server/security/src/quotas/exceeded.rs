@@ -49,6 +49,19 @@ pub enum Exceeded {
         /// The bytes currently stored.
         stored: u64,
     },
+    /// As many messages wait in a partition as may.
+    #[error(
+        "topic {topic}: {most} messages wait in partition {partition} for their time or for an earlier one of their \
+         key; wait until some are delivered, or use more partitions"
+    )]
+    Waiting {
+        /// The topic.
+        topic: Arc<str>,
+        /// The partition.
+        partition: u32,
+        /// The limit.
+        most: u64,
+    },
     /// The user owns as many topics as it may.
     #[error("user {user}: max_topics is {most}; delete a topic, or ask an admin to raise the limit")]
     Topics {
@@ -67,6 +80,7 @@ impl Exceeded {
             Self::Rate { scope: Scope::User(_), .. } => "user_rate",
             Self::Storage { scope: Scope::Topic(_), .. } => "topic_storage",
             Self::Storage { scope: Scope::User(_), .. } => "user_storage",
+            Self::Waiting { .. } => "too_many_waiting",
             Self::Topics { .. } => "user_topics",
         }
     }
@@ -77,6 +91,7 @@ impl Exceeded {
             Self::Rate { wait, .. } => Some(Duration::from_secs(whole_seconds(*wait))),
             // Retention deletes whole segments, once a minute.
             Self::Storage { .. } => Some(Duration::from_secs(60)),
+            Self::Waiting { .. } => Some(Duration::from_secs(1)),
             Self::Topics { .. } => None,
         }
     }
