@@ -130,6 +130,20 @@ pub trait Replica: Debug + Send + Sync {
     /// Returns how long the replica has been unresponsive, or zero if it is responding.
     fn away_for(&self) -> Duration;
 
+    /// Returns what keeps failing, in one sentence each, such as a refused right. Must not wait.
+    fn troubles(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Writes to the replica although nothing has changed. Success proves that no other process had taken the replica
+    /// over when this call began. There is no timeout.
+    ///
+    /// # Errors
+    /// Another process has taken over; `Unsupported` if the replica cannot tell.
+    fn prove_ownership(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
     /// Keeps a directory out of the replica: what is in it stays on this disk. The directory need not exist yet. It can
     /// be moved only as a whole. Wait for [`settled`](Self::settled) before you rely on its content.
     ///
