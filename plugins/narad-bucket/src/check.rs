@@ -1,19 +1,24 @@
-//! Checks that an object store supports the conditional writes that the log relies on.
+//! Checks that an object store grants the rights and supports the conditional writes that the log relies on.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path};
-use tokio::time::timeout;
+use object_store::{Error, ObjectStore, PutMode, path::Path};
+use tokio::time::Instant;
 
-use crate::{names::Names, store};
+use crate::{
+    names::Names,
+    refusal::{describe, is_lasting},
+    store,
+};
 
 /// The number of concurrent attempts to create the same object.
 const RACERS: usize = 8;
 /// The timeout for each of the concurrent attempts.
 const RACE: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long each step of a check is retried.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Why a store cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -25,68 +30,118 @@ pub enum Unfit {
         /// How many writers were told that they created it.
         winners: usize,
     },
-    /// The store did not answer, or refused a request.
-    #[error("the bucket cannot be checked: {0}")]
+    /// The store did not answer, or refused a request: see [`is_lasting`](Self::is_lasting).
+    #[error("{}", describe(.0))]
     Unavailable(#[from] Error),
+    /// The store refuses a request that the log needs. A retry does not help.
+    #[error("cannot {action} objects: {}", describe(.source))]
+    Refused {
+        /// `write`, `read`, `list` or `delete`.
+        action: &'static str,
+        /// The store's answer.
+        source: Error,
+    },
 }
 
-/// Runs [`check_conditions`], but only if there is no log below `prefix` yet. The check takes seconds on some stores.
+impl Unfit {
+    /// Returns false if the store did not answer, so that the check may succeed later.
+    pub fn is_lasting(&self) -> bool {
+        match self {
+            Self::Unavailable(error) => is_lasting(error),
+            Self::Create { .. } | Self::Refused { .. } => true,
+        }
+    }
+}
+
+/// Checks the rights to write, read, list and delete. If there is no log below `prefix` yet, also checks the conditions
+/// as [`check_conditions`] does, which takes seconds on some stores.
 ///
 /// # Errors
 /// As [`check_conditions`].
 pub async fn check_new_bucket(store: &dyn ObjectStore, prefix: &Path) -> Result<(), Unfit> {
+    let check = Check::new(store, prefix)?;
+    check.rights().await?;
     if store::exists(store, &Names::new(prefix).session(1)).await? {
         return Ok(());
     }
-    check_conditions(store, prefix).await
+    check.conditions().await
 }
 
-/// Checks that a store creates an object only if there is none of that name. Writes a few small objects below `prefix` and deletes them.
+/// Checks that a store lets this process write, read, list and delete, and that it creates an object only if there is
+/// none of that name. Writes a few small objects below `prefix` and deletes them.
 ///
 /// # Errors
-/// The store ignores the condition, or did not answer.
+/// The store ignores the condition, refuses a request, or did not answer.
 pub async fn check_conditions(store: &dyn ObjectStore, prefix: &Path) -> Result<(), Unfit> {
-    let token =
-        getrandom::u64().map_err(|error| Error::Generic { store: "random numbers", source: error.into() })?;
-    let folder = prefix.clone().join("check").join(format!("{token:016x}"));
-    let names = [folder.clone().join("one"), folder.clone().join("race")];
-    let late = |_| Error::Generic { store: "bucket", source: "no answer in time".into() };
-    let checked = timeout(PATIENCE, check(store, &names)).await;
-    for name in &names {
-        if let Err(error) = store.delete(name).await {
-            tracing::debug!(%error, %name, "an object of the check is left");
+    let check = Check::new(store, prefix)?;
+    check.rights().await?;
+    check.conditions().await
+}
+
+/// One check, in a folder of its own.
+struct Check<'a> {
+    store: &'a dyn ObjectStore,
+    folder: Path,
+}
+
+fn deadline() -> Instant {
+    Instant::now() + PATIENCE
+}
+
+/// Names the request that failed.
+fn refused(action: &'static str) -> impl Fn(Error) -> Unfit {
+    move |source| if is_lasting(&source) { Unfit::Refused { action, source } } else { source.into() }
+}
+
+impl<'a> Check<'a> {
+    fn new(store: &'a dyn ObjectStore, prefix: &Path) -> Result<Self, Error> {
+        let folder = prefix.clone().join("check").join(format!("{:016x}", store::token()?));
+        Ok(Self { store, folder })
+    }
+
+    async fn rights(&self) -> Result<(), Unfit> {
+        let (store, name) = (self.store, self.folder.clone().join("rights"));
+        store::put(store, &name, &Bytes::from_static(b"1"), deadline()).await.map_err(refused("write"))?;
+        let (read, listed) = tokio::join!(
+            store::read(store, &name, deadline()),
+            store::list(store, &self.folder, None, PATIENCE)
+        );
+        let deleted = store::delete(store, vec![name], PATIENCE).await;
+        read.map_err(refused("read"))?;
+        listed.map_err(refused("list"))?;
+        deleted.map_err(refused("delete"))
+    }
+
+    async fn conditions(&self) -> Result<(), Unfit> {
+        let names = ["one", "race"].map(|name| self.folder.clone().join(name));
+        let checked = self.create_twice(&names).await;
+        if let Err(error) = store::delete(self.store, names.into(), PATIENCE).await {
+            tracing::debug!(%error, folder = %self.folder, "an object of the check is left");
         }
+        checked
     }
-    checked.map_err(late)?
-}
 
-async fn check(store: &dyn ObjectStore, [one, race]: &[Path; 2]) -> Result<(), Unfit> {
-    let put = |path, content: usize, mode: PutMode| {
-        let content = Bytes::from(content.to_string());
-        store.put_opts(path, content.into(), PutOptions::from(mode))
-    };
-    put(one, 1, PutMode::Create).await?;
-    if was_done(put(one, 2, PutMode::Create).await.map(drop))? {
-        return Err(Unfit::Create { winners: 2 });
+    async fn create_twice(&self, [one, race]: &[Path; 2]) -> Result<(), Unfit> {
+        store::create(self.store, one, &Bytes::from_static(b"first"), deadline()).await?;
+        // Some stores take only one write a second to a name.
+        if store::repeat(|| self.wins(one, 0), deadline()).await? {
+            return Err(Unfit::Create { winners: 2 });
+        }
+        let racers = join_all((0..RACERS).map(|racer| store::within(RACE, self.wins(race, racer)))).await;
+        // A racer that was throttled or had to wait has not won. A store may refuse all of them.
+        let winners = racers.iter().filter(|racer| matches!(racer, Ok(true))).count();
+        if winners > 1 {
+            return Err(Unfit::Create { winners });
+        }
+        Ok(())
     }
-    let racers = join_all((0..RACERS).map(|racer| timeout(RACE, put(race, racer, PutMode::Create)))).await;
-    let mut winners = 0;
-    // Ignore timeouts: a store that makes the writers wait for each other still honours the condition.
-    for racer in racers.into_iter().flatten() {
-        winners += usize::from(was_done(racer.map(drop))?);
-    }
-    // A store may refuse all of them. A writer then tries again.
-    if winners > 1 {
-        return Err(Unfit::Create { winners });
-    }
-    Ok(())
-}
 
-/// Returns false if the condition was not met.
-fn was_done(answer: Result<(), Error>) -> Result<bool, Error> {
-    match answer {
-        Ok(()) => Ok(true),
-        Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
-        Err(error) => Err(error),
+    /// Tries once to create an object. Returns false if the condition was not met.
+    async fn wins(&self, name: &Path, content: usize) -> Result<bool, Error> {
+        match store::upload(self.store, name, &content.to_string().into(), PutMode::Create).await {
+            Ok(()) => Ok(true),
+            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }

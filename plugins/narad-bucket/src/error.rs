@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use crate::Position;
+use crate::{
+    Position,
+    refusal::{describe, is_lasting},
+};
 
 /// Why an operation on the log failed.
 #[derive(Debug, thiserror::Error)]
@@ -11,11 +14,11 @@ pub enum Error {
     /// Another process has taken the log over. Nothing was written, and nothing can be appended here any more.
     #[error("another process has taken the log over")]
     Replaced,
-    /// The store did not answer in time. If this was an append, the entry is not in the log and will not be.
-    #[error("the bucket does not answer: {0}")]
+    /// The store did not answer in time, or refused. If this was an append, the entry is not in the log and will not be.
+    #[error("{}", describe(.0))]
     Unavailable(#[source] object_store::Error),
     /// The store did not answer in time. The entry may be in the log, or may still get there.
-    #[error("the bucket did not confirm the entry at {at}: {source}")]
+    #[error("the entry at {at} was not confirmed: {}", describe(.source))]
     Unconfirmed {
         /// Its position, if it is there.
         at: Position,
@@ -38,4 +41,14 @@ pub enum Error {
         /// What is wrong with it.
         reason: &'static str,
     },
+}
+
+impl Error {
+    /// Returns false if the store did not answer, so that the same call may succeed later.
+    pub fn is_lasting(&self) -> bool {
+        match self {
+            Self::Unavailable(source) | Self::Unconfirmed { source, .. } => is_lasting(source),
+            Self::Replaced | Self::Directory { .. } | Self::Damaged { .. } => true,
+        }
+    }
 }

@@ -13,7 +13,10 @@ use object_store::{ObjectStore, path::Path as ObjectPath};
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, time::Instant};
 
-use crate::store;
+use crate::{
+    refusal::describe,
+    store::{self, Created},
+};
 
 /// The maximum size of an object. Larger files are split over several objects.
 const PART: usize = 8 << 20;
@@ -23,7 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// A folder in an object store, used for backups. Each file is written once, sequentially.
 ///
 /// A file of up to 8 MiB is one object with the file's name. The next 8 MiB of a larger file are in `NAME.part-1`, and
-/// so on. A directory needs no object, so creating one does nothing. A file is durable once `sync_data` has returned.
+/// so on. A file is durable once `sync_data` has returned. A directory at the top is claimed with the object `NAME.claim`,
+/// so that only one of several writers can create it. Other directories need no object.
 ///
 /// ```
 /// use std::{path::Path, sync::Arc};
@@ -84,12 +88,35 @@ impl BackupFolder {
     }
 
     fn run<T>(&self, request: impl Future<Output = Result<T, object_store::Error>>) -> io::Result<T> {
-        self.runtime.block_on(request).map_err(io::Error::other)
+        self.runtime.block_on(request).map_err(|error| io::Error::other(describe(&error)))
     }
 
     fn part(&self, path: &ObjectPath, number: u64) -> ObjectPath {
-        if number == 0 { path.clone() } else { ObjectPath::from(format!("{path}.part-{number}")) }
+        if number == 0 { path.clone() } else { with_suffix(path, &format!("part-{number}")) }
     }
+
+    /// Returns the name of the object that claims a directory. `None` for a directory that is not at the top.
+    fn claim(&self, dir: &Path) -> io::Result<Option<ObjectPath>> {
+        let dir = self.object(dir)?;
+        Ok((dir.parts().count() == self.prefix.parts().count() + 1).then(|| with_suffix(&dir, "claim")))
+    }
+
+    fn read_part(&self, path: &ObjectPath, number: u64) -> io::Result<Option<Bytes>> {
+        let read = |name: &ObjectPath| self.run(store::read(&*self.store, name, deadline()));
+        let name = self.part(path, number);
+        // Older backups have the later parts of a file under a name that was encoded twice.
+        let older = ObjectPath::from(name.as_ref());
+        match read(&name)? {
+            None if number > 0 && older != name => read(&older),
+            found => Ok(found),
+        }
+    }
+}
+
+/// Appends `.suffix` to a name that is already encoded.
+fn with_suffix(path: &ObjectPath, suffix: &str) -> ObjectPath {
+    let name = format!("{path}.{suffix}");
+    ObjectPath::parse(&name).unwrap_or_else(|_| name.into())
 }
 
 fn deadline() -> Instant {
@@ -118,16 +145,21 @@ impl Disk for BackupFolder {
         }
     }
 
-    fn create_dir(&self, _: &Path) -> io::Result<()> {
-        Ok(())
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        let Some(claim) = self.claim(path)? else { return Ok(()) };
+        let token = format!("{:016x}\n", store::token().map_err(io::Error::other)?);
+        match self.run(store::create(&*self.store, &claim, &token.into(), deadline()))? {
+            Created::Ours => Ok(()),
+            Created::Other(_) => Err(io::ErrorKind::AlreadyExists.into()),
+        }
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let folder = self.object(path)?;
         let depth = folder.parts().count();
         let mut entries: Vec<DirEntry> = Vec::new();
-        for object in self.run(store::list(&*self.store, &folder, deadline()))? {
-            let mut below = object.location.parts().skip(depth);
+        for object in self.run(store::list(&*self.store, &folder, None, PATIENCE))?.keys() {
+            let mut below = object.parts().skip(depth);
             let Some(name) = below.next() else { continue };
             let kind = if below.next().is_some() { FileKind::Directory } else { FileKind::File };
             if entries.iter().all(|entry| entry.name != name.as_ref()) {
@@ -147,11 +179,11 @@ impl Disk for BackupFolder {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let object = self.object(path)?;
-        self.run(store::delete(&*self.store, vec![object], deadline()))
+        self.run(store::delete(&*self.store, vec![object], PATIENCE))
     }
 
-    fn remove_dir(&self, _: &Path) -> io::Result<()> {
-        Ok(())
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.run(store::delete(&*self.store, self.claim(path)?.into_iter().collect(), PATIENCE))
     }
 
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
@@ -270,9 +302,7 @@ impl File for StoredFile {
         let part = offset / PART as u64;
         let mut window = self.window.lock();
         if window.as_ref().is_none_or(|(number, _)| *number != part) {
-            let path = self.folder.part(&self.path, part);
-            let read = self.folder.run(store::read(&*self.folder.store, &path, deadline()))?;
-            *window = read.map(|bytes| (part, bytes));
+            *window = self.folder.read_part(&self.path, part)?.map(|bytes| (part, bytes));
         }
         let Some((_, bytes)) = &*window else { return Ok(0) };
         let from = usize::try_from(offset % PART as u64).unwrap_or(usize::MAX);
@@ -299,7 +329,7 @@ impl File for StoredFile {
 #[cfg(test)]
 mod tests {
     use narad_core::disk::FileExt;
-    use object_store::memory::InMemory;
+    use object_store::{ObjectStoreExt, memory::InMemory};
 
     use super::*;
 
@@ -328,5 +358,46 @@ mod tests {
             assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
         };
         tokio::task::spawn_blocking(check).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_one_of_two_writers_creates_a_directory_at_the_top() {
+        let folder = BackupFolder::new(Arc::new(InMemory::new()), "a".into());
+        let check = move || {
+            let (dir, other) = (Path::new("data"), folder.clone());
+            folder.create_dir(dir).unwrap();
+
+            assert_eq!(other.create_dir(dir).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+            folder.remove_dir(dir).unwrap();
+            other.create_dir(dir).unwrap();
+        };
+        tokio::task::spawn_blocking(check).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn all_parts_lie_below_the_prefix_and_those_of_older_backups_are_found() {
+        let (store, prefix) = (Arc::new(InMemory::new()), ObjectPath::parse("~ops/monday").unwrap());
+        let folder = BackupFolder::new(store.clone(), prefix);
+        let last_byte = |folder: BackupFolder| {
+            let mut byte = [0];
+            folder
+                .open(Path::new("file"), OpenMode::Read)
+                .unwrap()
+                .read_exact_at(&mut byte, PART as u64)
+                .unwrap();
+            byte
+        };
+        let writer = folder.clone();
+        let write = move || {
+            let file = writer.open(Path::new("file"), OpenMode::CreateNew).unwrap();
+            file.write_all_at(&vec![7; PART + 1], 0).unwrap();
+            file.sync_data().unwrap();
+        };
+        tokio::task::spawn_blocking(write).await.unwrap();
+
+        let part = "~ops/monday/file.part-1";
+        store.rename(&ObjectPath::parse(part).unwrap(), &ObjectPath::from(part)).await.unwrap();
+
+        assert_eq!(tokio::task::spawn_blocking(move || last_byte(folder)).await.unwrap(), [7]);
     }
 }

@@ -33,6 +33,8 @@
 //! | --- | --- |
 //! | `session/<n>` | the name of the `n`th owner |
 //! | `log/<session>/<slot>` | an entry; or nothing, which ends the log of that session |
+//! | `alive/<n>` | the heartbeat of the `n`th owner |
+//! | `alive/needed` | a position before which no entry is needed, so that a listing can begin there |
 //!
 //! Every object is created on the condition that its name is free. A new owner creates the next session. Then it puts
 //! an empty object, the fence, into the next free slot of each older log. An old owner needs that slot for its next
@@ -46,10 +48,12 @@ mod disk;
 mod entry;
 mod error;
 mod folder;
+mod heartbeat;
 mod log;
 mod names;
 #[cfg(feature = "cloud")]
 mod open;
+mod refusal;
 mod standby;
 mod store;
 mod take_over;

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use object_store::{ObjectStore, path::Path};
 use tokio::{
     sync::Mutex,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
     Error, Position, entry,
     names::Names,
     store::{self, Created},
-    take_over::{self, Entries},
+    take_over::{Entries, TakeOver, list_log},
 };
 
 /// The content of the final heartbeat of a session that ended cleanly.
@@ -41,7 +41,7 @@ pub struct Options {
     /// requests, but syncs wait longer.
     pub write_interval: Duration,
     /// For a [`BucketDisk`](crate::BucketDisk): when the local files take more than this, in bytes, local copies of old
-    /// segments are removed after the next checkpoint.
+    /// segments are removed.
     pub keep_local_bytes: u64,
 }
 
@@ -78,20 +78,32 @@ pub(crate) struct Writer {
     /// The content of that slot, if a write to it was begun and not confirmed. Nothing else may be written there.
     unconfirmed: Option<Bytes>,
     /// The first entry that is still needed.
-    needed: Position,
+    pub(crate) needed: Position,
+    /// The entries before this one may be deleted.
+    given_up: Position,
+    /// This process has deleted the entries before this one.
+    deleted: Position,
     /// The time of the last check for a newer owner.
     looked_at: Instant,
     is_replaced: bool,
 }
 
 impl Writer {
-    pub(crate) fn new(needed: Position) -> Self {
-        Self { next: 0, unconfirmed: None, needed, looked_at: Instant::now(), is_replaced: false }
+    pub(crate) fn new() -> Self {
+        Self {
+            next: 0,
+            unconfirmed: None,
+            needed: Position::default(),
+            given_up: Position::default(),
+            deleted: Position::default(),
+            looked_at: Instant::now(),
+            is_replaced: false,
+        }
     }
 
     /// For a process that does not own the log: refuses every entry.
     pub(crate) fn read_only() -> Self {
-        Self { is_replaced: true, ..Self::new(Position::default()) }
+        Self { is_replaced: true, ..Self::new() }
     }
 }
 
@@ -107,7 +119,9 @@ impl SharedLog {
         prefix: &Path,
         options: Options,
     ) -> Result<(Self, Entries), Error> {
-        take_over::take_over(store, Names::new(prefix), options).await
+        let (log, mut take_over) = TakeOver::begin(store, Names::new(prefix), &options).await?;
+        let entries = take_over.finish(&log).await?;
+        Ok((log, entries))
     }
 
     /// The number of this session. Later owners have higher numbers.
@@ -134,24 +148,11 @@ impl SharedLog {
     /// `Replaced`.
     pub async fn append_patiently(&self, payload: &[u8]) -> Result<Position, Error> {
         let mut writer = self.writer.lock().await;
-        loop {
-            let appended = match writer.unconfirmed.clone() {
-                Some(earlier) => self.fill_slot(&mut writer, earlier, self.deadline()).await,
-                None => break,
-            };
-            if matches!(appended, Err(Error::Replaced)) {
-                return appended;
-            }
+        if let Some(earlier) = writer.unconfirmed.clone() {
+            self.fill_slot_patiently(&mut writer, earlier).await?;
         }
         let content = entry::encode(writer.needed, Some(payload));
-        loop {
-            match self.fill_slot(&mut writer, content.clone(), self.deadline()).await {
-                Err(Error::Unconfirmed { source, .. }) => {
-                    tracing::debug!(error = %source, "the bucket does not answer; trying again");
-                }
-                appended => return appended,
-            }
-        }
+        self.fill_slot_patiently(&mut writer, content).await
     }
 
     /// Writes a heartbeat, which tells other processes that this one is alive. Call it at least three times within the
@@ -165,7 +166,8 @@ impl SharedLog {
             Some(beats) => *beats += 1,
             None => return Ok(()),
         }
-        self.write_heartbeat(&beats.unwrap_or_default().to_string()).await
+        let (path, content) = (self.names.heartbeat(self.session), beats.unwrap_or_default().to_string());
+        store::replace(&*self.store, &path, content.into()).await.map_err(Error::Unavailable)
     }
 
     /// Ends this session, so that another process need not wait to take over. Nothing can be appended after that.
@@ -180,12 +182,9 @@ impl SharedLog {
         }
         let mut beats = self.beats.lock().await;
         *beats = None;
-        self.write_heartbeat(ENDED).await
-    }
-
-    async fn write_heartbeat(&self, text: &str) -> Result<(), Error> {
-        let (path, content) = (self.names.heartbeat(self.session), Bytes::copy_from_slice(text.as_bytes()));
-        store::replace(&*self.store, &path, content).await.map_err(Error::Unavailable)
+        // Repeated, because some stores refuse a write that follows the last heartbeat within a second.
+        let (path, content) = (self.names.heartbeat(self.session), Bytes::from_static(ENDED.as_bytes()));
+        store::put(&*self.store, &path, &content, self.deadline()).await.map_err(Error::Unavailable)
     }
 
     /// Deletes the entries before `needed`, in the logs of older owners too. Call it when everything in them is stored
@@ -195,27 +194,58 @@ impl SharedLog {
     /// After any error, call it again with the same position or a later one; some entries may be deleted already. After
     /// `Replaced`, the new owner does it.
     pub async fn trim(&self, needed: Position) -> Result<(), Error> {
+        self.give_up(needed).await?;
+        self.delete_given_up().await
+    }
+
+    /// Tells later owners that they do not need the entries before `needed`.
+    pub(crate) async fn give_up(&self, needed: Position) -> Result<(), Error> {
         let needed = {
             let mut writer = self.writer.lock().await;
             let next = Position { session: self.session, slot: writer.next };
             writer.needed = writer.needed.max(needed.min(next));
-            // This mark tells later owners what they need.
             self.write(&mut writer, None).await?;
             writer.needed
         };
         // An owner that began after the mark puts its fence behind it. One that began before may have listed the entries
-        // that are deleted here, and its fence must not find a free slot among them.
+        // that are given up here, and its fence must not find a free slot among them.
+        tokio::join!(self.check_is_newest(), self.hint(needed)).0?;
+        let mut writer = self.writer.lock().await;
+        writer.given_up = writer.given_up.max(needed);
+        Ok(())
+    }
+
+    /// Fails with `Replaced` if there is a newer session.
+    pub(crate) async fn check_is_newest(&self) -> Result<(), Error> {
         let successor = store::read(&*self.store, &self.successor(), self.deadline()).await;
         if successor.map_err(Error::Unavailable)?.is_some() {
             self.writer.lock().await.is_replaced = true;
             return Err(Error::Replaced);
         }
-        let listed = store::list(&*self.store, &self.names.entries(), self.deadline()).await;
+        Ok(())
+    }
+
+    /// Notes where the next owner can begin to list the log. Without the note, it lists more.
+    async fn hint(&self, needed: Position) {
+        // In an older session, the position could lie behind the fence, which the next owner must see.
+        if needed.session == self.session
+            && let Err(error) =
+                store::replace(&*self.store, &self.names.needed(), entry::encode(needed, None)).await
+        {
+            tracing::debug!(%error, "the first needed entry was not noted");
+        }
+    }
+
+    /// Deletes the entries that were given up. The first call of a session also finds those that older owners have left.
+    pub(crate) async fn delete_given_up(&self) -> Result<(), Error> {
+        let Writer { given_up, deleted, .. } = *self.writer.lock().await;
+        let objects = list_log(&*self.store, &self.names, deleted, self.patience).await?;
         // Empty objects are fences. Without its fence, a paused owner could append again.
-        let entries = listed.map_err(Error::Unavailable)?.into_iter().filter(|object| object.size > 0);
-        let is_done = |path: &Path| self.names.position_of(path).is_some_and(|at| at < needed);
-        let done = entries.map(|object| object.location).filter(is_done).collect();
-        store::delete(&*self.store, done, self.deadline()).await.map_err(Error::Unavailable)
+        let entries = objects.range(..given_up).filter(|(_, size)| **size > 0);
+        let paths = entries.map(|(at, _)| self.names.entry(*at)).collect();
+        store::delete(&*self.store, paths, self.patience).await.map_err(Error::Unavailable)?;
+        self.writer.lock().await.deleted = given_up;
+        Ok(())
     }
 
     /// Waits until another process has taken the log over.
@@ -236,13 +266,22 @@ impl SharedLog {
     }
 
     /// Returns true if there is a newer session, and false if the store does not answer.
-    async fn has_successor(&self) -> bool {
+    pub(crate) async fn has_successor(&self) -> bool {
         store::exists(&*self.store, &self.successor()).await.unwrap_or(false)
     }
 
     /// Returns the content of an object that must be there. A newer owner may have deleted it.
     pub(crate) async fn read_object(&self, path: &Path, at: Position) -> Result<Bytes, Error> {
-        match store::read(&*self.store, path, self.deadline()).await.map_err(Error::Unavailable)? {
+        self.required(store::read(&*self.store, path, self.deadline()).await, at).await
+    }
+
+    /// Returns what a read of such an object has found.
+    pub(crate) async fn required(
+        &self,
+        read: Result<Option<Bytes>, object_store::Error>,
+        at: Position,
+    ) -> Result<Bytes, Error> {
+        match read.map_err(Error::Unavailable)? {
             Some(content) => Ok(content),
             None if self.has_successor().await => Err(Error::Replaced),
             None => Err(Error::Damaged { at, reason: "is missing" }),
@@ -264,6 +303,21 @@ impl SharedLog {
             })?;
         }
         self.fill_slot(writer, content, deadline).await
+    }
+
+    /// Writes the next slot, however long that takes. An operator can mend even a lasting refusal.
+    async fn fill_slot_patiently(&self, writer: &mut Writer, content: Bytes) -> Result<Position, Error> {
+        loop {
+            match self.fill_slot(writer, content.clone(), self.deadline()).await {
+                Err(error @ Error::Unconfirmed { .. }) => {
+                    tracing::debug!(%error, "trying again");
+                    if error.is_lasting() {
+                        sleep(store::LONGEST_PAUSE).await;
+                    }
+                }
+                appended => return appended,
+            }
+        }
     }
 
     /// Writes the next slot.

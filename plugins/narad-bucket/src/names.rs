@@ -47,6 +47,19 @@ impl Names {
         self.0.clone().join("alive").join("waiting")
     }
 
+    /// The object that says where the needed entries begin. It can lag behind the log.
+    pub(crate) fn needed(&self) -> Path {
+        self.0.clone().join("alive").join("needed")
+    }
+
+    /// Returns a name just before the entry at `at`, for a listing that is to begin with that entry.
+    pub(crate) fn before_entry(&self, at: Position) -> Path {
+        match at.slot.checked_sub(1) {
+            Some(slot) => self.entry(Position { slot, ..at }),
+            None => self.entries().join(digits(at.session)),
+        }
+    }
+
     /// The folder of all entries.
     pub(crate) fn entries(&self) -> Path {
         self.0.clone().join("log")

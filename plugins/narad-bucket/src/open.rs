@@ -10,7 +10,7 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use object_store::{
-    ClientOptions, Error, ObjectStore, ObjectStoreScheme, RetryConfig,
+    ClientConfigKey, ClientOptions, Error, ObjectStore, ObjectStoreScheme, RetryConfig,
     aws::AmazonS3Builder,
     azure::MicrosoftAzureBuilder,
     client::{
@@ -20,7 +20,7 @@ use object_store::{
     gcp::GoogleCloudStorageBuilder,
     path::Path,
 };
-use rustls::crypto::ring;
+use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use url::Url;
 
 /// Opens the bucket at `url`, such as `s3://bucket/prefix`, `gs://…` or `az://…`, and returns it with the prefix. Credentials,
@@ -41,6 +41,11 @@ pub fn open(url: &str) -> Result<(Arc<dyn ObjectStore>, Path), Error> {
         // Otherwise the library panics.
         if env::var(name).is_ok_and(|value| !value.starts_with("http")) {
             return Err(invalid(format!("{name} must begin with http:// or https://")));
+        }
+    }
+    for name in ["AWS_PROXY_URL", "GOOGLE_PROXY_URL", "AZURE_PROXY_URL"] {
+        if env::var_os(name).is_some() {
+            tracing::warn!(name, "this variable is ignored: the bucket is reached without a proxy");
         }
     }
     let (scheme, prefix) = ObjectStoreScheme::parse(&parsed)?;
@@ -86,11 +91,25 @@ type Hyper = Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>;
 #[derive(Debug)]
 struct Service(Hyper);
 
+fn trusting_none() -> Result<ClientConfig, Error> {
+    let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .map_err(|source| Error::Generic { store: "certificates", source: source.into() })?;
+    Ok(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+}
+
 impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> Result<HttpClient, Error> {
-        let tls = HttpsConnectorBuilder::new().with_provider_and_native_roots(ring::default_provider());
-        let tls = tls.map_err(|source| Error::Generic { store: "certificates", source: source.into() })?;
+    fn connect(&self, options: &ClientOptions) -> Result<HttpClient, Error> {
+        let tls = match HttpsConnectorBuilder::new().with_provider_and_native_roots(ring::default_provider())
+        {
+            Ok(tls) => tls,
+            // An endpoint with `http://` needs no certificates. Any other one is refused at its first request.
+            Err(_) => HttpsConnectorBuilder::new().with_tls_config(trusting_none()?),
+        };
         let mut tcp = connect::HttpConnector::new();
+        // The library gives a metadata service only a second, because most machines have none.
+        let to_connect = options.get_config_value(&ClientConfigKey::ConnectTimeout);
+        tcp.set_connect_timeout(to_connect.and_then(|time| humantime::parse_duration(&time).ok()));
         // Nagle's algorithm would delay small requests.
         tcp.set_nodelay(true);
         tcp.enforce_http(false);

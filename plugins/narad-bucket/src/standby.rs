@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use object_store::{ObjectStore, path::Path};
-use tokio::time::{Instant, sleep};
+use object_store::{Error, ObjectStore, path::Path};
+use tokio::time::{Instant, sleep_until};
 
-use crate::{Error, log::ENDED, names::Names, store};
+use crate::{heartbeat::BEAT, log::ENDED, names::Names, refusal::describe, store};
 
-/// How often to check the owner's heartbeat.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// If the store takes longer to answer, the owner may have the same trouble.
-const SLOW: Duration = Duration::from_secs(1);
+/// How often to check the owner's heartbeat. Some stores take only one write a second to a name.
+const LOOK_INTERVAL: Duration = Duration::from_millis(1100);
+/// How long a read is retried.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What is known of the owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +25,7 @@ struct Seen {
 /// process was restarted.
 ///
 /// `on_wait` is called with the name of each owner that this call waits for. Silence counts only while this process can
-/// write to the store in less than a second. Otherwise the owner may have the same trouble.
+/// write to the store, and for at most 2 seconds with each write. A slow store delays the owner too.
 pub async fn wait_for_turn(
     store: &dyn ObjectStore,
     prefix: &Path,
@@ -34,15 +34,14 @@ pub async fn wait_for_turn(
     mut on_wait: impl FnMut(&str),
 ) {
     let names = Names::new(prefix);
-    let (mut seen, mut since): (Option<Seen>, _) = (None, Instant::now());
+    let mut seen: Option<Seen> = None;
+    let (mut silent_for, mut looked_at, mut is_failing) = (Duration::ZERO, Instant::now(), false);
     loop {
-        let asked = Instant::now();
-        match look(store, &names).await {
+        let next_look = Instant::now() + LOOK_INTERVAL;
+        let counted = match look(store, &names, seen.as_ref().map(|seen| seen.session)).await {
             Ok(None) => return,
+            Ok(Some(now)) if now.heartbeat.as_deref() == Some(ENDED.as_bytes()) => return,
             Ok(Some(now)) => {
-                if now.heartbeat.as_deref() == Some(ENDED.as_bytes()) {
-                    return;
-                }
                 if seen.as_ref().is_none_or(|seen| seen.session != now.session) {
                     let name = name_of(store, &names, now.session).await.unwrap_or_default();
                     if Some(&*name) == owner {
@@ -51,37 +50,53 @@ pub async fn wait_for_turn(
                     }
                     on_wait(&name);
                 }
-                let written = store::replace(store, &names.waiting(), Bytes::new()).await;
-                if seen.as_ref() != Some(&now) || written.is_err() || asked.elapsed() > SLOW {
-                    (seen, since) = (Some(now), Instant::now());
-                } else if since.elapsed() >= silence {
-                    tracing::info!(silent_for = ?since.elapsed(), "taking over: the last owner gave no sign of life");
-                    return;
-                }
+                let is_same = seen.replace(now.clone()) == Some(now);
+                silent_for =
+                    if is_same { silent_for + looked_at.elapsed().min(BEAT) } else { Duration::ZERO };
+                looked_at = Instant::now();
+                store::replace(store, &names.waiting(), Bytes::new()).await
             }
+            Err(error) => Err(error),
+        };
+        match counted {
+            Ok(()) if silent_for >= silence => {
+                tracing::info!(?silent_for, "taking over: the last owner gave no sign of life");
+                return;
+            }
+            Ok(()) => is_failing = false,
             Err(error) => {
-                tracing::warn!(%error, "the bucket does not answer; trying again");
-                since = Instant::now();
+                if !std::mem::replace(&mut is_failing, true) {
+                    let error = describe(&error);
+                    tracing::warn!(error, "this standby cannot take over until it reaches the bucket again");
+                }
+                (silent_for, looked_at) = (Duration::ZERO, Instant::now());
             }
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep_until(next_look).await;
     }
 }
 
-/// Returns the newest session, or `None` if there was none yet.
-async fn look(store: &dyn ObjectStore, names: &Names) -> Result<Option<Seen>, Error> {
-    let deadline = Instant::now() + LOOK_INTERVAL * 10;
-    let sessions = store::list(store, &names.sessions(), deadline).await.map_err(Error::Unavailable)?;
-    let newest = sessions.iter().filter_map(|object| names.session_of(&object.location)).max();
-    let Some(session) = newest else { return Ok(None) };
-    let heartbeat =
-        store::read(store, &names.heartbeat(session), deadline).await.map_err(Error::Unavailable)?;
+/// Returns the newest session, or `None` if there was none yet. `known` is the newest one that was seen before.
+async fn look(store: &dyn ObjectStore, names: &Names, known: Option<u64>) -> Result<Option<Seen>, Error> {
+    let Some(session) = newest_session(store, names, known, PATIENCE).await? else { return Ok(None) };
+    let heartbeat = store::read(store, &names.heartbeat(session), Instant::now() + PATIENCE).await?;
     Ok(Some(Seen { session, heartbeat }))
 }
 
+/// Returns the number of the newest session. Lists only those after `known`, a session that exists.
+pub(crate) async fn newest_session(
+    store: &dyn ObjectStore,
+    names: &Names,
+    known: Option<u64>,
+    patience: Duration,
+) -> Result<Option<u64>, Error> {
+    let after = known.map(|known| names.session(known));
+    let sessions = store::list(store, &names.sessions(), after.as_ref(), patience).await?;
+    Ok(sessions.keys().filter_map(|path| names.session_of(path)).max().or(known))
+}
+
 async fn name_of(store: &dyn ObjectStore, names: &Names, session: u64) -> Option<String> {
-    let deadline = Instant::now() + LOOK_INTERVAL * 10;
-    let content = store::read(store, &names.session(session), deadline).await.ok()??;
+    let content = store::read(store, &names.session(session), Instant::now() + PATIENCE).await.ok()??;
     let text = String::from_utf8_lossy(&content).into_owned();
     text.split_once(' ').map(|(_, name)| name.trim_end().to_owned())
 }

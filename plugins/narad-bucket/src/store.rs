@@ -1,21 +1,29 @@
-//! Requests to the object store, with timeouts and retries.
+//! Requests to the object store, with timeouts and retries. An error that lasts is not retried.
+//!
+//! Listings, downloads and deletes can be of any size, so their timeouts apply to each step and not to the whole.
 
-use std::{collections::BTreeSet, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::{
-    Error, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
-};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use object_store::{Error, GetOptions, ObjectStore, PutMode, PutOptions, path::Path};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::refusal::is_lasting;
 
 /// The timeout after which a request is sent again. The first attempt may still take effect.
-const ATTEMPT: Duration = Duration::from_secs(5);
-/// The assumed throughput of a slow network, in bytes per millisecond.
-const SLOW_NETWORK: u64 = 1000;
+pub(crate) const ATTEMPT: Duration = Duration::from_secs(5);
+/// The timeout for one page of a listing, and for one bulk delete.
+const PAGE: Duration = Duration::from_secs(30);
+/// The assumed upload rate of a slow network that several requests share, in bytes per millisecond.
+const SLOW_NETWORK: u64 = 200;
 /// The pause before the second attempt. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The content of an object after an attempt to create it.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,13 +45,11 @@ pub(crate) async fn create(
     deadline: Instant,
 ) -> Result<Created, Error> {
     let attempt = move || async move {
-        let options = PutOptions::from(PutMode::Create);
-        let sent = timeout(time_for(content.len()), store.put_opts(path, content.clone().into(), options));
-        match sent.await.unwrap_or_else(|_| Err(late())) {
-            Ok(_) => Ok(Created::Ours),
+        match upload(store, path, content, PutMode::Create).await {
+            Ok(()) => Ok(Created::Ours),
             // Either the name is taken, perhaps by an earlier attempt, or two requests conflicted and both failed.
             Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
-                match read_once(store, path).await? {
+                match download(store, path, None).await? {
                     Some(found) if found == *content => Ok(Created::Ours),
                     Some(found) => Ok(Created::Other(found)),
                     None => Err(error),
@@ -57,7 +63,7 @@ pub(crate) async fn create(
 
 /// Creates or replaces an object. Tries once.
 pub(crate) async fn replace(store: &dyn ObjectStore, path: &Path, content: Bytes) -> Result<(), Error> {
-    answer(store.put_opts(path, content.into(), PutOptions::default())).await.map(drop)
+    upload(store, path, &content, PutMode::Overwrite).await
 }
 
 /// Creates or replaces an object.
@@ -70,11 +76,7 @@ pub(crate) async fn put(
     content: &Bytes,
     deadline: Instant,
 ) -> Result<(), Error> {
-    let attempt = move || async move {
-        let sent = store.put_opts(path, content.clone().into(), PutOptions::default());
-        timeout(time_for(content.len()), sent).await.unwrap_or_else(|_| Err(late())).map(drop)
-    };
-    repeat(attempt, deadline).await
+    repeat(move || upload(store, path, content, PutMode::Overwrite), deadline).await
 }
 
 /// Returns an object's content, or `None` if there is none of that name.
@@ -83,7 +85,7 @@ pub(crate) async fn read(
     path: &Path,
     deadline: Instant,
 ) -> Result<Option<Bytes>, Error> {
-    repeat(move || read_once(store, path), deadline).await
+    repeat(move || download(store, path, None), deadline).await
 }
 
 /// Returns a part of an object, or `None` if there is none of that name.
@@ -93,89 +95,155 @@ pub(crate) async fn read_range(
     range: Range<u64>,
     deadline: Instant,
 ) -> Result<Option<Bytes>, Error> {
-    let attempt = || async {
-        match answer(store.get_range(path, range.clone())).await {
-            Ok(content) => Ok(Some(content)),
-            Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
-    };
-    repeat(attempt, deadline).await
+    repeat(|| download(store, path, Some(range.clone())), deadline).await
 }
 
-/// Lists the objects in a folder.
+/// Returns the names and sizes of the objects in a folder whose names come after `after`. Goes on from the last page
+/// after a failure.
+///
+/// # Errors
+/// No new page came for `patience`.
 pub(crate) async fn list(
     store: &dyn ObjectStore,
     folder: &Path,
-    deadline: Instant,
-) -> Result<Vec<ObjectMeta>, Error> {
-    let attempt = move || async move {
-        let listed = timeout_at(deadline, store.list(Some(folder)).try_collect()).await;
-        listed.unwrap_or_else(|_| Err(late()))
-    };
-    repeat(attempt, deadline).await
+    after: Option<&Path>,
+    patience: Duration,
+) -> Result<BTreeMap<Path, u64>, Error> {
+    let mut found = BTreeMap::new();
+    // S3 Express lists in any order. Such a listing can only begin again.
+    let mut is_sorted = true;
+    let mut retries = Retries::until(Instant::now() + patience);
+    loop {
+        let mut last: Option<Path> = None;
+        let mut objects = match found.keys().next_back().filter(|_| is_sorted).or(after) {
+            Some(after) => store.list_with_offset(Some(folder), after),
+            None => store.list(Some(folder)),
+        };
+        let error = loop {
+            let object = match within(PAGE, objects.try_next()).await {
+                Ok(Some(object)) => object,
+                Ok(None) => return Ok(found),
+                Err(error) => break error,
+            };
+            is_sorted &= last.replace(object.location.clone()).is_none_or(|last| last < object.location);
+            // Some stores ignore where a listing is to begin.
+            let is_wanted = after.is_none_or(|after| object.location > *after);
+            if is_wanted && found.insert(object.location, object.size).is_none() {
+                retries = Retries::until(Instant::now() + patience);
+            }
+        };
+        retries.pause(error).await?;
+    }
 }
 
 /// Deletes objects. It is no error if one is already gone.
+///
+/// # Errors
+/// No object was deleted for `patience`.
 pub(crate) async fn delete(
     store: &dyn ObjectStore,
     paths: Vec<Path>,
-    deadline: Instant,
+    patience: Duration,
 ) -> Result<(), Error> {
-    let (mut left, mut pause) = (BTreeSet::from_iter(paths), FIRST_PAUSE);
+    let mut left = BTreeSet::from_iter(paths);
+    let mut retries = Retries::until(Instant::now() + patience);
     while !left.is_empty() {
         let mut deleted = store.delete_stream(stream::iter(left.clone()).map(Ok).boxed());
         let mut failure = None;
-        while let Some(answer) = timeout_at(deadline, deleted.next()).await.map_err(|_| late())? {
-            match answer {
-                Ok(path) => drop(left.remove(&path)),
-                Err(Error::NotFound { path, .. }) => drop(left.remove(&Path::from(path))),
-                Err(error) => failure = Some(error),
+        while let Some(answer) = timeout(PAGE, deleted.next()).await.map_err(|_| late())? {
+            let gone = match answer {
+                Ok(path) => path,
+                Err(Error::NotFound { path, .. }) => Path::parse(&path).unwrap_or_else(|_| path.into()),
+                Err(error) if is_lasting(&error) => return Err(error),
+                Err(error) => {
+                    failure = Some(error);
+                    continue;
+                }
+            };
+            if left.remove(&gone) {
+                retries = Retries::until(Instant::now() + patience);
             }
         }
-        match failure {
-            Some(error) if Instant::now() + pause >= deadline => return Err(error),
-            Some(_) => sleep(pause).await,
-            None => return Ok(()),
-        }
-        pause = LONGEST_PAUSE.min(pause * 2);
+        let Some(error) = failure else { break };
+        retries.pause(error).await?;
     }
     Ok(())
 }
 
 /// Returns true if there is an object of that name. Asks once.
 pub(crate) async fn exists(store: &dyn ObjectStore, path: &Path) -> Result<bool, Error> {
-    match answer(store.get_opts(path, GetOptions::new().with_head(true))).await {
+    match within(ATTEMPT, store.get_opts(path, GetOptions::new().with_head(true))).await {
         Ok(_) => Ok(true),
         Err(Error::NotFound { .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-async fn read_once(store: &dyn ObjectStore, path: &Path) -> Result<Option<Bytes>, Error> {
-    let content = async {
-        let found = answer(store.get_opts(path, GetOptions::new())).await?;
-        let time = time_for(usize::try_from(found.meta.size).unwrap_or(usize::MAX));
-        timeout(time, found.bytes()).await.unwrap_or_else(|_| Err(late()))
+/// Sends one write.
+pub(crate) async fn upload(
+    store: &dyn ObjectStore,
+    path: &Path,
+    content: &Bytes,
+    mode: PutMode,
+) -> Result<(), Error> {
+    let time = ATTEMPT + Duration::from_millis(content.len() as u64 / SLOW_NETWORK);
+    within(time, store.put_opts(path, content.clone().into(), PutOptions::from(mode))).await.map(drop)
+}
+
+/// Sends one read. It may take any time, as long as bytes keep coming.
+async fn download(
+    store: &dyn ObjectStore,
+    path: &Path,
+    range: Option<Range<u64>>,
+) -> Result<Option<Bytes>, Error> {
+    let found = match within(ATTEMPT, store.get_opts(path, GetOptions::new().with_range(range))).await {
+        Err(Error::NotFound { .. }) => return Ok(None),
+        found => found?,
     };
-    match content.await {
-        Ok(content) => Ok(Some(content)),
-        Err(Error::NotFound { .. }) => Ok(None),
-        Err(error) => Err(error),
+    let (mut body, mut chunks) = (found.into_stream(), Vec::new());
+    while let Some(chunk) = within(ATTEMPT, body.try_next()).await? {
+        chunks.push(chunk);
     }
+    Ok(Some(chunks.concat().into()))
 }
 
-pub(crate) async fn answer<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    timeout(ATTEMPT, request).await.unwrap_or_else(|_| Err(late()))
+pub(crate) async fn within<T>(
+    time: Duration,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    timeout(time, request).await.unwrap_or_else(|_| Err(late()))
 }
 
-/// Returns the timeout for a request of this size.
-fn time_for(bytes: usize) -> Duration {
-    ATTEMPT + Duration::from_millis(bytes as u64 / SLOW_NETWORK)
-}
-
-fn late() -> Error {
+pub(crate) fn late() -> Error {
     Error::Generic { store: "bucket", source: "no answer in time".into() }
+}
+
+/// Returns a random number, for a name or a content that no other process has.
+pub(crate) fn token() -> Result<u64, Error> {
+    getrandom::u64().map_err(|error| Error::Generic { store: "random numbers", source: error.into() })
+}
+
+/// The pauses between the attempts of one request.
+struct Retries {
+    deadline: Instant,
+    pause: Duration,
+}
+
+impl Retries {
+    fn until(deadline: Instant) -> Self {
+        Self { deadline, pause: FIRST_PAUSE }
+    }
+
+    /// Waits before the next attempt. Returns the error if it lasts, or if there is no time for another attempt.
+    async fn pause(&mut self, error: Error) -> Result<(), Error> {
+        if is_lasting(&error) || Instant::now() + self.pause >= self.deadline {
+            return Err(error);
+        }
+        tracing::debug!(%error, "the bucket did not answer; trying again");
+        sleep(self.pause).await;
+        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+        Ok(())
+    }
 }
 
 /// Tries until there is an answer, or no time for another attempt before `deadline`.
@@ -183,15 +251,11 @@ pub(crate) async fn repeat<T, F: Future<Output = Result<T, Error>>>(
     attempt: impl Fn() -> F,
     deadline: Instant,
 ) -> Result<T, Error> {
-    let mut pause = FIRST_PAUSE;
+    let mut retries = Retries::until(deadline);
     loop {
         match attempt().await {
-            Err(error) if Instant::now() + pause < deadline => {
-                tracing::debug!(%error, "the bucket did not answer; trying again");
-            }
-            outcome => return outcome,
+            Ok(answer) => return Ok(answer),
+            Err(error) => retries.pause(error).await?,
         }
-        sleep(pause).await;
-        pause = LONGEST_PAUSE.min(pause * 2);
     }
 }

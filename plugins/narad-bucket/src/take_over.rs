@@ -4,18 +4,19 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream, stream::BoxStream};
-use object_store::{ObjectMeta, ObjectStore};
+use object_store::ObjectStore;
 use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     Entry, Error, Options, Position, SharedLog, entry,
     log::Writer,
     names::Names,
+    standby::newest_session,
     store::{self, Created},
 };
 
 /// The number of entries to read concurrently.
-const READS: usize = 8;
+const READS: usize = 64;
 
 /// The entries that older owners have left, oldest first.
 pub struct Entries {
@@ -49,29 +50,46 @@ impl Entries {
     }
 }
 
-/// The session that takes the log over.
+/// The objects of the log: their positions and sizes.
+type Objects = BTreeMap<Position, u64>;
+
+/// Reads the log for one session.
 #[derive(Debug, Clone)]
-struct TakeOver {
+struct Reader {
     store: Arc<dyn ObjectStore>,
     names: Names,
     session: u64,
     patience: Duration,
 }
 
-pub(crate) async fn take_over(
-    store: Arc<dyn ObjectStore>,
-    names: Names,
-    options: Options,
-) -> Result<(SharedLog, Entries), Error> {
-    let patience = options.patience;
-    let session = begin_session(&*store, &names, &options).await?;
-    let take_over = TakeOver { store, names, session, patience };
-    take_over.end_older_logs().await?;
-    let entries = take_over.entries(&take_over.list_log().await?).await?;
-    tracing::debug!(session, needed = %entries.needed, "took the log over");
-    let (writer, beats) = (Mutex::new(Writer::new(entries.needed)), Mutex::new(Some(0)));
-    let TakeOver { store, names, .. } = take_over;
-    Ok((SharedLog { store, names, session, patience, writer, beats }, entries))
+/// A session that has begun, and does not own the log yet.
+#[derive(Debug)]
+pub(crate) struct TakeOver {
+    reader: Reader,
+    /// The log as far as it was listed.
+    objects: Objects,
+    /// The listing begins here. All sessions before it have their fences.
+    first: Position,
+}
+
+/// Lists the objects of the log from `first` on.
+pub(crate) async fn list_log(
+    store: &dyn ObjectStore,
+    names: &Names,
+    first: Position,
+    patience: Duration,
+) -> Result<Objects, Error> {
+    let after = (first != Position::default()).then(|| names.before_entry(first));
+    let listed = store::list(store, &names.entries(), after.as_ref(), patience).await;
+    let object = |(path, size)| Some((names.position_of(&path)?, size));
+    Ok(listed.map_err(Error::Unavailable)?.into_iter().filter_map(object).collect())
+}
+
+/// Returns a position before which no entry is needed.
+async fn first_needed(store: &dyn ObjectStore, names: &Names, patience: Duration) -> Result<Position, Error> {
+    let hint = store::read(store, &names.needed(), Instant::now() + patience).await;
+    let hint = hint.map_err(Error::Unavailable)?.and_then(|hint| entry::decode(&hint).ok());
+    Ok(hint.map(|(needed, _)| needed).unwrap_or_default())
 }
 
 /// Reads the log as the next owner would find it, and writes nothing. The log that it returns accepts no entries.
@@ -80,8 +98,9 @@ pub(crate) async fn look(
     names: Names,
     Options { patience, .. }: Options,
 ) -> Result<(SharedLog, Entries), Error> {
-    let mut look = TakeOver { store, names, session: 1, patience };
-    let mut objects = look.list_log().await?;
+    let first = first_needed(&*store, &names, patience).await?;
+    let mut objects = list_log(&*store, &names, first, patience).await?;
+    let mut look = Reader { store, names, session: 1, patience };
     if let Some((&last, &size)) = objects.last_key_value() {
         if size > 0 {
             // The next owner would put its fence there.
@@ -89,32 +108,79 @@ pub(crate) async fn look(
         }
         look.session = last.session.saturating_add(1);
     }
-    let entries = look.entries(&objects).await?;
+    let entries = look.entries(&objects, first).await?;
     let (writer, beats) = (Mutex::new(Writer::read_only()), Mutex::new(None));
-    let TakeOver { store, names, session, .. } = look;
+    let Reader { store, names, session, .. } = look;
     Ok((SharedLog { store, names, session, patience, writer, beats }, entries))
 }
 
-/// Creates the next session. Of several processes that do so at the same time, one succeeds.
-async fn begin_session(store: &dyn ObjectStore, names: &Names, options: &Options) -> Result<u64, Error> {
-    let deadline = Instant::now() + options.patience;
-    let sessions = store::list(store, &names.sessions(), deadline).await.map_err(Error::Unavailable)?;
-    let newest = sessions.iter().filter_map(|object| names.session_of(&object.location)).max();
-    let session = newest.map_or(1, |newest| newest.saturating_add(1));
-    // The random number distinguishes this process from another one with the same name.
-    let token = getrandom::u64().map_err(|error| {
-        Error::Unavailable(object_store::Error::Generic { store: "random numbers", source: Box::new(error) })
-    })?;
-    let content = Bytes::from(format!("{token:016x} {}\n", options.owner));
-    match store::create(store, &names.session(session), &content, deadline).await {
-        Ok(Created::Ours) => Ok(session),
-        Ok(Created::Other(_)) => Err(Error::Replaced),
-        Err(error) => Err(Error::Unavailable(error)),
+impl TakeOver {
+    /// Creates the next session, which stops the old owner. Of several processes that do so at the same time, one
+    /// succeeds. The log that it returns must not be appended to before [`finish`](Self::finish).
+    pub(crate) async fn begin(
+        store: Arc<dyn ObjectStore>,
+        names: Names,
+        Options { owner, patience, .. }: &Options,
+    ) -> Result<(SharedLog, Self), Error> {
+        let patience = *patience;
+        let first = first_needed(&*store, &names, patience).await?;
+        // List first, so that a process that cannot do that stops no owner.
+        let known = Some(first.session).filter(|session| *session > 0);
+        let (objects, newest) = tokio::join!(
+            list_log(&*store, &names, first, patience),
+            newest_session(&*store, &names, known, patience)
+        );
+        let (objects, newest) = (objects?, newest.map_err(Error::Unavailable)?);
+        let session = newest.map_or(1, |newest| newest.saturating_add(1));
+        // The random number distinguishes this process from another one with the same name.
+        let content = Bytes::from(format!("{:016x} {owner}\n", store::token().map_err(Error::Unavailable)?));
+        let created =
+            store::create(&*store, &names.session(session), &content, Instant::now() + patience).await;
+        if created.map_err(Error::Unavailable)? != Created::Ours {
+            return Err(Error::Replaced);
+        }
+        let reader = Reader { store: Arc::clone(&store), names: names.clone(), session, patience };
+        let (writer, beats) = (Mutex::new(Writer::new()), Mutex::new(Some(0)));
+        Ok((SharedLog { store, names, session, patience, writer, beats }, Self { reader, objects, first }))
+    }
+
+    /// Ends the logs of older sessions, and returns the entries that are still needed. Can be repeated after an error.
+    pub(crate) async fn finish(&mut self, log: &SharedLog) -> Result<Entries, Error> {
+        for older in self.first.session.max(1)..self.reader.session {
+            self.end_log(older).await?;
+        }
+        // A newer owner may have deleted entries, and a fence of this one may have landed in the place of one of them.
+        let (entries, ()) =
+            tokio::try_join!(self.reader.entries(&self.objects, self.first), log.check_is_newest())?;
+        log.writer.lock().await.needed = entries.needed;
+        tracing::debug!(session = log.session, needed = %entries.needed, "took the log over");
+        Ok(entries)
+    }
+
+    /// Puts a fence behind the last entry of an older session. Its owner can append nothing after that.
+    async fn end_log(&mut self, older: u64) -> Result<(), Error> {
+        let Reader { store, names, patience, .. } = &self.reader;
+        let free_slot = |objects: &Objects| match last_of(objects, older) {
+            Some((_, 0)) => None,
+            Some((last, _)) => Some(Position { slot: last.slot.saturating_add(1), ..last }),
+            None => Some(self.first.max(Position { session: older, slot: 0 })),
+        };
+        // The old owner may keep winning the next slot until it notices the newer session.
+        while let Some(from) = free_slot(&self.objects) {
+            // Only a listing that began after this session shows a slot that no trim has freed or will free.
+            self.objects.extend(list_log(&**store, names, from, *patience).await?);
+            let Some(at) = free_slot(&self.objects) else { break };
+            let created =
+                store::create(&**store, &names.entry(at), &Bytes::new(), self.reader.deadline()).await;
+            let size = match created.map_err(Error::Unavailable)? {
+                Created::Ours => 0,
+                Created::Other(entry) => entry.len() as u64,
+            };
+            self.objects.insert(at, size);
+        }
+        Ok(())
     }
 }
-
-/// The objects of the log: their positions and sizes.
-type Objects = BTreeMap<Position, u64>;
 
 /// Returns the last object of a session's log.
 fn last_of(objects: &Objects, session: u64) -> Option<(Position, u64)> {
@@ -142,53 +208,26 @@ fn entries_from(needed: Position, objects: &Objects, session: u64) -> Result<Vec
     Ok(found)
 }
 
-impl TakeOver {
+impl Reader {
     fn deadline(&self) -> Instant {
         Instant::now() + self.patience
     }
 
-    async fn list_log(&self) -> Result<Objects, Error> {
-        let listed = store::list(&*self.store, &self.names.entries(), self.deadline()).await;
-        let object = |object: ObjectMeta| Some((self.names.position_of(&object.location)?, object.size));
-        Ok(listed.map_err(Error::Unavailable)?.into_iter().filter_map(object).collect())
-    }
-
-    /// Puts a fence behind the last entry of each older session. Its owner can append nothing after that.
-    async fn end_older_logs(&self) -> Result<(), Error> {
-        let objects = self.list_log().await?;
-        for older in 1..self.session {
-            let mut at = match last_of(&objects, older) {
-                Some((_, 0)) => continue,
-                Some((last, _)) => Position { slot: last.slot.saturating_add(1), ..last },
-                None => Position { session: older, slot: 0 },
-            };
-            // The old owner may keep winning the next slot until it notices the newer session.
-            while !self.put_fence(at).await? {
-                at.slot += 1;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes a fence at `at`. Returns false if an entry already occupies the slot.
-    async fn put_fence(&self, at: Position) -> Result<bool, Error> {
-        let created =
-            store::create(&*self.store, &self.names.entry(at), &Bytes::new(), self.deadline()).await;
-        Ok(created.map_err(Error::Unavailable)? == Created::Ours)
-    }
-
-    /// Returns the entries that are still needed.
-    async fn entries(&self, objects: &Objects) -> Result<Entries, Error> {
+    /// Returns the entries that are still needed. `objects` were listed from `first` on.
+    async fn entries(&self, objects: &Objects, first: Position) -> Result<Entries, Error> {
         let needed = self.find_needed(objects).await?;
+        if needed < first {
+            return Err(self.unusable(first, "is missing").await);
+        }
         let positions = match entries_from(needed, objects, self.session) {
             Ok(positions) => positions,
             Err(at) => return Err(self.unusable(at, "is missing").await),
         };
-        let take_over = self.clone();
+        let reader = self.clone();
         let read = move |at| {
-            let take_over = take_over.clone();
+            let reader = reader.clone();
             async move {
-                let (_, payload) = take_over.read_entry(at).await?;
+                let (_, payload) = reader.read_entry(at).await?;
                 Ok(payload.map(|payload| Entry { at, payload }))
             }
         };

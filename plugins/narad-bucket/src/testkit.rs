@@ -1,18 +1,24 @@
 //! A simulated object store for tests. It delays requests, refuses them, loses answers, and completes requests after
 //! their sender has given up. It is deterministic, given a seed and tokio's clock, which a test can pause.
 
-use std::{collections::BTreeMap, fmt, ops::Bound, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt,
+    ops::Bound,
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream, stream::BoxStream};
+use futures_util::{StreamExt, TryStreamExt, stream, stream::BoxStream};
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, path::Path,
 };
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// How a simulated bucket misbehaves. The shares are between 0 and 1.
 #[derive(Debug, Clone, Copy, Default)]
@@ -33,12 +39,71 @@ pub struct Faults {
     pub read_only: bool,
 }
 
+/// The limits of a real store. By default there are none, except that a page of a listing has three objects.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Limits {
+    /// The least time that a request takes.
+    pub latency: Duration,
+    /// The number of objects in one page of a listing. The bucket can change between two pages.
+    pub page_objects: usize,
+    /// How much longer a page takes than another request.
+    pub page_time: Duration,
+    /// The number of objects that one request deletes.
+    pub delete_objects: usize,
+    /// The least time between two writes to one name. An earlier write gets the status 429.
+    pub name_interval: Duration,
+    /// The bytes per second of each read.
+    pub read_rate: Option<u32>,
+    /// The kinds of requests that get the status 403.
+    pub denied: Vec<Right>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            latency: Duration::ZERO,
+            page_objects: 3,
+            page_time: Duration::ZERO,
+            delete_objects: 1,
+            name_interval: Duration::ZERO,
+            read_rate: None,
+            denied: Vec::new(),
+        }
+    }
+}
+
+impl Limits {
+    /// The limits of a cloud store with this latency: 1,000 objects in a page and in a delete, and one write a second
+    /// to a name.
+    pub fn of_a_cloud(latency: Duration) -> Self {
+        let name_interval = Duration::from_secs(1);
+        Self { latency, page_objects: 1000, delete_objects: 1000, name_interval, ..Self::default() }
+    }
+}
+
+/// A kind of request that a store's policy can deny.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Right {
+    /// To create or replace an object.
+    Write,
+    /// To read an object.
+    Read,
+    /// To list objects.
+    List,
+    /// To delete objects.
+    Delete,
+}
+
 /// A bucket in memory. Clones share it.
 #[derive(Debug, Clone)]
 pub struct SimBucket {
     state: Arc<Mutex<State>>,
     /// Extra latency added to each request.
     distance: Duration,
+    /// The kinds of requests that get no answer through this handle.
+    hanging: Vec<Right>,
 }
 
 #[derive(Debug)]
@@ -46,7 +111,11 @@ struct State {
     objects: BTreeMap<Path, Object>,
     versions: u64,
     requests: usize,
+    written_bytes: u64,
+    /// When each name was last written to, if [`Limits::name_interval`] is set.
+    written_at: HashMap<Path, Instant>,
     faults: Faults,
+    limits: Limits,
     rng: StdRng,
 }
 
@@ -61,22 +130,46 @@ enum Fate {
     Answered,
     Unanswered,
     Refused,
+    Denied,
 }
 
-/// The number of objects in one page of a listing. The bucket can change between two pages.
-const PAGE: usize = 3;
+/// The size of the steps in which a slow read arrives.
+const CHUNK: usize = 16 << 10;
 
 impl SimBucket {
     /// An empty bucket.
     pub fn new(seed: u64, faults: Faults) -> Self {
-        let rng = StdRng::seed_from_u64(seed);
-        let state = State { objects: BTreeMap::new(), versions: 0, requests: 0, faults, rng };
-        Self { state: Arc::new(Mutex::new(state)), distance: Duration::ZERO }
+        let state = State {
+            objects: BTreeMap::new(),
+            versions: 0,
+            requests: 0,
+            written_bytes: 0,
+            written_at: HashMap::new(),
+            faults,
+            limits: Limits::default(),
+            rng: StdRng::seed_from_u64(seed),
+        };
+        Self { state: Arc::new(Mutex::new(state)), distance: Duration::ZERO, hanging: Vec::new() }
     }
 
     /// Returns a handle to the same bucket whose requests take `distance` longer to arrive.
     pub fn slow_clone(&self, distance: Duration) -> Self {
         Self { distance, ..self.clone() }
+    }
+
+    /// Returns a handle to the same bucket whose requests of one kind are never answered.
+    pub fn hanging_clone(&self, kind: Right) -> Self {
+        Self { hanging: vec![kind], ..self.clone() }
+    }
+
+    /// Changes its limits.
+    pub fn set_limits(&self, limits: Limits) {
+        self.state.lock().limits = limits;
+    }
+
+    /// Returns how many bytes were written.
+    pub fn written_bytes(&self) -> u64 {
+        self.state.lock().written_bytes
     }
 
     /// Changes how it misbehaves.
@@ -98,14 +191,20 @@ impl SimBucket {
     /// Sends a request. It goes on if the caller gives up.
     async fn request<T: Send + 'static>(
         &self,
+        kind: Right,
         effect: impl FnOnce(&mut State) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (there, back, fate) = self.state.lock().draw();
+        if self.hanging.contains(&kind) {
+            return std::future::pending().await;
+        }
+        let (there, back, fate) = self.state.lock().draw(kind);
         let (state, distance) = (Arc::clone(&self.state), self.distance);
         let request = tokio::spawn(async move {
             sleep(there + distance).await;
-            if fate == Fate::Refused {
-                return Err(unavailable());
+            match fate {
+                Fate::Refused => return Err(unavailable()),
+                Fate::Denied => return Err(status("403 Forbidden: <Code>AccessDenied</Code>")),
+                Fate::Answered | Fate::Unanswered => {}
             }
             let result = effect(&mut state.lock());
             sleep(back).await;
@@ -116,13 +215,17 @@ impl SimBucket {
 }
 
 impl State {
-    fn draw(&mut self) -> (Duration, Duration, Fate) {
+    fn draw(&mut self, kind: Right) -> (Duration, Duration, Fate) {
         self.requests += 1;
         let faults = self.faults;
         let longest = if self.rng.random_bool(faults.slow) { faults.delay * 100 } else { faults.delay };
         let mut delay = || longest.mul_f64(self.rng.random_range(0.0..=1.0));
-        let (there, back) = (delay(), delay());
-        let fate = if self.rng.random_bool(faults.refused) {
+        let page_time = if kind == Right::List { self.limits.page_time } else { Duration::ZERO };
+        let (there, back) =
+            (delay() + self.limits.latency / 2, delay() + self.limits.latency / 2 + page_time);
+        let fate = if self.limits.denied.contains(&kind) {
+            Fate::Denied
+        } else if self.rng.random_bool(faults.refused) {
             Fate::Refused
         } else if self.rng.random_bool(faults.unanswered) {
             Fate::Unanswered
@@ -133,6 +236,7 @@ impl State {
     }
 
     fn put(&mut self, path: &Path, content: Bytes, mode: &PutMode) -> Result<PutResult> {
+        self.throttle(path)?;
         let there = self.objects.get(path).map(|object| tag(object.version));
         let is_conditional = !matches!(mode, PutMode::Overwrite);
         let is_allowed = match mode {
@@ -149,15 +253,29 @@ impl State {
             });
         }
         self.versions += 1;
+        self.written_bytes += content.len() as u64;
         self.objects.insert(path.clone(), Object { content, version: self.versions });
         Ok(PutResult { e_tag: Some(tag(self.versions)), version: None, extensions: Default::default() })
     }
 
+    /// Refuses a write that follows another one to the same name too soon.
+    fn throttle(&mut self, path: &Path) -> Result<()> {
+        let interval = self.limits.name_interval;
+        if self.written_at.get(path).is_some_and(|at| at.elapsed() < interval) {
+            return Err(status("429 Too Many Requests"));
+        }
+        if !interval.is_zero() {
+            self.written_at.insert(path.clone(), Instant::now());
+        }
+        Ok(())
+    }
+
     /// Returns the objects below `prefix` with a name after `after`, as many as fit on a page.
     fn page(&self, prefix: &Path, after: &Path) -> Vec<ObjectMeta> {
-        let rest = self.objects.range::<Path, _>((Bound::Excluded(after), Bound::Unbounded));
+        let rest = self.objects.range::<Path, _>((Bound::Excluded(after.max(prefix)), Bound::Unbounded));
+        let rest = rest.take_while(|(path, _)| path.as_ref().starts_with(prefix.as_ref()));
         let below = rest.filter(|(path, _)| path.prefix_matches(prefix) && *path != prefix);
-        below.take(PAGE).map(|(path, object)| object.meta(path)).collect()
+        below.take(self.limits.page_objects).map(|(path, object)| object.meta(path)).collect()
     }
 }
 
@@ -178,7 +296,26 @@ fn tag(version: u64) -> String {
 }
 
 fn unavailable() -> Error {
-    Error::Generic { store: "simulated", source: "503 Service Unavailable".into() }
+    status("503 Service Unavailable")
+}
+
+/// Returns the error that object_store makes of a status that it does not know.
+fn status(status: &str) -> Error {
+    Error::Generic {
+        store: "simulated",
+        source: format!("Server returned non-2xx status code: {status}").into(),
+    }
+}
+
+/// Returns the body of an answer, which arrives at `rate` bytes per second.
+fn body(content: Bytes, rate: Option<u32>) -> BoxStream<'static, Result<Bytes>> {
+    let Some(rate) = rate else { return stream::iter([Ok(content)]).boxed() };
+    let chunks: Vec<_> = content.chunks(CHUNK).map(|chunk| content.slice_ref(chunk)).collect();
+    let arrive = move |chunk: Bytes| async move {
+        sleep(Duration::from_secs(chunk.len() as u64) / rate).await;
+        Ok(chunk)
+    };
+    stream::iter(chunks).then(arrive).boxed()
 }
 
 fn not_implemented<T>(operation: &str) -> Result<T> {
@@ -201,12 +338,12 @@ impl ObjectStore for SimBucket {
             }
             state.put(&path, payload.into(), &options.mode)
         };
-        self.request(put).await
+        self.request(Right::Write, put).await
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let path = path.clone();
-        self.request(move |state| {
+        self.request(Right::Read, move |state| {
             let found = state.objects.get(&path).cloned();
             let missing = || Error::NotFound { path: path.to_string(), source: "no such object".into() };
             let object = found.ok_or_else(missing)?;
@@ -221,7 +358,7 @@ impl ObjectStore for SimBucket {
             let bounds = usize::try_from(range.start).unwrap_or(usize::MAX)
                 ..usize::try_from(range.end).unwrap_or(usize::MAX);
             let content = object.content.slice(bounds);
-            let payload = GetResultPayload::Stream(stream::iter([Ok(content)]).boxed());
+            let payload = GetResultPayload::Stream(body(content, state.limits.read_rate));
             Ok(GetResult {
                 payload,
                 meta,
@@ -234,35 +371,45 @@ impl ObjectStore for SimBucket {
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        let bucket = self.clone();
-        let delete = move |path: Result<Path>| {
+        let (bucket, at_once) = (self.clone(), self.state.lock().limits.delete_objects);
+        let delete = move |paths: Vec<Result<Path>>| {
             let bucket = bucket.clone();
             async move {
-                let path = path?;
-                let deleted = path.clone();
-                bucket
-                    .request(move |state| {
-                        state.objects.remove(&path);
-                        Ok(())
-                    })
-                    .await?;
-                Ok(deleted)
+                let paths = paths.into_iter().collect::<Result<Vec<_>>>()?;
+                let delete = move |state: &mut State| {
+                    paths.iter().for_each(|path| drop(state.objects.remove(path)));
+                    Ok(stream::iter(paths).map(Ok))
+                };
+                bucket.request(Right::Delete, delete).await
             }
         };
-        paths.then(delete).boxed()
+        paths.chunks(at_once).then(delete).try_flatten().boxed()
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.list_with_offset(prefix, &Path::default())
+    }
+
+    fn list_with_offset(
+        &self,
+        prefix: Option<&Path>,
+        after: &Path,
+    ) -> BoxStream<'static, Result<ObjectMeta>> {
         let (bucket, prefix) = (self.clone(), prefix.cloned().unwrap_or_default());
-        let pages = stream::try_unfold(Path::default(), move |after| {
+        let pages = stream::try_unfold(Some(after.clone()), move |after| {
             let (bucket, prefix) = (bucket.clone(), prefix.clone());
             async move {
-                let page = bucket.request(move |state| Ok(state.page(&prefix, &after))).await?;
-                let last = page.last().map(|object| object.location.clone());
-                Ok::<_, Error>(last.map(|last| (stream::iter(page.into_iter().map(Ok)), last)))
+                let Some(after) = after else { return Ok(None) };
+                let page = move |state: &mut State| {
+                    let page = state.page(&prefix, &after);
+                    let last_of_full = page.last().filter(|_| page.len() == state.limits.page_objects);
+                    let next = last_of_full.map(|object| object.location.clone());
+                    Ok(Some((stream::iter(page.into_iter().map(Ok)), next)))
+                };
+                bucket.request(Right::List, page).await
             }
         });
-        futures_util::TryStreamExt::try_flatten(pages).boxed()
+        pages.try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, _: Option<&Path>) -> Result<ListResult> {

@@ -1,293 +1,260 @@
-//! Writes checkpoints: uploads the content that exists only in the log, then the file names, and then trims the log.
+//! Makes a checkpoint: uploads the content that is in no object yet, then the names of the files, and confirms that in
+//! the log. Deletes nothing.
 
-use std::{
-    collections::{HashMap, HashSet},
-    io,
-    ops::Range,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use narad_core::disk::OpenMode;
 use prost::Message;
-use tokio::time::{Instant, sleep};
 
 use super::{
-    change::Changes,
-    content::run_blocking,
-    extents::{Extent, Source},
+    blocking::run_blocking,
+    change::{Changes, Exclude},
+    content::assemble,
+    copy::read_span,
+    extents::Extent,
     manifest,
-    state::Shared,
-    tree::{Tree, is_segment},
+    piece::{Piece, Span},
+    plan::{self, Part},
+    state::{LogSize, Shared},
+    tree::{FileState, Tree},
 };
-use crate::{Error, Position, store};
+use crate::{
+    Error, Position,
+    store::{self, Created},
+};
 
-/// Make a checkpoint when the log has this many bytes.
-const LOG_BYTES: usize = 256 << 20;
-/// Make a checkpoint after this time if anything has changed.
-const INTERVAL: Duration = Duration::from_secs(600);
-/// How often to check if a checkpoint is due.
-const LOOK: Duration = Duration::from_secs(1);
-/// The pause after a failure.
-const PAUSE: Duration = Duration::from_secs(10);
-/// The maximum size of a data object.
-const OBJECT_BYTES: u64 = 16 << 20;
-/// Small parts share an object up to this size.
-const SHARED_BYTES: u64 = 8 << 20;
-/// A file that is split into more parts than this is uploaded again in full.
-const MAX_PARTS: usize = 16;
+/// The number of objects that are uploaded at the same time.
+const UPLOADS: usize = 4;
 
-/// A confirmed checkpoint.
-#[derive(Debug)]
-pub(super) struct Checkpoint {
-    at: Position,
+/// The directory at the moment when a checkpoint begins.
+struct Moment {
     tree: Tree,
-    /// The objects that were there before, and their sizes.
-    objects: HashMap<Position, u64>,
-    /// The first entry that is still needed.
+    /// The number of the first change that it lacks.
+    next_change: u64,
+    /// The entries from here on have all later changes.
     needed: Position,
+    log_size: LogSize,
+    /// The directories that are being included.
+    joining: Vec<Exclude>,
 }
 
-/// A part of a file that is to be stored.
-#[derive(Debug, Clone)]
-struct Part {
-    file: u64,
-    range: Range<u64>,
-}
-
-impl Part {
-    fn len(&self) -> u64 {
-        self.range.end - self.range.start
-    }
+/// How much a checkpoint uploads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Effort {
+    /// Also what [`plan`] finds worth storing again, and a part of the directories that are being included.
+    Tidy,
+    /// Only what the log has.
+    Least,
 }
 
 impl Shared {
-    /// Makes checkpoints until another process takes over.
-    pub(super) async fn keep_checkpoints(self: Arc<Self>) {
-        let mut last = Instant::now();
-        loop {
-            sleep(LOOK).await;
-            let (bytes, is_replaced) = {
-                let state = self.state.lock();
-                (state.log_bytes, state.is_replaced)
-            };
-            if is_replaced {
-                return;
+    /// Makes a checkpoint, so that the next owner needs no older entry. Returns the directories that are being included
+    /// and need more checkpoints.
+    pub(super) async fn checkpoint(self: &Arc<Self>) -> Result<BTreeSet<String>, Error> {
+        let _checkpointing = self.checkpointing.lock().await;
+        let made = self.make_checkpoint(Effort::Tidy).await;
+        if matches!(made, Err(Error::Directory { .. })) {
+            // Old content that cannot be read must not make the log grow without end.
+            self.make_checkpoint(Effort::Least).await?;
+        }
+        made.inspect_err(|error| {
+            if matches!(error, Error::Replaced) {
+                self.note_replaced();
             }
-            if bytes < LOG_BYTES && (bytes == 0 || last.elapsed() < INTERVAL) {
-                continue;
-            }
-            if let Err(error) = self.checkpoint().await {
-                tracing::warn!(%error, "a checkpoint of the directory could not be made; trying again");
-                sleep(PAUSE).await;
-                continue;
-            }
-            last = Instant::now();
-            let shared = Arc::clone(&self);
-            if let Err(error) = run_blocking(move || shared.evict(shared.keep_local_bytes)).await {
-                tracing::warn!(%error, "local copies of old segments could not be removed");
+        })
+    }
+
+    async fn make_checkpoint(self: &Arc<Self>, effort: Effort) -> Result<BTreeSet<String>, Error> {
+        let (shared, moment) = (Arc::clone(self), self.moment());
+        let planned = run_blocking(move || Ok((shared.plan(&moment, effort), moment))).await;
+        let (objects, mut moment) = planned.map_err(self.unreadable())?;
+        let uploads: Vec<_> =
+            objects.into_iter().map(|parts| self.upload(files_of(&moment.tree, parts))).collect();
+        let mut uploads = stream::iter(uploads).buffer_unordered(UPLOADS);
+        while let Some(pieces) = uploads.next().await {
+            for (file, piece) in pieces? {
+                moment.tree.file_mut(file).into_iter().for_each(|file| file.extents.put(piece.clone()));
             }
         }
-    }
-
-    /// Makes a checkpoint, and deletes the entries and objects that it supersedes.
-    pub(super) async fn checkpoint(self: &Arc<Self>) -> Result<(), Error> {
-        let _checkpointing = self.checkpointing.lock().await;
-        let made = self.make_checkpoint().await?;
-        self.clean_up(made).await
-    }
-
-    /// Stores a checkpoint and confirms it in the log.
-    pub(super) async fn make_checkpoint(self: &Arc<Self>) -> Result<Checkpoint, Error> {
-        let objects = self.objects().await?;
-        let log_bytes = self.state.lock().log_bytes;
-        let (mut tree, next_change, needed) = self.begin_checkpoint();
-        self.store_content(&mut tree, &objects).await?;
-        // Files may have changed while they were read. The log must have those changes before the confirmation.
+        // Originals may have changed while they were read, and removed files were left out. The log must have those
+        // changes before the confirmation.
         self.wait_for_writes().await;
         let end = self.state.lock().next;
         self.send_until(end).await?;
-        let at = self.next_object();
-        self.create(&self.log.names.checkpoint(at), &manifest::encode(&tree, next_change)).await?;
+        let (at, base) = self.objects.lock().begin_checkpoint();
+        let encode = move || {
+            let (named, lacking) = without_lacking(&moment);
+            Ok((manifest::encode(named, moment.next_change, at, base), lacking, moment))
+        };
+        let ((content, base), lacking, moment) = run_blocking(encode).await.map_err(self.unreadable())?;
+        self.create(&self.log.names.checkpoint(at), at, &content).await?;
         // Fails if another process has taken over, because that process does not know this checkpoint.
         let confirmation = Changes { checkpoint: Some(at.slot), ..Changes::default() };
         let confirmed = self.log.append_patiently(&confirmation.encode_to_vec()).await?;
-        self.end_checkpoint(&tree);
-        let mut state = self.state.lock();
-        state.log_end = state.log_end.max(confirmed);
-        state.log_bytes -= log_bytes;
-        Ok(Checkpoint { at, tree, objects, needed })
+        self.adopt(&moment, confirmed);
+        let (shared, Moment { tree, needed, .. }) = (Arc::clone(self), moment);
+        let supersede = move || {
+            shared.supersede(&tree, at, base);
+            Ok(())
+        };
+        run_blocking(supersede).await.map_err(self.unreadable())?;
+        let given_up = self.log.give_up(needed).await;
+        self.upkeep.lock().checkpoint_made(given_up.is_ok());
+        given_up.map(|()| lacking)
     }
 
-    /// Deletes the entries and objects that only older checkpoints need.
-    pub(super) async fn clean_up(&self, made: Checkpoint) -> Result<(), Error> {
-        let Checkpoint { at, tree, objects, needed } = made;
-        self.log.trim(needed).await?;
-        self.delete_unused(&tree, &objects, at).await
+    fn unreadable(&self) -> impl Fn(io::Error) -> Error {
+        |source| Error::Directory { path: self.dir.clone(), source }
     }
 
-    /// Uploads the content that is not in any object yet, and records its location in `tree`.
-    async fn store_content(&self, tree: &mut Tree, objects: &HashMap<Position, u64>) -> Result<(), Error> {
-        let parts = parts_to_store(tree, objects);
-        let local_error = |source| Error::Directory { path: self.dir.clone(), source };
-        self.sync_segments(&parts).await.map_err(local_error)?;
-        for parts in packed(tree, parts) {
-            let (content, object) = (self.read(&parts).await?, self.next_object());
-            self.create(&self.log.names.data(object), &content).await?;
-            let mut from = 0;
-            for part in parts {
-                let (at, len) = (part.range.start, part.len());
-                if let Some(file) = tree.file_mut(part.file) {
-                    file.extents.put(Extent { at, len, source: Source::Stored { object, from } });
+    fn moment(&self) -> Moment {
+        let state = self.state.lock();
+        Moment {
+            tree: state.tree.without_excluded(),
+            next_change: state.next,
+            needed: state.log_end,
+            log_size: state.log_size,
+            joining: state.joining.iter().map(|(path, &id)| Exclude { path: path.clone(), id }).collect(),
+        }
+    }
+
+    /// Returns the parts to upload, by object.
+    fn plan(&self, Moment { tree, joining, .. }: &Moment, effort: Effort) -> Vec<Vec<Part>> {
+        let to_empty = (effort == Effort::Tidy).then(|| self.objects.lock().to_empty(tree));
+        let mut files: Vec<_> = tree.files().collect();
+        files.sort_unstable_by_key(|(number, _)| *number);
+        let (mut parts, mut included) = (Vec::new(), 0);
+        for (number, file) in files {
+            let can_wait = joining.iter().any(|dir| lacks(dir, file));
+            match &to_empty {
+                Some(to_empty) if !can_wait || included < plan::EXTRA_BYTES => {
+                    included += if can_wait { file.len } else { 0 };
+                    parts.extend(plan::tidy_parts(number, file, to_empty));
                 }
-                from += len;
+                _ => parts.extend(plan::new_parts(number, file, !can_wait)),
             }
         }
+        plan::packed(parts)
+    }
+
+    /// Uploads one object, and returns its pieces with their files. Leaves out files that were removed meanwhile.
+    async fn upload(self: &Arc<Self>, parts: Vec<(Part, FileState)>) -> Result<Vec<(u64, Extent)>, Error> {
+        let mut contents = Vec::new();
+        for (part, file) in parts {
+            let is_removed = || self.with_file(part.file, |_| ()).is_none();
+            if is_removed() {
+                continue;
+            }
+            match self.true_content(&part, &file).await {
+                Ok(content) => contents.push((part.file, file.stays_in_memory(), content)),
+                Err(_) if is_removed() => {}
+                Err(_) if self.log.has_successor().await => return Err(Error::Replaced),
+                Err(error) => return Err(self.unreadable()(error)),
+            }
+        }
+        let len = contents.iter().map(|(.., content)| content.bytes.len()).sum();
+        if len == 0 {
+            return Ok(Vec::new());
+        }
+        let object = self.objects.lock().begin_object(len as u64);
+        let pack = move || {
+            let (mut packed, mut pieces) = (Vec::with_capacity(len), Vec::new());
+            for (file, stays_in_memory, Span { at, bytes }) in contents {
+                let piece = Piece::new(at, &bytes, object, packed.len() as u64);
+                if stays_in_memory {
+                    piece.keep(&bytes);
+                }
+                packed.extend_from_slice(&bytes);
+                pieces.push((file, Extent::of(piece)));
+            }
+            Ok((Bytes::from(packed), pieces))
+        };
+        let (content, pieces) = run_blocking(pack).await.map_err(self.unreadable())?;
+        self.create(&self.log.names.data(object), object, &content).await?;
+        Ok(pieces)
+    }
+
+    /// Returns a part as it was when the checkpoint began. New bytes come from memory. Stored ones come from the local
+    /// copy if it passes their checksums, and otherwise from the bucket.
+    async fn true_content(self: &Arc<Self>, part: &Part, file: &FileState) -> io::Result<Span> {
+        let (shared, number, extents) = (Arc::clone(self), part.file, file.extents.within(&part.range));
+        let nearby = move || {
+            let needs_copy = extents.iter().any(|extent| extent.in_memory().is_none());
+            let copy =
+                if needs_copy { shared.open_copy(number, OpenMode::Read).ok().flatten() } else { None };
+            let in_copy = |extent: &Extent| {
+                let found = read_span(&*copy.as_ref()?.file, &extent.cover()).ok();
+                found.filter(|found| extent.confirms(found))
+            };
+            let find = |extent: Extent| (extent.in_memory().or_else(|| in_copy(&extent)), extent);
+            Ok(extents.into_iter().map(find).collect::<Vec<_>>())
+        };
+        let mut spans = Vec::new();
+        for (found, extent) in run_blocking(nearby).await? {
+            let source = match found {
+                Some(found) => found,
+                None if extent.is_original() => {
+                    return Err(io::Error::other(format!("{} cannot be read", file.path)));
+                }
+                None => self.source_of(&extent).await?,
+            };
+            spans.push(extent.cut_from(&source));
+        }
+        Ok(assemble(&part.range, spans))
+    }
+
+    async fn create(
+        &self,
+        path: &object_store::path::Path,
+        at: Position,
+        content: &Bytes,
+    ) -> Result<(), Error> {
+        let created = store::create(&*self.log.store, path, content, self.log.deadline()).await;
+        if created.map_err(Error::Unavailable)? != Created::Ours {
+            return Err(Error::Damaged { at, reason: "has other content than was written" });
+        }
+        self.objects.lock().written_bytes += content.len() as u64;
         Ok(())
     }
 
-    /// Returns the name of the next data object or checkpoint.
-    fn next_object(&self) -> Position {
-        Position { session: self.log.session, slot: self.next_object.fetch_add(1, Ordering::Relaxed) }
-    }
-
-    /// Returns a copy of the tree, the number of the next change, and the position after all entries with older changes.
-    fn begin_checkpoint(&self) -> (Tree, u64, Position) {
-        let mut state = self.state.lock();
-        for file in state.tree.files_mut() {
-            file.touched_from = u64::MAX;
-        }
-        (state.tree.without_excluded(), state.next, state.log_end)
-    }
-
-    /// Records where the content is stored, except for content that has changed since the checkpoint began.
-    fn end_checkpoint(&self, tree: &Tree) {
+    /// Makes the files point to where a confirmed checkpoint has stored them, which frees the memory of their writes.
+    fn adopt(&self, Moment { tree, next_change, log_size, .. }: &Moment, confirmed: Position) {
         let mut state = self.state.lock();
         for (number, stored) in tree.files() {
-            let Some(file) = state.tree.file_mut(number) else { continue };
-            let mut extents = stored.extents.clone();
-            extents.cut(file.touched_from.min(file.len)..u64::MAX);
-            file.extents = extents;
-        }
-    }
-
-    /// Makes the local copies of segments durable, because the next start relies on them.
-    async fn sync_segments(&self, parts: &[Part]) -> io::Result<()> {
-        let files: HashSet<u64> = parts.iter().map(|part| part.file).collect();
-        let paths: Vec<_> = files.into_iter().filter_map(|file| self.local_path(file)).collect();
-        let disk = Arc::clone(&self.local);
-        run_blocking(move || {
-            for path in paths.iter().filter(|path| path.to_str().is_some_and(is_segment)) {
-                match disk.open(path, OpenMode::Read).and_then(|file| file.sync_data()) {
-                    // It was removed or renamed meanwhile.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    synced => synced?,
+            match state.tree.file_mut(number) {
+                Some(file) if file.changed < *next_change || file.extents.is_clone_of(&stored.extents) => {
+                    file.extents = stored.extents.clone();
                 }
+                Some(file) => file.extents.adopt(&stored.extents, *next_change),
+                None => {}
             }
-            Ok(())
-        })
-        .await
-    }
-
-    async fn read(&self, parts: &[Part]) -> Result<Bytes, Error> {
-        let mut content = Vec::new();
-        for Part { file, range } in parts {
-            let end = content.len() + usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-            match self.content(*file, range.clone()).await {
-                Ok(part) => content.extend(part),
-                // The file is gone, and the log says so.
-                Err(_) if self.len_of(*file).is_none() => {}
-                // Later changes of the local files were not recorded.
-                Err(_) if self.state.lock().is_replaced => return Err(Error::Replaced),
-                Err(source) => return Err(Error::Directory { path: self.dir.clone(), source }),
-            }
-            content.resize(end, 0);
         }
-        Ok(content.into())
-    }
-
-    async fn create(&self, path: &object_store::path::Path, content: &Bytes) -> Result<(), Error> {
-        let created = store::create(&*self.log.store, path, content, self.log.deadline()).await;
-        created.map(drop).map_err(Error::Unavailable)
-    }
-
-    /// Returns the data objects and their sizes.
-    pub(super) async fn objects(&self) -> Result<HashMap<Position, u64>, Error> {
-        let names = &self.log.names;
-        let listed = store::list(&*self.log.store, &names.all_data(), self.log.deadline()).await;
-        let object = |object: object_store::ObjectMeta| Some((names.data_of(&object.location)?, object.size));
-        Ok(listed.map_err(Error::Unavailable)?.into_iter().filter_map(object).collect())
-    }
-
-    /// Deletes the older objects that the checkpoint at `at` does not need.
-    async fn delete_unused(
-        &self,
-        tree: &Tree,
-        objects: &HashMap<Position, u64>,
-        at: Position,
-    ) -> Result<(), Error> {
-        let names = &self.log.names;
-        let used: HashSet<Position> = tree.files().flat_map(|(_, file)| file.extents.objects()).collect();
-        let unused = objects.keys().filter(|object| !used.contains(object));
-        let mut paths: Vec<_> = unused.map(|object| names.data(*object)).collect();
-        let listed = store::list(&*self.log.store, &names.checkpoints(), self.log.deadline()).await;
-        let states = listed.map_err(Error::Unavailable)?.into_iter().map(|object| object.location);
-        paths.extend(states.filter(|path| names.checkpoint_of(path).is_some_and(|older| older < at)));
-        store::delete(&*self.log.store, paths, self.log.deadline()).await.map_err(Error::Unavailable)
+        state.log_end = state.log_end.max(confirmed);
+        state.log_size.entries -= log_size.entries;
+        state.log_size.bytes -= log_size.bytes;
+        self.progress.notify_all();
     }
 }
 
-/// Returns the parts to upload: those in no object yet, and those worth rewriting to reduce waste or fragmentation.
-fn parts_to_store(tree: &Tree, objects: &HashMap<Position, u64>) -> Vec<Part> {
-    let mut used: HashMap<Position, u64> = HashMap::new();
-    for extent in tree.files().flat_map(|(_, file)| file.extents.iter()) {
-        if let Source::Stored { object, .. } = extent.source {
-            *used.entry(object).or_default() += extent.len;
-        }
-    }
-    let is_mostly_unused = |object: Position| {
-        let size = objects.get(&object).copied().unwrap_or_default();
-        used.get(&object).is_some_and(|used| used * 2 < size)
-    };
-    let mut parts = Vec::new();
-    for (file, state) in tree.files() {
-        let mut missing = state.extents.parts(0..state.len);
-        missing.retain(|(_, source)| match source {
-            Some(Source::Stored { object, .. }) => is_mostly_unused(*object),
-            _ => true,
-        });
-        let has_too_many_parts = state.extents.len() + missing.len() > MAX_PARTS;
-        if !missing.is_empty() && (has_too_many_parts || !state.is_segment()) {
-            missing = vec![(0..state.len, None)];
-        }
-        parts.extend(missing.into_iter().map(|(range, _)| Part { file, range }));
-    }
-    parts
+/// Returns each part with its file.
+fn files_of(tree: &Tree, parts: Vec<Part>) -> Vec<(Part, FileState)> {
+    parts.into_iter().filter_map(|part| tree.file(part.file).cloned().map(|file| (part, file))).collect()
 }
 
-/// Packs parts into objects. Parts of small files are kept together, because they are read first at startup.
-fn packed(tree: &Tree, parts: Vec<Part>) -> Vec<Vec<Part>> {
-    let mut pieces: Vec<Part> = Vec::new();
-    for Part { file, range } in parts {
-        let mut at = range.start;
-        while at < range.end {
-            let end = range.end.min(at + OBJECT_BYTES);
-            pieces.push(Part { file, range: at..end });
-            at = end;
-        }
+/// Returns true if the bucket lacks bytes of `file`, and the file is in `dir`.
+fn lacks(dir: &Exclude, file: &FileState) -> bool {
+    std::path::Path::new(&file.path).starts_with(&dir.path) && file.extents.iter().any(Extent::is_original)
+}
+
+/// Returns the tree that the next owner is to find, and the directories that stay excluded in it because they are
+/// stored only in part.
+fn without_lacking(Moment { tree, joining, .. }: &Moment) -> (Tree, BTreeSet<String>) {
+    let (mut named, mut lacking) = (tree.clone(), BTreeSet::new());
+    for dir in joining.iter().filter(|dir| tree.files().any(|(_, file)| lacks(dir, file))) {
+        named.exclude(dir.clone());
+        lacking.insert(dir.path.clone());
     }
-    pieces.sort_by_key(|part| (tree.file(part.file).map(|file| file.len), part.file, part.range.start));
-    let (mut objects, mut bytes): (Vec<Vec<Part>>, u64) = (Vec::new(), SHARED_BYTES);
-    for piece in pieces {
-        if bytes + piece.len() > SHARED_BYTES {
-            objects.push(Vec::new());
-            bytes = 0;
-        }
-        bytes += piece.len();
-        if let Some(object) = objects.last_mut() {
-            object.push(piece);
-        }
-    }
-    objects
+    (named, lacking)
 }

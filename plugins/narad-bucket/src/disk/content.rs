@@ -1,163 +1,105 @@
-//! Reads file content from the local disk, memory or the bucket, and makes local copies.
+//! Reads the true content of files from memory and from the bucket. Never reads a local file.
 
-use std::{
-    io,
-    ops::Range,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use narad_core::disk::{FileExt, OpenMode, parent_of};
+use futures_util::{StreamExt, stream};
+use tokio::time::Instant;
 
-use super::{extents::Source, state::Shared, tree::FileState};
-use crate::{Position, SharedLog, store};
+use super::{
+    extents::Extent,
+    piece::{Piece, Span, index},
+};
+use crate::{Position, SharedLog, refusal::describe, store};
 
-/// Bytes that are fetched at once for a local copy.
-const STEP: u64 = 8 << 20;
-/// The number of attempts to read content that a checkpoint may move concurrently.
+/// The number of requests of one read that run at the same time.
+const READS: usize = 16;
+/// How often a read is tried that can fail without a fault of the store.
 const TRIES: usize = 3;
 
-impl Shared {
-    /// Returns the path of a file's local copy, if there is one.
-    pub(super) fn local_path(&self, file: u64) -> Option<PathBuf> {
-        let state = self.state.lock();
-        state.tree.file(file).filter(|file| file.is_local).map(|file| self.dir.join(&file.path))
-    }
-
-    pub(super) fn len_of(&self, file: u64) -> Option<u64> {
-        self.state.lock().tree.file(file).map(|file| file.len)
-    }
-
-    /// Returns the content of a file in `range`. Missing bytes are returned as zeros.
-    pub(super) async fn content(&self, file: u64, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let mut last = io::ErrorKind::NotFound.into();
-        for _ in 0..TRIES {
-            match self.try_content(file, range.clone()).await {
-                Ok(content) => return Ok(content),
-                Err(error) => last = error,
-            }
+/// Returns the bytes of a file in `range` from spans that lie in it. The rest are zeros.
+pub(super) fn assemble(range: &Range<u64>, spans: impl IntoIterator<Item = Span>) -> Span {
+    let mut content = vec![0; index(range.end - range.start)];
+    for span in spans {
+        if let Some(place) = content.get_mut(index(span.at - range.start)..index(span.end() - range.start)) {
+            place.copy_from_slice(&span.bytes);
         }
-        Err(last)
     }
+    Span { at: range.start, bytes: content.into() }
+}
 
-    async fn try_content(&self, file: u64, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let len = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-        let local = {
-            let _names = self.names.lock();
-            self.local_path(file).map(|path| self.local.open(&path, OpenMode::Read)).transpose()?
-        };
-        if let Some(local) = local {
-            let read = move || {
-                let mut content = vec![0; len];
-                local.read_full_at(&mut content, range.start).map(|_| content)
-            };
-            return run_blocking(read).await;
-        }
-        let parts = {
-            let state = self.state.lock();
-            let file = state.tree.file(file).ok_or(io::ErrorKind::NotFound)?;
-            file.extents.parts(range)
-        };
-        self.log.read_parts(parts).await
+impl Extent {
+    /// Returns this extent's bytes from a span that has them. Missing bytes at the end are left out.
+    pub(super) fn cut_from(&self, span: &Span) -> Span {
+        let there = self.range.start..self.range.end.min(span.end());
+        Span { at: there.start, bytes: span.get(&there).unwrap_or_default() }
     }
+}
 
-    /// Makes a local copy of a file, unless there is one.
-    pub(super) async fn fetch(&self, file: u64) -> io::Result<()> {
-        let gate = Arc::clone(self.fetching.lock().entry(file).or_default());
-        let fetching = gate.lock().await;
-        let missing = {
-            let state = self.state.lock();
-            let file = state.tree.file(file).ok_or(io::ErrorKind::NotFound)?;
-            (!file.is_local).then(|| (self.dir.join(format!("{}.fetched", file.path)), file.len))
-        };
-        let fetched = match missing {
-            Some((copy, len)) => self.copy(file, &copy, len).await,
-            None => Ok(()),
-        };
-        drop(fetching);
-        let mut gates = self.fetching.lock();
-        // Another call may wait for this one.
-        if Arc::strong_count(&gate) == 2 {
-            gates.remove(&file);
+/// Repeats a read that has failed because a checkpoint moved the content meanwhile.
+pub(super) async fn following_moves<T, F: Future<Output = io::Result<T>>>(
+    read: impl Fn() -> F,
+) -> io::Result<T> {
+    for _ in 1..TRIES {
+        match read().await {
+            Err(error) if error.kind() == io::ErrorKind::StaleNetworkFileHandle => {}
+            done => return done,
         }
-        fetched
     }
-
-    async fn copy(&self, file: u64, copy: &Path, len: u64) -> io::Result<()> {
-        // An earlier attempt may have left it.
-        _ = self.local.remove_file(copy);
-        let local = self.local.open(copy, OpenMode::CreateNew)?;
-        let mut at = 0;
-        while at < len {
-            let end = len.min(at + STEP);
-            let content = self.content(file, at..end).await?;
-            local.write_all_at(&content, at).map_err(|(_, error)| error)?;
-            at = end;
-        }
-        // The next start relies on local copies of segments.
-        local.sync_data()?;
-        let _names = self.names.lock();
-        let path = self.state.lock().tree.file(file).map(|file| self.dir.join(&file.path));
-        self.local.rename(copy, &path.ok_or(io::ErrorKind::NotFound)?)?;
-        // Otherwise a power loss could bring an older copy back.
-        self.local.sync_dir(parent_of(copy))?;
-        if let Some(file) = self.state.lock().tree.file_mut(file) {
-            file.now_local();
-        }
-        Ok(())
-    }
+    read().await
 }
 
 impl SharedLog {
-    /// Returns the content of consecutive parts of a file. Fails with `StaleNetworkFileHandle` if an object is gone
+    /// Returns the bytes of a file in `range`, given its extents there.
+    ///
+    /// # Errors
+    /// As [`read_data`](Self::read_data).
+    pub(super) async fn read_extents(&self, range: Range<u64>, extents: Vec<Extent>) -> io::Result<Span> {
+        let read = |extent: Extent| async move {
+            if let Some(content) = extent.in_memory() {
+                return Ok(extent.cut_from(&content));
+            }
+            let piece = extent.piece().ok_or(io::ErrorKind::NotFound)?;
+            let bytes = self.read_data(piece.object, piece.in_object(&extent.range)).await?;
+            io::Result::Ok(Span { at: extent.range.start, bytes })
+        };
+        let (mut reads, mut spans) = (stream::iter(extents).map(read).buffer_unordered(READS), Vec::new());
+        while let Some(span) = reads.next().await {
+            spans.push(span?);
+        }
+        Ok(assemble(&range, spans))
+    }
+
+    /// Returns a whole piece, checked against its checksum.
+    ///
+    /// # Errors
+    /// As [`read_data`](Self::read_data), and `InvalidData` if the object is damaged.
+    pub(super) async fn read_piece(self: Arc<Self>, piece: Arc<Piece>) -> io::Result<Span> {
+        for _ in 0..TRIES {
+            let bytes = self.read_data(piece.object, piece.in_object(&piece.range)).await?;
+            if piece.is(&bytes) {
+                return Ok(Span { at: piece.range.start, bytes });
+            }
+        }
+        let path = self.names.data(piece.object);
+        tracing::error!(%path, "an object in the bucket is damaged");
+        Err(io::Error::new(io::ErrorKind::InvalidData, format!("{path} is damaged")))
+    }
+
+    /// Returns a part of a data object. A consumer may be waiting, so this gives up after the time for one request.
+    ///
+    /// # Errors
+    /// `HostUnreachable` if the bucket does not answer or refuses. `StaleNetworkFileHandle` if the object is gone
     /// because a checkpoint has moved its content.
-    pub(super) async fn read_parts(&self, parts: Vec<(Range<u64>, Option<Source>)>) -> io::Result<Vec<u8>> {
-        let len: u64 = parts.iter().map(|(part, _)| part.end - part.start).sum();
-        let mut content = Vec::with_capacity(usize::try_from(len).unwrap_or_default());
-        for (part, source) in parts {
-            let end = content.len() + usize::try_from(part.end - part.start).unwrap_or(usize::MAX);
-            match source {
-                Some(Source::Memory(bytes)) => content.extend_from_slice(&bytes),
-                Some(Source::Stored { object, from }) => {
-                    let part = from..from + (part.end - part.start);
-                    content.extend_from_slice(&self.stored(object, part).await?);
-                }
-                None => {}
-            }
-            content.resize(end, 0);
-        }
-        Ok(content)
-    }
-
-    async fn stored(&self, object: Position, range: Range<u64>) -> io::Result<Bytes> {
+    async fn read_data(&self, object: Position, range: Range<u64>) -> io::Result<Bytes> {
         let (path, len) = (self.names.data(object), range.end - range.start);
-        match store::read_range(&*self.store, &path, range, self.deadline()).await {
-            Ok(Some(content)) if content.len() as u64 == len => Ok(content),
-            Ok(Some(_)) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{path} is too short"))),
-            Ok(None) => {
-                Err(io::Error::new(io::ErrorKind::StaleNetworkFileHandle, format!("{path} is missing")))
-            }
-            Err(error) => Err(io::Error::other(format!("{path}: {error}"))),
-        }
-    }
-}
-
-/// Runs blocking file I/O without blocking the async tasks.
-pub(super) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    if cfg!(test) {
-        // The simulation has one thread.
-        return work();
-    }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
-}
-
-impl FileState {
-    /// Records that the file has a complete local copy.
-    pub(super) fn now_local(&mut self) {
-        self.is_local = true;
-        self.extents.forget_memory();
+        let (kind, reason) =
+            match store::read_range(&*self.store, &path, range, Instant::now() + store::ATTEMPT).await {
+                Ok(Some(content)) if content.len() as u64 == len => return Ok(content),
+                Ok(Some(_)) => (io::ErrorKind::UnexpectedEof, format!("{path} is too short")),
+                Ok(None) => (io::ErrorKind::StaleNetworkFileHandle, format!("{path} is missing")),
+                Err(error) => (io::ErrorKind::HostUnreachable, describe(&error)),
+            };
+        Err(io::Error::new(kind, reason))
     }
 }

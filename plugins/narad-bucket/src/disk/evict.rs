@@ -1,54 +1,138 @@
-//! Evicts local copies of segments that are stored in the bucket, when they take too much space.
+//! Removes local copies when they take too much space, or when the disk is full.
 
-use std::{io, sync::Arc};
+use std::{cmp::Reverse, io, path::Path, sync::Arc};
+
+use narad_core::disk::{DiskExt, OpenMode};
 
 use super::{
-    extents::Source,
     state::Shared,
-    tree::{FileState, is_segment},
+    tree::{CopyId, FileState, Name},
 };
 
 impl FileState {
-    /// Returns true if the file is completely stored in data objects and is not open.
+    /// Returns true for a segment that is completely stored in data objects and is not open.
     fn is_spare(&self) -> bool {
-        let is_stored = |(_, source)| matches!(source, Some(Source::Stored { .. }));
-        self.is_local
-            && self.open_handles == 0
-            && self.len > 0
-            && is_segment(&self.path)
-            && self.extents.parts(0..self.len).into_iter().all(is_stored)
+        self.open_handles == 0 && self.extents.iter().all(|extent| extent.piece().is_some())
     }
 }
 
+/// A local copy of a segment.
+struct Candidate {
+    file: u64,
+    id: CopyId,
+    len: u64,
+    is_spare: bool,
+}
+
+pub(super) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 impl Shared {
-    /// Removes local copies, least recently opened first, until all files take at most `limit` bytes.
-    pub(super) fn evict(&self, limit: u64) -> io::Result<()> {
-        let (mut bytes, mut spare) = (0, Vec::new());
-        for (number, file) in self.state.lock().tree.files().filter(|(_, file)| file.is_local) {
+    /// Returns the bytes of all local copies, and the copies of segments in the order in which they are removed: the
+    /// spare ones that were opened longest ago, then the largest of the others.
+    fn candidates(&self) -> (u64, Vec<Candidate>) {
+        let (mut bytes, mut found) = (0, Vec::new());
+        for (number, file) in self.state.lock().tree.files().filter(|(_, file)| !file.is_excluded) {
+            let Some(id) = file.copy else { continue };
             bytes += file.len;
-            if file.is_spare() {
-                spare.push((file.last_opened, number));
+            if file.is_segment() && file.len > 0 {
+                let (len, is_spare) = (file.len, file.is_spare());
+                let order = (!is_spare, if is_spare { file.last_opened } else { 0 }, Reverse(len), number);
+                found.push((order, Candidate { file: number, id, len, is_spare }));
             }
         }
-        spare.sort_unstable();
-        for (_, number) in spare {
-            if bytes <= limit {
-                break;
+        found.sort_unstable_by_key(|(order, _)| *order);
+        (bytes, found.into_iter().map(|(_, candidate)| candidate).collect())
+    }
+
+    /// Removes spare copies until all copies take at most `limit` bytes, and at most three quarters of the space that
+    /// they could have.
+    pub(super) fn evict(&self, limit: u64) {
+        let (mut bytes, candidates) = self.candidates();
+        let available = self.local.available_bytes(&self.dir).unwrap_or(u64::MAX);
+        let limit = limit.min(bytes.saturating_add(available) / 4 * 3);
+        for Candidate { file, id, len, .. } in candidates.into_iter().filter(|copy| copy.is_spare) {
+            if bytes > limit && self.drop_copy(file, id) {
+                bytes -= len;
             }
-            let _names = self.names.lock();
-            let path = {
-                let mut state = self.state.lock();
-                let Some(file) = state.tree.file_mut(number).filter(|file| file.is_spare()) else { continue };
-                file.is_local = false;
-                bytes = bytes.saturating_sub(file.len);
-                self.dir.join(&file.path)
-            };
-            self.local.remove_file(&path)?;
+        }
+    }
+
+    /// Removes spare copies until the disk has room for a new one of `len` bytes.
+    pub(super) fn evict_for(&self, len: u64) -> io::Result<()> {
+        while self.local.available_bytes(&self.dir)? < len {
+            let mut spare = self.candidates().1.into_iter().filter(|copy| copy.is_spare);
+            if !spare.any(|copy| self.drop_copy(copy.file, copy.id)) {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
         }
         Ok(())
     }
 
-    /// Marks a file as open, which protects its local copy from eviction.
+    /// Removes one copy because the disk is full, even one that is in use. Returns false if there is none left.
+    pub(super) fn make_room(&self) -> bool {
+        self.candidates().1.into_iter().any(|copy| self.drop_copy(copy.file, copy.id))
+    }
+
+    /// Repeats `work` while the disk is full and local copies can make room. No lock may be held.
+    pub(super) fn with_room<T>(&self, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match work() {
+                Err(error) if is_full(&error) && self.make_room() => {}
+                done => return done,
+            }
+        }
+    }
+
+    /// Repeats `work` if the disk has lost `dir` and the bucket has it, after creating it again.
+    pub(super) fn in_kept_dir<T>(&self, dir: &Path, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let is_kept = || self.name_of(dir).ok().flatten().is_some_and(|name| self.is_kept_dir(&name));
+        match work() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && is_kept() => {
+                self.local.create_dir_all_durable(dir)?;
+                work()
+            }
+            done => done,
+        }
+    }
+
+    /// Returns true for a directory whose content is in the bucket.
+    pub(super) fn is_kept_dir(&self, name: &str) -> bool {
+        let state = self.state.lock();
+        state.tree.get(name) == Some(Name::Dir) && !state.tree.is_excluded(name) && !state.is_joining(name)
+    }
+
+    /// Removes a local copy. Its handles go on with memory and the bucket. Returns false if it is the only place that
+    /// has some of the file's bytes.
+    pub(super) fn drop_copy(&self, file: u64, id: CopyId) -> bool {
+        let _names = self.names.lock();
+        let _changing = self.lock_of(file).write();
+        let (path, is_open) = {
+            let mut state = self.state.lock();
+            if state.tree.file(file).is_none_or(|file| state.is_original(file)) {
+                return false;
+            }
+            let Some(file) = state.tree.file_mut(file).filter(|file| file.copy == Some(id)) else {
+                return true;
+            };
+            file.copy = None;
+            if !file.stays_in_memory() {
+                file.extents.pieces().for_each(|piece| piece.forget());
+            }
+            (self.dir.join(&file.path), file.open_handles > 0)
+        };
+        // The handles would hold on to the space.
+        if is_open && let Ok(copy) = self.local.open(&path, OpenMode::ReadWrite) {
+            _ = copy.set_len(0);
+        }
+        if let Err(error) = self.local.remove_file(&path) {
+            tracing::debug!(path = %path.display(), %error, "a local copy could not be removed");
+        }
+        true
+    }
+
+    /// Marks a file as open, so that its local copy is removed last.
     pub(super) fn mark_open(self: &Arc<Self>, file: u64) -> OpenGuard {
         let mut state = self.state.lock();
         state.open_count += 1;
@@ -73,61 +157,5 @@ impl Drop for OpenGuard {
         if let Some(file) = self.shared.state.lock().tree.file_mut(self.file) {
             file.open_handles -= 1;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{path::Path, time::Duration};
-
-    use narad_core::{
-        disk::{Disk, OpenMode},
-        testkit::SimDisk,
-    };
-
-    use super::*;
-    use crate::{
-        BucketDisk, Local, Options,
-        testkit::{Faults, SimBucket},
-    };
-
-    #[tokio::test(start_paused = true)]
-    async fn sh_07_a_local_copy_goes_when_the_bucket_has_it_and_an_object_when_its_segment_goes() {
-        let (disk, bucket) = (SimDisk::new(7), SimBucket::new(7, Faults::default()));
-        let local = Local { disk: Arc::new(disk.process()), dir: "/data".into() };
-        let (prefix, options) = ("a".into(), Options::default());
-        let shared = Shared::take_over(local, Arc::new(bucket), &prefix, options).await.unwrap();
-        let disk = BucketDisk { shared, tasks: Vec::new() };
-        let (shared, path) = (&disk.shared, Path::new("/data/0.log"));
-        let content = vec![7; 1 << 20];
-        let write = |at: u64| disk.open(path, OpenMode::ReadWrite)?.write_at(&content, at);
-        let is_local = || shared.find("0.log").unwrap().is_local;
-        drop(disk.open(path, OpenMode::CreateNew).unwrap());
-
-        write(0).unwrap();
-        shared.evict(0).unwrap();
-        assert!(is_local(), "only the log has it");
-        shared.checkpoint().await.unwrap();
-        write(1 << 20).unwrap();
-        shared.evict(0).unwrap();
-        assert!(is_local(), "the bucket has only a part of it");
-        shared.checkpoint().await.unwrap();
-        let open = disk.open(path, OpenMode::ReadWrite).unwrap();
-        shared.evict(0).unwrap();
-        assert!(is_local(), "it is open");
-        drop(open);
-        shared.evict(2 << 20).unwrap();
-        assert!(is_local(), "there is enough space");
-        shared.evict(0).unwrap();
-        assert!(!is_local());
-        let file = shared.find("0.log").unwrap().file;
-        assert_eq!(shared.content(file, 0..2 << 20).await.unwrap(), [&content[..], &content].concat());
-
-        let bytes = || shared.objects();
-        assert_eq!(bytes().await.unwrap().values().sum::<u64>(), 2 << 20);
-        disk.remove_file(path).unwrap();
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        shared.checkpoint().await.unwrap();
-        assert_eq!(bytes().await.unwrap().len(), 0);
     }
 }

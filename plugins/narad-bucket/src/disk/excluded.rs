@@ -10,9 +10,9 @@ use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, Metadata, OpenMode};
 use tokio::time::sleep;
 
 use super::{
+    blocking::run_blocking,
     change::{Exclude, Kind},
-    content::run_blocking,
-    state::{Found, Shared, replaced},
+    state::{Shared, State, replaced},
     tree::Name,
 };
 use crate::Error;
@@ -22,7 +22,7 @@ pub(super) const MARKER: &str = "NOT-IN-BUCKET";
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns `None` if there is no such file.
-fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -37,7 +37,7 @@ pub(super) fn id_of(disk: &dyn Disk, dir: &Path) -> io::Result<Option<u64>> {
 }
 
 /// Marks the content of a local directory as the original, and returns its id.
-pub(super) fn mark(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
+fn mark(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
     if let Some(id) = id_of(disk, dir)?.filter(|&id| id != 0) {
         return Ok(id);
     }
@@ -82,8 +82,26 @@ pub(super) fn walk(disk: &dyn Disk, root: &Path, path: &str) -> io::Result<Vec<(
 }
 
 impl Shared {
+    /// Marks the content of a local directory as the original, makes its name durable, and returns its id.
+    pub(super) fn mark(&self, dir: &Path) -> io::Result<u64> {
+        let id = mark(&*self.local, dir)?;
+        // These were not synced while they had only copies.
+        let mut above = dir.ancestors().skip(1).take_while(|above| above.starts_with(&self.dir));
+        above.try_for_each(|above| self.local.sync_dir(above))?;
+        Ok(id)
+    }
+
+    /// Returns true if the bucket keeps everything in a directory, so that its local names need not be durable.
+    pub(super) fn has_only_copies(&self, dir: &str) -> bool {
+        let holds_originals = |state: &State| {
+            state.tree.holds_excluded(dir)
+                || state.joining.keys().any(|path| Path::new(path).starts_with(dir))
+        };
+        !dir.is_empty() && self.is_kept_dir(dir) && !holds_originals(&self.state.lock())
+    }
+
     /// Looks up a file by name. In an excluded directory, this also finds files that another program has added.
-    pub(super) fn find_or_add(&self, name: &str, path: &Path) -> io::Result<Option<Found>> {
+    pub(super) fn find_or_add(&self, name: &str, path: &Path) -> io::Result<Option<u64>> {
         if let Some(found) = self.find(name) {
             return Ok(Some(found));
         }
@@ -115,7 +133,7 @@ impl Shared {
         if if_there(self.local.metadata(&dir))?.is_none() {
             return self.record(Kind::Exclude(Exclude { path, id: 0 }));
         }
-        let id = mark(&*self.local, &dir)?;
+        let id = self.mark(&dir)?;
         self.record(Kind::Exclude(Exclude { path, id }))?;
         let found = walk(&*self.local, &self.dir, name)?;
         self.state.lock().tree.add(found);
@@ -126,13 +144,17 @@ impl Shared {
     pub(super) async fn include(self: &Arc<Self>, name: String) -> io::Result<()> {
         let (shared, dir) = (Arc::clone(self), name.clone());
         let Some(id) = run_blocking(move || shared.begin_to_include(&dir)).await? else { return Ok(()) };
-        // The next checkpoint has the directory as it is now. The log has all changes after that.
-        while let Err(error) = self.checkpoint().await {
-            if matches!(error, Error::Replaced) {
-                return Err(replaced());
+        // Each checkpoint stores a part of the directory. The first one that has all of it names it.
+        loop {
+            match self.checkpoint().await {
+                Ok(lacking) if !lacking.contains(&name) => break,
+                Ok(_) => {}
+                Err(Error::Replaced) => return Err(replaced()),
+                Err(error) => {
+                    tracing::warn!(%error, dir = name, "a directory could not be copied to the bucket; trying again");
+                    sleep(PAUSE).await;
+                }
             }
-            tracing::warn!(%error, dir = name, "a directory could not be copied to the bucket; trying again");
-            sleep(PAUSE).await;
         }
         let shared = Arc::clone(self);
         run_blocking(move || shared.end_to_include(&name, id)).await
@@ -158,7 +180,7 @@ impl Shared {
             return Ok(None);
         }
         // If this process dies before it finishes, the next one must not mistake the directory for a copy.
-        let id = mark(&*self.local, &dir)?;
+        let id = self.mark(&dir)?;
         let found = walk(&*self.local, &self.dir, name)?;
         let mut state = self.state.lock();
         state.tree.remove(name);
@@ -196,6 +218,7 @@ mod tests {
     use super::*;
     use crate::{
         BucketDisk, Local, Options,
+        disk::tests::content_of,
         testkit::{Faults, SimBucket},
     };
 
@@ -272,11 +295,10 @@ mod tests {
         let mut files = Vec::new();
         for (path, synced) in FILES.iter().zip(synced) {
             let name = shared.name_of(Path::new(path)).unwrap().unwrap();
-            let found = shared.find(&name).map(|found| found.file);
+            let found = shared.find(&name);
             let content = match found {
                 Some(file) => {
-                    let len = owned.metadata(Path::new(path)).unwrap().len;
-                    let Ok(content) = shared.content(file, 0..len).await else { return };
+                    let Ok(content) = content_of(shared, file).await else { return };
                     let Ok(()) = shared.fetch(file).await else { return };
                     content
                 }
@@ -304,6 +326,7 @@ mod tests {
             loop {
                 sleep(Duration::from_millis(other_rng.random_range(1..400))).await;
                 _ = shared.checkpoint().await;
+                _ = shared.clean_up().await;
             }
         };
         let begin = Duration::from_millis(rng.random_range(0..6000));

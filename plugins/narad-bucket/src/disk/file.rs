@@ -1,60 +1,272 @@
-//! File handles of a `BucketDisk`, for files with and without a local copy.
+//! An open file of a `BucketDisk`. It returns no local byte that it has not checked, and works without a local copy.
+//!
+//! The bucket does not keep files in excluded directories, nor files that were removed. Their calls go straight to the
+//! local file.
 
 use std::{
     io,
     ops::Range,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
-use narad_core::disk::{Access, File, FileId, OpenMode};
+use bytes::Bytes;
+use narad_core::disk::{Access, File, FileExt, FileId, OpenMode};
 use parking_lot::Mutex;
 
-use super::{evict::OpenGuard, id_of, state::Shared};
+use super::{
+    blocking::block_on,
+    change::{Kind, SetLen, Write},
+    content::{assemble, following_moves},
+    copy::{LocalCopy, read_span},
+    evict::{OpenGuard, is_full},
+    extents::Extent,
+    id_of,
+    piece::Span,
+    state::Shared,
+    tree::FileState,
+    window::{Window, fill, wanted},
+};
 
-/// A file with a local copy.
 #[derive(Debug)]
 pub(super) struct OpenFile {
     opened: OpenGuard,
-    local: Box<dyn File>,
+    mode: OpenMode,
+    /// The local copy as it was last opened. It may have been dropped since.
+    copy: Mutex<Option<Arc<LocalCopy>>>,
+    /// True if the next call first makes a local copy.
+    wants_copy: AtomicBool,
+    /// The length of the file when this handle last saw it in the tree.
+    known_len: AtomicU64,
+    /// With the file's [`rewrites`](FileState::rewrites) when it was fetched.
+    window: Mutex<(Window, u64)>,
+    /// Holds the lock of [`Disk::lock`](narad_core::disk::Disk::lock).
+    pub(super) lock: Option<Box<dyn File>>,
 }
 
 impl OpenFile {
-    pub(super) fn new(opened: OpenGuard, local: Box<dyn File>) -> Self {
-        Self { opened, local }
+    /// Opens a file of the tree. An old segment is read in parts. Other files are fetched when they are first used.
+    pub(super) fn open(shared: &Arc<Shared>, file: u64, mode: OpenMode) -> io::Result<Self> {
+        let opened = shared.mark_open(file);
+        let copy = shared.open_copy(file, mode)?;
+        Ok(Self::new(opened, mode, copy))
+    }
+
+    pub(super) fn new(opened: OpenGuard, mode: OpenMode, copy: Option<LocalCopy>) -> Self {
+        let facts = |file: &FileState| (file.is_large(), if file.is_excluded { 0 } else { file.len });
+        let (is_large, len) = opened.shared.with_file(opened.file, facts).unwrap_or_default();
+        Self {
+            opened,
+            mode,
+            wants_copy: AtomicBool::new(copy.is_none() && !(is_large && mode == OpenMode::Read)),
+            copy: Mutex::new(copy.map(Arc::new)),
+            known_len: AtomicU64::new(len),
+            window: Mutex::default(),
+            lock: None,
+        }
+    }
+
+    /// Looks at the file. Returns `None` if the bucket does not keep it.
+    fn kept<T>(&self, look: impl FnOnce(&FileState) -> T) -> Option<T> {
+        let OpenGuard { shared, file } = &self.opened;
+        shared.with_file(*file, |file| (!file.is_excluded).then(|| look(file))).flatten()
+    }
+
+    /// Returns the local file of a file that the bucket does not keep.
+    fn local(&self) -> io::Result<Arc<LocalCopy>> {
+        self.copy.lock().clone().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    /// Returns the file's present local copy, if it has one that can be opened.
+    fn current_copy(&self) -> Option<Arc<LocalCopy>> {
+        let OpenGuard { shared, file } = &self.opened;
+        let mut copy = self.copy.lock();
+        if self.kept(|file| file.copy).is_some_and(|id| id != copy.as_ref().map(|copy| copy.id)) {
+            *copy = shared.open_copy(*file, self.mode).ok().flatten().map(Arc::new);
+        }
+        copy.clone()
+    }
+
+    /// Fetches the file if this handle has not tried that yet.
+    pub(super) async fn fetch_once(&self) -> io::Result<()> {
+        if self.wants_copy.load(Ordering::Relaxed) {
+            self.opened.shared.fetch(self.opened.file).await?;
+            self.wants_copy.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn read(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.fetch_once().await?;
+        let Some(len) = self.kept(FileState::visible_len) else {
+            return match self.local()?.file.read_at(buf, offset)? {
+                // The copy was dropped before the file was removed.
+                0 if offset < self.known_len.load(Ordering::Relaxed) => Err(io::ErrorKind::NotFound.into()),
+                read => Ok(read),
+            };
+        };
+        self.known_len.store(len, Ordering::Relaxed);
+        let range = wanted(buf, offset, len);
+        if range.is_empty() {
+            return Ok(0);
+        }
+        let read = || async {
+            match self.read_copy(&range).await {
+                // The engine's own checksums find the damage, and keep the frames around it.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
+                Ok(None) => {}
+                Ok(Some(bytes)) => return Ok(bytes),
+                Err(error) => return Err(error),
+            }
+            self.read_bucket(&range, len).await
+        };
+        fill(buf, &following_moves(read).await?)
+    }
+
+    /// Reads the local copy, and repairs what fails its check. Returns `None` if there is no copy.
+    async fn read_copy(&self, range: &Range<u64>) -> io::Result<Option<Bytes>> {
+        let OpenGuard { shared, file } = &self.opened;
+        let Some(copy) = self.current_copy() else { return Ok(None) };
+        let (extents, found) = {
+            let _unchanging = shared.lock_of(*file).read();
+            let Some(extents) = self.kept(|file| file.extents.within(range)) else {
+                return read_span(&*copy.file, range).map(|found| Some(found.bytes));
+            };
+            let covers = extents.iter().map(Extent::cover);
+            let cover = covers.fold(range.clone(), |all, one| all.start.min(one.start)..all.end.max(one.end));
+            let found = match read_span(&*copy.file, &cover) {
+                Err(error) if extents.iter().any(Extent::is_original) => return Err(error),
+                found => found.unwrap_or_default(),
+            };
+            (extents, found)
+        };
+        let mut spans = Vec::with_capacity(extents.len());
+        let mut is_repaired = false;
+        for extent in &extents {
+            if extent.confirms(&found) {
+                spans.push(extent.cut_from(&found));
+                continue;
+            }
+            let source = shared.source_of(extent).await?;
+            // One repair covers all that is in memory.
+            if !std::mem::replace(&mut is_repaired, true) || extent.in_memory().is_none() {
+                shared.repair(*file, copy.id, extent, &source);
+            }
+            spans.push(extent.cut_from(&source));
+        }
+        Ok(Some(assemble(range, spans).bytes))
+    }
+
+    /// Returns the first bytes of `range` from memory and the bucket. The file has `len` bytes.
+    async fn read_bucket(&self, range: &Range<u64>, len: u64) -> io::Result<Bytes> {
+        let plan = |file: &FileState| {
+            let mut window = self.window.lock();
+            if window.1 != file.rewrites {
+                *window = (Window::default(), file.rewrites);
+            }
+            // Preallocated zeros stay out of the window, because an append replaces them.
+            let next = window.0.next(range, if range.start < file.len { file.len } else { len });
+            window
+                .0
+                .get(range)
+                .ok_or_else(|| (file.extents.within(&next), next.end <= file.len, next, file.rewrites))
+        };
+        let (extents, is_lasting, next, rewrites) = match self.kept(plan).ok_or(io::ErrorKind::NotFound)? {
+            Ok(bytes) => return Ok(bytes),
+            Err(missing) => missing,
+        };
+        let (shared, log) = (&self.opened.shared, Arc::clone(&self.opened.shared.log));
+        let fetched: Span = shared.on_runtime(async move { log.read_extents(next, extents).await }).await?;
+        let bytes = fetched.bytes.clone();
+        if is_lasting {
+            *self.window.lock() = (Window(fetched), rewrites);
+        }
+        Ok(bytes)
+    }
+
+    /// Applies a change to the local file with `apply`, and records the change that `describe` returns. If that is
+    /// `None`, only preallocated zeros change. A copy that refuses the change is dropped.
+    fn change(
+        &self,
+        apply: impl Fn(&dyn File) -> io::Result<()>,
+        describe: impl Fn(&mut FileState) -> Option<Kind>,
+    ) -> io::Result<()> {
+        let OpenGuard { shared, file } = &self.opened;
+        if self.mode == OpenMode::Read {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        // The change works without a copy too.
+        if block_on(self.fetch_once()).is_err() {
+            self.wants_copy.store(false, Ordering::Relaxed);
+        }
+        loop {
+            let copy = self.current_copy();
+            let writing = (shared.writes.read(), shared.lock_of(*file).write());
+            let kept = shared.describe(*file, &describe)?;
+            let applied = match (&kept, &copy) {
+                (Some((_, None) | (None, _)), _) | (None, None) => Ok(()),
+                (None, Some(copy)) => apply(&*copy.file),
+                (Some((id, _)), Some(copy)) if *id == Some(copy.id) => apply(&*copy.file),
+                (Some(_), _) => Err(io::Error::other("it cannot be opened")),
+            };
+            let (id, change) = kept.unwrap_or_default();
+            let Err(error) = applied else { return change.map_or(Ok(()), |change| shared.record(change)) };
+            drop(writing);
+            if is_full(&error) && shared.make_room() {
+                continue;
+            }
+            if !id.is_some_and(|id| shared.drop_copy(*file, id)) {
+                return Err(error);
+            }
+            let path = self.kept(|file| file.path.clone());
+            tracing::warn!(path, %error, "the disk refuses a local copy; the file is read from the bucket now");
+        }
     }
 }
 
 impl File for OpenFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.local.read_at(buf, offset)
+        block_on(self.read(buf, offset))
     }
 
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
+    fn write_at(&self, buf: &[u8], at: u64) -> io::Result<usize> {
         let OpenGuard { shared, file } = &self.opened;
         shared.wait_before_write(*file)?;
-        let _writing = shared.writes.read();
-        let written = self.local.write_at(buf, offset)?;
-        shared.record_write(*file, offset, buf.get(..written).unwrap_or(buf))?;
-        Ok(written)
+        let describe = |known: &mut FileState| {
+            if known.is_segment() && at >= known.len && buf.iter().all(|&byte| byte == 0) {
+                known.padded_len = known.padded_len.max(at + buf.len() as u64);
+                return None;
+            }
+            Some(Kind::Write(Write { file: *file, at, content: Bytes::copy_from_slice(buf) }))
+        };
+        self.change(|local| local.write_all_at(buf, at).map_err(|(_, error)| error), describe)?;
+        Ok(buf.len())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if self.opened.shared.wait_for_file(self.opened.file)? { Ok(()) } else { self.local.sync_data() }
+        if self.opened.shared.wait_for_file(self.opened.file)? {
+            return Ok(());
+        }
+        self.local().map_or(Ok(()), |local| local.file.sync_data())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let OpenGuard { shared, file } = &self.opened;
-        let _writing = shared.writes.read();
-        self.local.set_len(len)?;
-        shared.record_len(*file, len)
+        let describe = |known: &mut FileState| {
+            known.padded_len = len;
+            let changes = if known.is_segment() { len < known.len } else { len != known.len };
+            changes.then_some(Kind::SetLen(SetLen { file: self.opened.file, len }))
+        };
+        self.change(|local| local.set_len(len), describe)
     }
 
     fn advise(&self, access: Access) {
-        self.local.advise(access);
+        _ = self.local().map(|local| local.file.advise(access));
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.local.len()
+        self.kept(FileState::visible_len).map_or_else(|| self.local()?.file.len(), Ok)
     }
 
     fn id(&self) -> io::Result<Option<FileId>> {
@@ -62,112 +274,9 @@ impl File for OpenFile {
     }
 
     fn is_unlinked(&self) -> io::Result<bool> {
-        self.local.is_unlinked()
-    }
-}
-
-/// The minimum and maximum size of a fetch.
-const MIN_FETCH: u64 = 64 << 10;
-const MAX_FETCH: u64 = 4 << 20;
-
-/// A segment without a local copy, open for reading.
-#[derive(Debug)]
-pub(super) struct RemoteFile {
-    shared: Arc<Shared>,
-    file: u64,
-    window: Mutex<Window>,
-    /// The local copy, once there is one.
-    local: OnceLock<Box<dyn File>>,
-}
-
-/// The last part of a file that was fetched.
-#[derive(Debug, Default)]
-pub(super) struct Window {
-    at: u64,
-    content: Vec<u8>,
-}
-
-impl Window {
-    /// Reads at `offset` of a file with `len` bytes. Fetches what is missing, and more than that for a sequential
-    /// reader.
-    pub(super) fn read(
-        &mut self,
-        buf: &mut [u8],
-        offset: u64,
-        len: u64,
-        fetch: impl FnOnce(Range<u64>) -> io::Result<Vec<u8>>,
-    ) -> io::Result<usize> {
-        let left = len.saturating_sub(offset);
-        let wanted = left.min(buf.len() as u64);
-        if wanted == 0 {
-            return Ok(0);
+        if self.kept(|_| ()).is_some() {
+            return Ok(false);
         }
-        let end = self.at + self.content.len() as u64;
-        if !(self.at..end).contains(&offset) {
-            // A sequential reader gets four times as much each time.
-            let next = if offset == end { self.content.len() as u64 * 4 } else { 0 };
-            let range = offset..offset + left.min(wanted.max(next).clamp(MIN_FETCH, MAX_FETCH));
-            *self = Self { at: offset, content: fetch(range)? };
-        }
-        let from = usize::try_from(offset - self.at).unwrap_or(usize::MAX);
-        let mut rest = self.content.get(from..).unwrap_or_default();
-        io::Read::read(&mut rest, buf)
-    }
-}
-
-impl RemoteFile {
-    pub(super) fn new(shared: Arc<Shared>, file: u64) -> Self {
-        Self { shared, file, window: Mutex::default(), local: OnceLock::new() }
-    }
-
-    /// Returns the local copy, if there is one by now.
-    fn local(&self) -> io::Result<Option<&dyn File>> {
-        if self.local.get().is_none()
-            && let Some(path) = self.shared.local_path(self.file)
-        {
-            return match self.shared.local.open(&path, OpenMode::Read) {
-                Ok(opened) => Ok(Some(&**self.local.get_or_init(|| opened))),
-                // It was removed just now, because the bucket has it.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-                Err(error) => Err(error),
-            };
-        }
-        Ok(self.local.get().map(|file| &**file))
-    }
-}
-
-impl File for RemoteFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        if let Some(local) = self.local()? {
-            return local.read_at(buf, offset);
-        }
-        let len = self.len()?;
-        self.window.lock().read(buf, offset, len, |range| {
-            let (shared, file) = (Arc::clone(&self.shared), self.file);
-            self.shared.wait_for_task(async move { shared.content(file, range).await })
-        })
-    }
-
-    fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
-        Err(io::ErrorKind::PermissionDenied.into())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.shared.wait_for_file(self.file).map(drop)
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::PermissionDenied.into())
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        if let Some(local) = self.local()? {
-            return local.len();
-        }
-        self.shared.len_of(self.file).ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-
-    fn id(&self) -> io::Result<Option<FileId>> {
-        Ok(Some(id_of(self.file)))
+        self.local().map_or(Ok(false), |local| local.file.is_unlinked())
     }
 }

@@ -1,6 +1,7 @@
 //! `BucketDisk`: opens the directory, and implements `Disk` and `Replica` for it.
 
 use std::{
+    collections::BTreeMap,
     fmt, io,
     path::{Path, PathBuf},
     pin::Pin,
@@ -14,12 +15,15 @@ use tokio::task::JoinHandle;
 
 use super::{
     Figures,
+    blocking::block_on,
     change::{Exclude, Kind, Rename},
-    excluded,
-    file::{OpenFile, RemoteFile},
+    copy::LocalCopy,
+    excluded::if_there,
+    file::OpenFile,
+    local_file::LocalFile,
     restore,
-    state::{Found, Shared},
-    tree::Name,
+    state::{Shared, replaced},
+    tree::{FileState, below},
 };
 use crate::{Error, Options, SharedLog};
 
@@ -100,7 +104,8 @@ impl BucketDisk {
     /// them in async code.
     ///
     /// # Errors
-    /// The errors of [`SharedLog::take_over`], and `Directory` if the local directory cannot be used.
+    /// The errors of [`SharedLog::take_over`], and `Directory` if the local directory cannot be used. Once this call has
+    /// stopped the old owner, it waits for a store that does not answer, so that no retry stops an owner again.
     pub async fn open(
         local: Local,
         store: Arc<dyn ObjectStore>,
@@ -110,7 +115,7 @@ impl BucketDisk {
         let shared = Shared::take_over(local, store, prefix, options).await?;
         let tasks = vec![
             tokio::spawn(Arc::clone(&shared).keep_sending()),
-            tokio::spawn(Arc::clone(&shared).keep_checkpoints()),
+            tokio::spawn(Arc::clone(&shared).keep_up()),
         ];
         Ok(Self { shared, tasks })
     }
@@ -132,7 +137,17 @@ impl BucketDisk {
     /// `Replaced`, and `Unavailable` if the bucket did not answer. The next start then takes longer.
     pub async fn close(&self) -> Result<(), Error> {
         self.shared.checkpoint().await?;
-        self.shared.log.end().await
+        let cleaned = self.shared.clean_up().await;
+        self.shared.log.end().await.and(cleaned)
+    }
+
+    /// Like [`close`](Self::close), but takes at most `time`. It gives the directory up first and deletes old objects
+    /// last. If the time is short, it leaves the checkpoint to the next owner.
+    ///
+    /// # Errors
+    /// `Replaced`, and `Unavailable` if the bucket lacks the last changes or the next owner has to wait for its turn.
+    pub async fn close_within(&self, time: Duration) -> Result<(), Error> {
+        self.shared.close_within(time).await
     }
 }
 
@@ -148,54 +163,65 @@ fn taken(path: &Path) -> io::Error {
 impl Disk for BucketDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let shared = &self.shared;
-        let Some(name) = shared.name_of(path)? else { return shared.local.open(path, mode) };
+        let Some(name) = shared.name_of(path)? else { return self.open_local(path, mode) };
         if mode == OpenMode::CreateNew {
-            return self.create(path, name);
+            return shared.with_room(|| self.create(path, &name));
         }
-        let Some(Found { file, is_local, is_large }) = shared.find_or_add(&name, path)? else {
-            return shared.local.open(path, mode);
-        };
-        if !is_local && is_large && mode == OpenMode::Read {
-            return Ok(Box::new(RemoteFile::new(Arc::clone(shared), file)));
+        match shared.find_or_add(&name, path)? {
+            Some(file) => Ok(Box::new(OpenFile::open(shared, file, mode)?)),
+            None => shared.local.open(path, mode),
         }
-        // From here on, the local copy stays. It may have been removed just before.
-        let opened = shared.mark_open(file);
-        if shared.find(&name).is_some_and(|found| !found.is_local) {
-            self.fetch(file)?;
-        }
-        Ok(Box::new(OpenFile::new(opened, shared.local.open(path, mode)?)))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let shared = &self.shared;
-        let Some(name) = shared.name_of(path)? else { return shared.local.create_dir(path) };
-        let _names = shared.names.lock();
-        shared.local.create_dir(path)?;
-        if shared.state.lock().tree.excluded_id(&name).is_some() {
-            let id = excluded::mark(&*shared.local, path)?;
-            shared.record(Kind::Exclude(Exclude { path: name.clone(), id }))?;
-        }
-        shared.record(Kind::CreateDir(name))
+        let Some(name) = shared.name_of(path)? else {
+            return shared.with_room(|| shared.local.create_dir(path));
+        };
+        shared.with_room(|| {
+            let _names = shared.names.lock();
+            if shared.is_kept_dir(&name) {
+                return Err(taken(path));
+            }
+            shared.in_kept_dir(parent_of(path), || shared.local.create_dir(path))?;
+            if shared.state.lock().tree.excluded_id(&name).is_some() {
+                let id = shared.mark(path)?;
+                shared.record(Kind::Exclude(Exclude { path: name.clone(), id }))?;
+            }
+            shared.record(Kind::CreateDir(name.clone()))
+        })
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let mut entries = self.shared.local.list(path)?;
-        if let Some(name) = self.shared.name_of(path)? {
-            let missing = self.shared.files_only_in_bucket(&name);
-            entries
-                .extend(missing.into_iter().map(|name| DirEntry { name: name.into(), kind: FileKind::File }));
-        }
-        Ok(entries)
+        let shared = &self.shared;
+        let Some(name) = shared.name_of(path)?.filter(|name| shared.is_kept_dir(name)) else {
+            return shared.local.list(path);
+        };
+        // The disk can have more: what stays on this machine, and what a user has added.
+        let local = if_there(shared.local.list(path))?.unwrap_or_default();
+        let mut entries: BTreeMap<_, _> = local.into_iter().map(|entry| (entry.name, entry.kind)).collect();
+        let state = shared.state.lock();
+        let kept =
+            state.tree.children(&name).filter(|(child, _)| !state.tree.is_excluded(&below(&name, child)));
+        entries.extend(kept.map(|(child, name)| (child.into(), name.kind())));
+        Ok(entries.into_iter().map(|(name, kind)| DirEntry { name, kind }).collect())
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        let name = self.shared.name_of(path)?;
-        if let Some(remote) = name.as_ref().and_then(|name| self.shared.remote_metadata(name)) {
-            return Ok(remote);
+        let shared = &self.shared;
+        let Some(name) = shared.name_of(path)? else { return shared.local.metadata(path) };
+        let Some(number) = shared.find(&name) else {
+            return shared.in_kept_dir(path, || shared.local.metadata(path));
+        };
+        let id = Some(id_of(number));
+        let kept = |file: &FileState| {
+            let (kind, len, modified_ms) = (FileKind::File, file.visible_len(), file.modified_ms);
+            (!file.is_excluded).then_some(Metadata { kind, len, modified_ms, id })
+        };
+        match shared.with_file(number, kept).flatten() {
+            Some(metadata) => Ok(metadata),
+            None => Ok(Metadata { id, ..shared.local.metadata(path)? }),
         }
-        let metadata = self.shared.local.metadata(path)?;
-        let known = name.and_then(|name| self.shared.find(&name));
-        Ok(Metadata { id: known.map(|found| id_of(found.file)).or(metadata.id), ..metadata })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -207,63 +233,59 @@ impl Disk for BucketDisk {
             let reason = format!("the bucket keeps only one of {} and {}", from.display(), to.display());
             return Err(io::Error::new(io::ErrorKind::CrossesDevices, reason));
         }
-        let moves_segments = shared.holds_segments(&from_name);
-        let _names = shared.lock_names(moves_segments || shared.holds_segments(&to_name))?;
-        if shared.find(&from_name).is_none_or(|found| found.is_local) {
-            shared.local.rename(from, to)?;
-        } else if shared.find(&to_name).is_some_and(|found| found.is_local) {
-            shared.local.remove_file(to)?;
+        let _names = shared.names.lock();
+        if shared.is_kept_dir(&to_name) && shared.state.lock().tree.children(&to_name).next().is_some() {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
-        // Segments can be put into a directory later.
-        if moves_segments || shared.get(&from_name) == Some(Name::Dir) {
-            self.forget_durably(from)?;
+        let moved = shared.in_kept_dir(parent_of(to), || shared.local.rename(from, to));
+        if self.unless_copy_is_missing(&from_name, moved)?.is_none() && shared.find(&to_name).is_some() {
+            if_there(shared.local.remove_file(to))?;
         }
-        shared.record_removal(Kind::Rename(Rename { from: from_name, to: to_name }), moves_segments)
+        shared.record(Kind::Rename(Rename { from: from_name, to: to_name }))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let shared = &self.shared;
         let Some(name) = shared.name_of(path)? else { return shared.local.remove_file(path) };
         let _names = shared.names.lock();
-        if shared.find(&name).is_none_or(|found| found.is_local) {
-            shared.local.remove_file(path)?;
-        }
-        let is_segment = shared.holds_segments(&name);
-        if is_segment {
-            self.forget_durably(path)?;
-        }
-        shared.record_removal(Kind::Remove(name), is_segment)
+        self.unless_copy_is_missing(&name, shared.local.remove_file(path))?;
+        shared.record(Kind::Remove(name))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         let shared = &self.shared;
         let Some(name) = shared.name_of(path)? else { return shared.local.remove_dir(path) };
         let _names = shared.names.lock();
-        if !shared.files_only_in_bucket(&name).is_empty() {
+        if shared.is_kept_dir(&name) && shared.state.lock().tree.children(&name).next().is_some() {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
-        shared.local.remove_dir(path)?;
+        self.unless_copy_is_missing(&name, shared.local.remove_dir(path))?;
         shared.record(Kind::Remove(name))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         // No need to wait for the bucket: it receives name changes before any later change.
-        self.shared.local.sync_dir(path)
+        match self.shared.name_of(path)? {
+            Some(name) if self.shared.has_only_copies(&name) => Ok(()),
+            _ => self.shared.local.sync_dir(path),
+        }
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let shared = &self.shared;
         let Some(name) = shared.name_of(path)? else { return shared.local.lock(path) };
-        if let Some(Found { file, is_local: false, .. }) = shared.find(&name) {
-            self.fetch(file)?;
+        if let Some(file) = shared.find(&name) {
+            // A later fetch would replace the file that is locked.
+            block_on(OpenFile::open(shared, file, OpenMode::ReadWrite)?.fetch_once())?;
         }
-        let _names = shared.names.lock();
-        let local = shared.local.lock(path)?;
-        let file = match shared.find(&name) {
-            Some(found) => found.file,
-            None => shared.record_file(name)?,
+        let (file, lock) = {
+            let _names = shared.names.lock();
+            let lock = shared.in_kept_dir(parent_of(path), || shared.local.lock(path))?;
+            (shared.find(&name).map_or_else(|| shared.record_file(name).map(|(file, _)| file), Ok)?, lock)
         };
-        Ok(Box::new(OpenFile::new(shared.mark_open(file), local)))
+        let mut locked = OpenFile::open(shared, file, OpenMode::ReadWrite)?;
+        locked.lock = Some(lock);
+        Ok(Box::new(locked))
     }
 
     fn available_bytes(&self, path: &Path) -> io::Result<u64> {
@@ -281,7 +303,15 @@ impl Replica for BucketDisk {
     }
 
     fn away_for(&self) -> Duration {
-        self.shared.state.lock().away_for()
+        self.shared.away_for()
+    }
+
+    fn troubles(&self) -> Vec<String> {
+        self.shared.troubles()
+    }
+
+    fn prove_ownership(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
+        Box::pin(async { self.shared.prove_ownership().await.map_err(|_| replaced()) })
     }
 
     fn exclude(&self, dir: &Path) -> io::Result<()> {
@@ -294,26 +324,38 @@ impl Replica for BucketDisk {
 }
 
 impl BucketDisk {
-    /// Makes the removal of a segment's name durable. If the name came back after a power loss, the next start could
-    /// mistake the old segment for a later one with the same name.
-    fn forget_durably(&self, path: &Path) -> io::Result<()> {
-        self.shared.local.sync_dir(parent_of(path))
-    }
-
-    /// Makes a local copy of a file.
-    pub(super) fn fetch(&self, file: u64) -> io::Result<()> {
-        let shared = Arc::clone(&self.shared);
-        self.shared.wait_for_task(async move { shared.fetch(file).await })
-    }
-
-    pub(super) fn create(&self, path: &Path, name: String) -> io::Result<Box<dyn File>> {
+    /// Opens a file that the bucket does not keep. In the directory, local copies make room for it.
+    fn open_local(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let shared = &self.shared;
-        let _names = shared.lock_names(shared.holds_segments(&name))?;
-        if shared.get(&name).is_some() {
+        if mode == OpenMode::Read || !path.starts_with(&shared.dir) {
+            return shared.local.open(path, mode);
+        }
+        let file = shared.with_room(|| shared.local.open(path, mode))?;
+        Ok(Box::new(LocalFile { shared: Arc::clone(shared), file }))
+    }
+
+    /// Returns `None` if a local call has failed only because the copy of `name` is missing.
+    fn unless_copy_is_missing(&self, name: &str, result: io::Result<()>) -> io::Result<Option<()>> {
+        let shared = &self.shared;
+        let is_kept_file = |file| shared.with_file(file, |file| !file.is_excluded) == Some(true);
+        if shared.is_kept_dir(name) || shared.find(name).is_some_and(is_kept_file) {
+            return if_there(result);
+        }
+        result.map(Some)
+    }
+
+    fn create(&self, path: &Path, name: &str) -> io::Result<Box<dyn File>> {
+        let shared = &self.shared;
+        let _names = shared.names.lock();
+        if shared.get(name).is_some() {
             return Err(taken(path));
         }
-        let local = shared.local.open(path, OpenMode::CreateNew)?;
-        let file = shared.record_file(name)?;
-        Ok(Box::new(OpenFile::new(shared.mark_open(file), local)))
+        let local = shared.in_kept_dir(parent_of(path), || shared.local.open(path, OpenMode::CreateNew))?;
+        let (file, id) = shared.record_file(name.to_owned())?;
+        Ok(Box::new(OpenFile::new(
+            shared.mark_open(file),
+            OpenMode::ReadWrite,
+            Some(LocalCopy { id, file: local }),
+        )))
     }
 }

@@ -1,14 +1,24 @@
 //! Encodes and decodes checkpoints.
+//!
+//! A checkpoint names either all files, or only those that differ from such a checkpoint, its base. So the size of
+//! most checkpoints follows the changes and not the directory.
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::{
     change::Exclude,
-    extents::{Extent, Extents, Source},
+    extents::{Extent, Extents},
+    piece::Piece,
     tree::{FileState, Name, Tree},
 };
-use crate::{Error, Position, entry};
+use crate::{Error, Position, SharedLog, entry};
+
+/// The first byte of a checkpoint that has a base. No message begins with it, so a program that knows no bases refuses
+/// the checkpoint and does not take it for the whole directory.
+const HAS_BASE: u8 = 0;
 
 #[derive(Clone, PartialEq, Message)]
 struct Manifest {
@@ -22,6 +32,12 @@ struct Manifest {
     /// The directories that are excluded from the bucket.
     #[prost(message, repeated, tag = "4")]
     excluded: Vec<Exclude>,
+    /// The number of its base, in the same session.
+    #[prost(uint64, optional, tag = "5")]
+    base: Option<u64>,
+    /// The names of the base that are gone.
+    #[prost(string, repeated, tag = "6")]
+    removed: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -59,44 +75,92 @@ struct StoredExtent {
     /// The first byte in the object.
     #[prost(uint64, tag = "5")]
     from: u64,
+    /// See [`Piece::sum`].
+    #[prost(fixed64, optional, tag = "6")]
+    sum: Option<u64>,
 }
 
-/// Returns the object for a checkpoint that has all changes before `next_change`.
-pub(super) fn encode(tree: &Tree, next_change: u64) -> Bytes {
-    let file = |number| tree.file(number).map(|file| stored_file(number, file));
-    let name = |(path, name): (&str, Name)| StoredName {
+/// A checkpoint that names all files.
+#[derive(Debug, Clone)]
+pub(super) struct Base {
+    pub(super) at: Position,
+    tree: Arc<Tree>,
+    /// Its size, less the sizes of the checkpoints that build on it. When that is used up, a new base is cheaper.
+    credit: usize,
+}
+
+/// Returns the object for the checkpoint at `at`, which has all changes before `next_change`. Also returns the base for
+/// the next checkpoint.
+pub(super) fn encode(tree: Tree, next_change: u64, at: Position, base: Option<Base>) -> (Bytes, Base) {
+    let manifest = |base: Option<&Base>| {
+        let differs =
+            |(path, name): &(&str, Name)| base.is_none_or(|base| !is_same(path, *name, &tree, &base.tree));
+        let is_gone = |path: &&str| tree.get(path).is_none();
+        let old_paths = base.iter().flat_map(|base| base.tree.names()).map(|(path, _)| path);
+        Manifest {
+            next_change,
+            next_file: tree.next_file(),
+            names: tree.names().filter(differs).map(|(path, name)| stored_name(path, name, &tree)).collect(),
+            excluded: tree.excluded().collect(),
+            base: base.map(|base| base.at.slot),
+            removed: old_paths.filter(is_gone).map(str::to_owned).collect(),
+        }
+    };
+    let object = |payload: &[u8]| entry::encode(Position::default(), Some(payload));
+    if let Some(base) = base {
+        let difference = [&[HAS_BASE][..], &manifest(Some(&base)).encode_to_vec()].concat();
+        if let Some(credit) = base.credit.checked_sub(difference.len()) {
+            return (object(&difference), Base { credit, ..base });
+        }
+    }
+    let whole = manifest(None).encode_to_vec();
+    (object(&whole), Base { at, tree: Arc::new(tree), credit: whole.len() })
+}
+
+fn is_same(path: &str, name: Name, tree: &Tree, base: &Tree) -> bool {
+    let same_content = |number| {
+        tree.file(number).zip(base.file(number)).is_some_and(|(new, old)| {
+            (new.len, new.modified_ms) == (old.len, old.modified_ms) && new.extents.is_clone_of(&old.extents)
+        })
+    };
+    base.get(path) == Some(name) && if let Name::File(number) = name { same_content(number) } else { true }
+}
+
+fn stored_name(path: &str, name: Name, tree: &Tree) -> StoredName {
+    let extent = |extent: &Extent| {
+        let piece = extent.piece()?;
+        let (Position { session, slot }, from) = (piece.object, piece.in_object(&extent.range).start);
+        let sum = extent.whole_piece().and_then(|piece| piece.sum);
+        Some(StoredExtent { at: extent.range.start, len: extent.len(), session, object: slot, from, sum })
+    };
+    let file = |number| {
+        let FileState { len, modified_ms, extents, .. } = tree.file(number)?;
+        Some(StoredFile {
+            number,
+            len: *len,
+            modified_ms: *modified_ms,
+            extents: extents.iter().filter_map(extent).collect(),
+        })
+    };
+    StoredName {
         path: path.to_owned(),
         file: if let Name::File(number) = name { file(number) } else { None },
-    };
-    let manifest = Manifest {
-        next_change,
-        next_file: tree.next_file(),
-        names: tree.names().map(name).collect(),
-        excluded: tree.excluded().collect(),
-    };
-    entry::encode(Position::default(), Some(&manifest.encode_to_vec()))
+    }
 }
 
-fn stored_file(number: u64, file: &FileState) -> StoredFile {
-    let extent = |extent: &Extent| match extent.source {
-        Source::Stored { object: Position { session, slot }, from } => {
-            Some(StoredExtent { at: extent.at, len: extent.len, session, object: slot, from })
-        }
-        Source::Memory(_) => None,
+/// Returns the tree of the checkpoint at `at`, and the first change that it does not have.
+pub(super) async fn read(log: &SharedLog, at: Position) -> Result<(Tree, u64), Error> {
+    let manifest = read_one(log, at).await?;
+    let older = match manifest.base {
+        Some(slot) => read_one(log, Position { slot, ..at }).await?.names,
+        None => Vec::new(),
     };
-    let extents = file.extents.iter().filter_map(extent).collect();
-    StoredFile { number, len: file.len, modified_ms: file.modified_ms, extents }
-}
-
-/// Returns the tree of a checkpoint, and the first change that it does not have.
-pub(super) fn decode(at: Position, object: &Bytes) -> Result<(Tree, u64), Error> {
-    let damaged = |reason| Error::Damaged { at, reason };
-    let (_, payload) = entry::decode(object).map_err(damaged)?;
-    let payload = payload.ok_or_else(|| damaged("has no content"))?;
-    let manifest = Manifest::decode(payload).map_err(|_| damaged("is of another format"))?;
+    let mut names: BTreeMap<_, _> =
+        older.into_iter().chain(manifest.names).map(|name| (name.path, name.file)).collect();
+    manifest.removed.iter().for_each(|path| drop(names.remove(path)));
     let mut tree = Tree::default();
     tree.skip_files(manifest.next_file);
-    for StoredName { path, file } in manifest.names {
+    for (path, file) in names {
         let file = file.map(|file| (file.number, restored(path.clone(), &file)));
         tree.restore(path, file);
     }
@@ -106,26 +170,19 @@ pub(super) fn decode(at: Position, object: &Bytes) -> Result<(Tree, u64), Error>
     Ok((tree, manifest.next_change))
 }
 
+async fn read_one(log: &SharedLog, at: Position) -> Result<Manifest, Error> {
+    let damaged = |reason| Error::Damaged { at, reason };
+    let (_, payload) =
+        entry::decode(&log.read_object(&log.names.checkpoint(at), at).await?).map_err(damaged)?;
+    let payload = payload.ok_or_else(|| damaged("has no content"))?;
+    let message = payload.strip_prefix(&[HAS_BASE]).unwrap_or(&payload);
+    Manifest::decode(message).map_err(|_| damaged("is of another format"))
+}
+
 fn restored(path: String, file: &StoredFile) -> FileState {
-    let extent = |extent: &StoredExtent| Extent {
-        at: extent.at,
-        len: extent.len,
-        source: Source::Stored {
-            object: Position { session: extent.session, slot: extent.object },
-            from: extent.from,
-        },
+    let extent = |&StoredExtent { at, len, session, object, from, sum }: &StoredExtent| {
+        Extent::of(Piece::found(at..at.saturating_add(len), Position { session, slot: object }, from, sum))
     };
-    FileState {
-        path,
-        len: file.len,
-        modified_ms: file.modified_ms,
-        is_excluded: false,
-        extents: Extents::new(file.extents.iter().map(extent).collect()),
-        is_local: false,
-        changed: 0,
-        touched_from: u64::MAX,
-        open_handles: 0,
-        last_opened: 0,
-        cut_by: None,
-    }
+    let extents = Extents::new(file.extents.iter().map(extent).collect());
+    FileState { path, len: file.len, modified_ms: file.modified_ms, extents, ..FileState::default() }
 }

@@ -10,31 +10,35 @@
 //! | object | content |
 //! | --- | --- |
 //! | `log/…` | [`SharedLog`]: the changes since the last checkpoint |
-//! | `state/<session>/<n>` | a checkpoint: the names of all files, and in which objects their content is |
+//! | `state/<session>/<n>` | a checkpoint: the names of the files, where their content is, and its checksums |
 //! | `data/<session>/<n>` | content of files |
+//!
+//! The true content of a file is in data objects, and in memory for the writes since the last checkpoint. A checkpoint
+//! uploads those writes from memory. The local file only saves requests: each read checks it against the true content,
+//! and repairs it if they differ. So no local copy has to be durable, and any of them can be dropped at any time.
 //!
 //! A process that takes the directory over reads the last checkpoint and the changes after it. It fetches the content
 //! of a file when it is needed.
-//!
-//! A checkpoint is made while files change, so it may have parts of later changes. That does no harm: the log has these
-//! changes too, and applying them again gives the same content.
-//!
-//! A process that starts again on its old directory reuses its segments. They only grow, so the part in the last
-//! checkpoint is still valid, and the log has the rest. Two rules keep this true. After a segment is truncated, its
-//! next write waits until the bucket has the truncation. After a segment is removed or renamed, a new segment waits
-//! until the bucket has that change.
 
+mod blocking;
 mod change;
 mod checkpoint;
 mod content;
+mod copy;
 mod evict;
 mod excluded;
 mod extents;
 mod figures;
 mod file;
+mod found;
 mod handle;
+mod local_file;
 mod manifest;
 mod note;
+mod objects;
+mod piece;
+mod plan;
+mod reconcile;
 mod restore;
 mod send;
 mod snapshot;
@@ -42,6 +46,8 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod upkeep;
+mod window;
 
 use self::handle::id_of;
 pub use self::{

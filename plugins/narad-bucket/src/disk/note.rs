@@ -22,7 +22,7 @@ pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn File>> {
     disk.lock(&dir.join(NAME))
 }
 
-/// Parses the file. Returns `None` if it is empty.
+/// Parses the file. Returns `None` if it is empty, and `InvalidData` if it is damaged.
 pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
     let mut bytes = vec![0; usize::try_from(file.len()?.min(1024)).unwrap_or_default()];
     file.read_exact_at(&mut bytes, 0)?;
@@ -38,7 +38,7 @@ pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
 
 pub(super) fn write(file: &dyn File, note: &Note) -> io::Result<()> {
     let text = format!("{} {}\n", note.bucket, note.session);
-    // The session only grows, so this text is never shorter than the old one.
     file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| error)?;
+    file.set_len(text.len() as u64)?;
     file.sync_data()
 }

@@ -3,16 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::Message;
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep, sleep_until, timeout},
-};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
     change::{Change, Changes},
     state::{Sending, Shared, State},
 };
-use crate::{Error, Position, SharedLog};
+use crate::{Error, Position};
 
 /// The approximate maximum size of an entry.
 const ENTRY_BYTES: usize = 16 << 20;
@@ -24,10 +21,6 @@ const LATEST: Duration = Duration::from_secs(1);
 const GROUP_CALLS: usize = 4;
 /// The maximum group-commit delay.
 const GROUP_DELAY: Duration = Duration::from_millis(1);
-/// The interval between the owner's heartbeats.
-const BEAT: Duration = Duration::from_secs(2);
-/// The pause after a heartbeat that could not be written.
-const RETRY: Duration = Duration::from_millis(500);
 
 impl State {
     /// Returns the next entry to send: the unconfirmed one if there is one, otherwise the pending changes.
@@ -55,43 +48,6 @@ fn cost(change: &Change) -> usize {
     change.kind.as_ref().map_or(0, |kind| kind.cost())
 }
 
-/// Sends heartbeats until it is dropped, so that other processes know that this one is alive.
-#[derive(Debug)]
-pub(super) struct Heartbeat(JoinHandle<()>);
-
-impl Heartbeat {
-    pub(super) fn of(log: Arc<SharedLog>) -> Self {
-        Self(tokio::spawn(async move {
-            let mut silent_since: Option<Instant> = None;
-            loop {
-                let beat = timeout(BEAT, log.beat()).await;
-                let Err(error) = beat
-                    .map_err(|_| "no answer".to_owned())
-                    .and_then(|beat| beat.map_err(|error| error.to_string()))
-                else {
-                    if let Some(since) = silent_since.take() {
-                        tracing::info!(after = ?since.elapsed(), "the bucket takes writes again");
-                    }
-                    sleep(BEAT).await;
-                    continue;
-                };
-                if silent_since.is_none() {
-                    tracing::warn!(error, "the bucket takes no writes; trying again");
-                    silent_since = Some(Instant::now());
-                }
-                // Retry soon, or a standby process could conclude that this one has died.
-                sleep(RETRY).await;
-            }
-        }))
-    }
-}
-
-impl Drop for Heartbeat {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 impl Shared {
     /// Sends one entry. Returns false if there was nothing to send.
     pub(super) async fn send(&self) -> Result<bool, Error> {
@@ -104,23 +60,32 @@ impl Shared {
             entry
         };
         let appended = self.log.append_patiently(&entry.payload).await;
+        self.state.lock().sending_since = None;
+        let at = appended.inspect_err(|_| self.note_replaced())?;
         let mut state = self.state.lock();
-        state.sending_since = None;
-        match appended {
-            Ok(at) => {
-                state.sending = None;
-                state.stored = entry.end;
-                state.log_end = Position { slot: at.slot + 1, ..at };
-                state.log_bytes += entry.payload.len();
-                let (writes, bytes, time) = state.sent;
-                state.sent = (writes + 1, bytes + entry.payload.len() as u64, time + begun.elapsed());
-            }
-            Err(Error::Replaced) => state.is_replaced = true,
-            Err(_) => {}
+        state.sending = None;
+        state.stored = entry.end;
+        state.log_end = Position { slot: at.slot + 1, ..at };
+        state.log_size.add(&entry.payload);
+        if state.log_size.is_long() {
+            self.log_is_long.notify_one();
         }
+        let (writes, bytes, time) = state.sent;
+        state.sent = (writes + 1, bytes + entry.payload.len() as u64, time + begun.elapsed());
         self.stored.send_replace((!state.is_replaced).then_some(state.stored));
         self.progress.notify_all();
-        appended.map(|_| true)
+        Ok(true)
+    }
+
+    /// See [`Replica::prove_ownership`](narad_core::disk::Replica::prove_ownership).
+    pub(super) async fn prove_ownership(&self) -> Result<(), Error> {
+        let _sending = self.sending.lock().await;
+        let nothing = Changes::default().encode_to_vec();
+        let at = self.log.append_patiently(&nothing).await.inspect_err(|_| self.note_replaced())?;
+        let mut state = self.state.lock();
+        state.log_end = at;
+        state.log_size.add(&nothing);
+        Ok(())
     }
 
     /// Sends until all changes before `end` are in the bucket.
@@ -159,7 +124,7 @@ impl Shared {
             }
             if self.state.lock().must_send() || Instant::now() >= latest {
                 sleep_until(earliest).await;
-                earliest = Instant::now() + self.write_interval;
+                earliest = Instant::now() + self.options.write_interval;
                 self.wait_for_group(group).await;
                 group = self.state.lock().waiting;
                 latest = Instant::now() + LATEST;

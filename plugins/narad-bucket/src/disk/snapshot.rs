@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, time::Instant};
 
 use super::{
-    file::Window,
-    restore::{Found, fetch_small_files},
+    found::Found,
     tree::{FileState, Name, Tree},
+    window::{Window, fill, wanted},
 };
 use crate::{Error, Options, SharedLog, names::Names, store, take_over};
 
@@ -112,8 +112,8 @@ pub(super) async fn read(
     prefix: &ObjectPath,
 ) -> Result<(SharedLog, Found), Error> {
     let (log, entries) = take_over::look(store, Names::new(prefix), Options::default()).await?;
-    let mut found = Found::read(&log, entries).await?;
-    fetch_small_files(&log, &mut found.tree).await?;
+    let found = Found::read(&log, entries).await?;
+    found.preload(&log, |_| false).await?;
     Ok((log, found))
 }
 
@@ -134,9 +134,8 @@ impl Disk for BucketSnapshot {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let (dir, Name::Dir) = self.find(path)? else { return Err(io::ErrorKind::NotADirectory.into()) };
-        let kind = |name| if name == Name::Dir { FileKind::Directory } else { FileKind::File };
         let children = self.tree.children(dir);
-        Ok(children.map(|(entry, name)| DirEntry { name: entry.into(), kind: kind(name) }).collect())
+        Ok(children.map(|(entry, name)| DirEntry { name: entry.into(), kind: name.kind() }).collect())
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
@@ -188,15 +187,19 @@ struct SnapshotFile {
 
 impl File for SnapshotFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.window.lock().read(buf, offset, self.state.len, |range| {
-            let read = self.runtime.block_on(self.log.read_parts(self.state.extents.parts(range)));
-            read.map_err(|error| match error.kind() {
+        let (wanted, mut window) = (wanted(buf, offset, self.state.len), self.window.lock());
+        if !wanted.is_empty() && window.get(&wanted).is_none() {
+            let next = window.next(&wanted, self.state.len);
+            let read =
+                self.runtime.block_on(self.log.read_extents(next.clone(), self.state.extents.within(&next)));
+            window.0 = read.map_err(|error| match error.kind() {
                 io::ErrorKind::StaleNetworkFileHandle => {
                     io::Error::other("the bucket has changed since the snapshot was opened; open it again")
                 }
                 _ => error,
-            })
-        })
+            })?;
+        }
+        fill(buf, &window.get(&wanted).unwrap_or_default())
     }
 
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {

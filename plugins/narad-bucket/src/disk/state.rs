@@ -10,23 +10,25 @@ use std::{
 
 use bytes::Bytes;
 use narad_core::{
-    clock::Clock,
-    disk::{Disk, File, FileKind, Metadata},
+    clock::{Clock, SystemClock},
+    disk::{Disk, File},
 };
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, Semaphore, watch},
     time::Instant,
 };
 
 use super::{
-    Figures,
-    change::{Change, CreateFile, Kind, SetLen, Write},
-    id_of,
-    send::Heartbeat,
-    tree::{Name, Origin, Tree, sync_waits},
+    Local,
+    change::{Change, CreateFile, Kind},
+    copy::FETCH_MIB,
+    extents::Extent,
+    objects::Objects,
+    tree::{CopyId, FileState, Name, Origin, Tree, sync_waits},
+    upkeep::Upkeep,
 };
-use crate::{Position, SharedLog};
+use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
 /// see.
@@ -36,42 +38,58 @@ pub(super) const LOCAL_ONLY: [&str; 6] =
 pub(super) const SET_ASIDE: &str = "set-aside";
 /// Writes block while more than this many bytes are queued for the bucket.
 const QUEUE_BYTES: usize = 64 << 20;
-/// Files up to this size are always fetched as a whole.
-pub(super) const SMALL_FILE: u64 = 256 << 10;
+/// Writes also block while the log has more than this many bytes, because memory has them too until a checkpoint.
+const HELD_BYTES: u64 = 384 << 20;
 
-/// Lock `names` first, then `writes`, then `state`. Never hold `state` during I/O.
+/// Lock `names` first, then `writes`, then the lock of a file, then `state`. Never hold `state` during I/O.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) local: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) log: Arc<SharedLog>,
-    pub(super) _heartbeat: Heartbeat,
+    pub(super) heartbeat: Heartbeat,
     pub(super) clock: Arc<dyn Clock>,
-    /// See [`Options::lazy_sync`](crate::Options::lazy_sync).
-    pub(super) lazy_sync: fn(&str) -> bool,
-    /// See [`Options::keep_local_bytes`](crate::Options::keep_local_bytes).
-    pub(super) keep_local_bytes: u64,
-    /// See [`Options::write_interval`](crate::Options::write_interval).
-    pub(super) write_interval: Duration,
+    pub(super) options: Options,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) state: Mutex<State>,
     /// Held during a change to a name, from the local change until it is recorded.
     pub(super) names: Mutex<()>,
     /// Held for reading during a change to a file, from the local change until it is recorded.
     pub(super) writes: RwLock<()>,
+    /// See [`lock_of`](Self::lock_of).
+    file_locks: [RwLock<()>; 256],
     /// Notified when changes are in the bucket.
     pub(super) progress: Condvar,
     /// [`State::stored`], for async tasks. `None` if another process has taken over.
     pub(super) stored: watch::Sender<Option<u64>>,
     /// Wakes the task that sends changes.
     pub(super) wake: Notify,
+    /// Wakes the task that makes checkpoints.
+    pub(super) log_is_long: Notify,
     pub(super) sending: tokio::sync::Mutex<()>,
     pub(super) checkpointing: tokio::sync::Mutex<()>,
+    pub(super) objects: Mutex<Objects>,
+    pub(super) upkeep: Mutex<Upkeep>,
     pub(super) fetching: Mutex<HashMap<u64, Arc<tokio::sync::Mutex<()>>>>,
-    /// The number of the next data object or checkpoint.
-    pub(super) next_object: AtomicU64,
+    pub(super) fetch_memory: Semaphore,
+    /// How often a local copy was found damaged.
+    pub(super) repairs: AtomicU64,
     /// Keeps the directory locked.
     pub(super) note: Box<dyn File>,
+}
+
+/// The size of a part of the log.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LogSize {
+    pub(super) entries: u64,
+    pub(super) bytes: u64,
+}
+
+impl LogSize {
+    pub(super) fn add(&mut self, payload: &[u8]) {
+        self.entries += 1;
+        self.bytes += payload.len() as u64;
+    }
 }
 
 #[derive(Debug, Default)]
@@ -96,25 +114,13 @@ pub(super) struct State {
     pub(super) sent: (u64, u64, Duration),
     /// The position after the last entry in the log.
     pub(super) log_end: Position,
-    /// Bytes in the log since the last checkpoint.
-    pub(super) log_bytes: usize,
-    /// The end of the last change that removed or renamed a segment. New segments wait until the bucket has it.
-    pub(super) removals: u64,
+    /// What the log has got since the last checkpoint began.
+    pub(super) log_size: LogSize,
     /// How often a file was opened.
     pub(super) open_count: u64,
     pub(super) is_replaced: bool,
     /// Directories that are being included and are not completely in the bucket yet, with their ids.
     pub(super) joining: BTreeMap<String, u64>,
-}
-
-/// The result of looking up a file by name.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Found {
-    pub(super) file: u64,
-    /// True if there is a local copy.
-    pub(super) is_local: bool,
-    /// True for a segment that can be read in parts, without a local copy.
-    pub(super) is_large: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -128,9 +134,14 @@ pub(super) fn replaced() -> io::Error {
 }
 
 impl State {
-    /// Returns how long the bucket has been unresponsive; zero if it responds.
-    pub(super) fn away_for(&self) -> Duration {
-        self.sending_since.map_or(Duration::ZERO, |since| since.elapsed())
+    /// Returns true if `path` is a directory that is being included, or lies in one.
+    pub(super) fn is_joining(&self, path: &str) -> bool {
+        self.joining.keys().any(|dir| Path::new(path).starts_with(dir))
+    }
+
+    /// Returns true if the local file is not a mere copy, because the next owner would not find all of it in the bucket.
+    pub(super) fn is_original(&self, file: &FileState) -> bool {
+        file.is_excluded || self.is_joining(&file.path) || file.extents.iter().any(Extent::is_original)
     }
 
     fn record(&mut self, kind: Kind, unix_ms: i64) {
@@ -146,6 +157,46 @@ impl State {
 }
 
 impl Shared {
+    pub(super) fn new(
+        Local { disk, dir }: Local,
+        note: Box<dyn File>,
+        (log, heartbeat): (Arc<SharedLog>, Heartbeat),
+        state: State,
+        options: Options,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            local: disk,
+            dir,
+            heartbeat,
+            clock: Arc::new(SystemClock::new()),
+            options,
+            runtime: tokio::runtime::Handle::current(),
+            names: Mutex::default(),
+            writes: RwLock::default(),
+            file_locks: std::array::from_fn(|_| RwLock::default()),
+            progress: Condvar::new(),
+            stored: watch::Sender::new(Some(state.stored)),
+            wake: Notify::new(),
+            log_is_long: Notify::new(),
+            sending: Default::default(),
+            checkpointing: Default::default(),
+            objects: Mutex::new(Objects::new(log.session)),
+            upkeep: Mutex::new(Upkeep::new()),
+            fetching: Mutex::default(),
+            fetch_memory: Semaphore::new(FETCH_MIB as usize),
+            repairs: AtomicU64::new(0),
+            state: Mutex::new(state),
+            log,
+            note,
+        })
+    }
+
+    /// Returns the lock that keeps a file's extents and its local copy in step. Files share these locks, so hold only one.
+    pub(super) fn lock_of(&self, file: u64) -> &RwLock<()> {
+        let [first, ..] = &self.file_locks;
+        self.file_locks.get(usize::from(file as u8)).unwrap_or(first)
+    }
+
     /// Returns the name of a path below the directory, with `/` between its parts. `None` for paths that are not kept
     /// in the bucket.
     pub(super) fn name_of(&self, path: &Path) -> io::Result<Option<String>> {
@@ -179,143 +230,68 @@ impl Shared {
         self.state.lock().tree.get(name)
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<Found> {
-        let state = self.state.lock();
-        let Some(Name::File(number)) = state.tree.get(name) else { return None };
-        let file = state.tree.file(number)?;
-        let is_large = file.is_segment() && file.len > SMALL_FILE;
-        Some(Found { file: number, is_local: file.is_local, is_large })
+    /// Returns the number of the file with this name.
+    pub(super) fn find(&self, name: &str) -> Option<u64> {
+        if let Some(Name::File(file)) = self.get(name) { Some(file) } else { None }
     }
 
-    /// Returns the names of the files in a directory that have no local copy.
-    pub(super) fn files_only_in_bucket(&self, dir: &str) -> Vec<String> {
-        let state = self.state.lock();
-        let is_remote = |name| matches!(name, Name::File(file) if state.tree.file(file).is_some_and(|file| !file.is_local));
-        state
-            .tree
-            .children(dir)
-            .filter(|(_, name)| is_remote(*name))
-            .map(|(name, _)| name.to_owned())
-            .collect()
+    /// Looks at a file. Returns `None` if it was removed.
+    pub(super) fn with_file<T>(&self, file: u64, look: impl FnOnce(&FileState) -> T) -> Option<T> {
+        self.state.lock().tree.file(file).map(look)
     }
 
-    /// Returns the metadata of a file that has no local copy.
-    pub(super) fn remote_metadata(&self, name: &str) -> Option<Metadata> {
-        let state = self.state.lock();
-        let Some(Name::File(number)) = state.tree.get(name) else { return None };
-        let file = state.tree.file(number).filter(|file| !file.is_local)?;
-        Some(Metadata {
-            kind: FileKind::File,
-            len: file.len,
-            modified_ms: file.modified_ms,
-            id: Some(id_of(number)),
-        })
+    /// Returns how long the bucket has been unresponsive; zero if it responds.
+    pub(super) fn away_for(&self) -> Duration {
+        let sending = self.state.lock().sending_since.map(|since| since.elapsed());
+        sending.max(self.heartbeat.failure().map(|(time, _)| time)).unwrap_or_default()
     }
 
-    /// Returns true if `name` is a segment, or a directory with segments below.
-    pub(super) fn holds_segments(&self, name: &str) -> bool {
-        self.state.lock().tree.holds_segments(name)
+    /// Locks the state for a change.
+    fn state_to_change(&self) -> io::Result<MutexGuard<'_, State>> {
+        Some(self.state.lock()).filter(|state| !state.is_replaced).ok_or_else(replaced)
     }
 
-    pub(super) fn figures(&self) -> Figures {
-        let state = self.state.lock();
-        let sending = state.sending.as_ref().map_or(0, |sending| sending.payload.len());
-        let (writes, written_bytes, write_time) = state.sent;
-        let kept = state.tree.files().filter(|(_, file)| !file.is_excluded);
-        Figures {
-            kept_bytes: kept.map(|(_, file)| file.len).sum(),
-            writes,
-            written_bytes,
-            write_time,
-            waiting_bytes: state.queue_bytes + sending,
-            away_for: state.away_for(),
-        }
+    /// Returns a file's local copy, and the change that `describe` makes of a call. `None` if the bucket does not keep
+    /// the file.
+    pub(super) fn describe(
+        &self,
+        file: u64,
+        describe: impl FnOnce(&mut FileState) -> Option<Kind>,
+    ) -> io::Result<Option<(Option<CopyId>, Option<Kind>)>> {
+        let mut state = self.state_to_change()?;
+        Ok(state.tree.file_mut(file).filter(|file| !file.is_excluded).map(|file| (file.copy, describe(file))))
     }
 
     /// Records a change that was made locally.
     pub(super) fn record(&self, kind: Kind) -> io::Result<()> {
-        self.record_with(|_| Some(kind))
-    }
-
-    /// Records a removal or rename, after which a name can refer to another file.
-    pub(super) fn record_removal(&self, kind: Kind, of_segments: bool) -> io::Result<()> {
-        self.record_with(|state| {
-            if of_segments {
-                state.removals = state.next + 1;
-            }
-            Some(kind)
-        })
-    }
-
-    /// Records a new file, and returns its number.
-    pub(super) fn record_file(&self, path: String) -> io::Result<u64> {
-        let mut number = 0;
-        self.record_with(|state| {
-            number = state.tree.next_file();
-            Some(Kind::CreateFile(CreateFile { path, file: number }))
-        })?;
-        Ok(number)
-    }
-
-    /// Records what was written to a file.
-    pub(super) fn record_write(&self, file: u64, at: u64, content: &[u8]) -> io::Result<()> {
-        self.record_with(|state| {
-            let known = state.tree.file(file).filter(|file| !file.is_excluded)?;
-            // Zeros past the end of a segment are only preallocation for the next frames.
-            let makes_room = known.is_segment() && at >= known.len && content.iter().all(|&byte| byte == 0);
-            let write = || Kind::Write(Write { file, at, content: Bytes::copy_from_slice(content) });
-            (!makes_room).then(write)
-        })
-    }
-
-    /// Records the new length of a file.
-    pub(super) fn record_len(&self, file: u64, len: u64) -> io::Result<()> {
-        self.record_with(|state| {
-            let known = state.tree.file(file).filter(|file| !file.is_excluded)?;
-            let changes = if known.is_segment() { len < known.len } else { len != known.len };
-            changes.then_some(Kind::SetLen(SetLen { file, len }))
-        })
-    }
-
-    fn record_with(&self, change: impl FnOnce(&mut State) -> Option<Kind>) -> io::Result<()> {
         let unix_ms = self.clock.unix_ms();
-        let mut state = self.state.lock();
-        if state.is_replaced {
-            return Err(replaced());
-        }
-        if let Some(kind) = change(&mut state) {
-            state.record(kind, unix_ms);
-        }
+        self.state_to_change()?.record(kind, unix_ms);
         Ok(())
     }
 
-    /// Waits until a file may be written to.
+    /// Records a new file that has a local copy. Returns its number, and that of the copy.
+    pub(super) fn record_file(&self, path: String) -> io::Result<(u64, CopyId)> {
+        let unix_ms = self.clock.unix_ms();
+        let mut state = self.state_to_change()?;
+        let file = state.tree.next_file();
+        state.record(Kind::CreateFile(CreateFile { path, file }), unix_ms);
+        Ok((file, state.tree.add_copy(file)))
+    }
+
+    /// Waits until memory has room for a write to a file.
     pub(super) fn wait_before_write(&self, file: u64) -> io::Result<()> {
         let mut state = self.state.lock();
-        let Some(known) = state.tree.file(file).filter(|file| !file.is_excluded) else { return Ok(()) };
-        if let Some(cut_by) = known.cut_by.filter(|_| known.is_segment()) {
-            self.wait(&mut state, cut_by + 1)?;
+        if state.tree.file(file).is_none_or(|file| file.is_excluded) {
+            return Ok(());
         }
         while state.queue_bytes > QUEUE_BYTES {
             let next = state.stored + 1;
             self.wait(&mut state, next)?;
         }
-        Ok(())
-    }
-
-    /// Locks the names. If `segments` is true, first waits until the bucket has all earlier removals and renames of
-    /// segments.
-    pub(super) fn lock_names(&self, segments: bool) -> io::Result<MutexGuard<'_, ()>> {
-        loop {
-            let names = self.names.lock();
-            let mut state = self.state.lock();
-            let removals = if segments { state.removals } else { 0 };
-            if state.stored >= removals {
-                return Ok(names);
-            }
-            drop(names);
-            self.wait(&mut state, removals)?;
+        while state.log_size.bytes > HELD_BYTES {
+            self.wait_for_progress(&mut state)?;
         }
+        Ok(())
     }
 
     /// Waits until the changes that have begun are recorded.
@@ -333,8 +309,8 @@ impl Shared {
         let mut state = self.state.lock();
         let known = state.tree.file(file).filter(|file| !file.is_excluded);
         let Some(known) = known else { return Ok(false) };
-        let is_copy = !state.joining.keys().any(|dir| Path::new(&known.path).starts_with(dir));
-        let must_wait = sync_waits(&known.path) && !(self.lazy_sync)(&known.path);
+        let is_copy = !state.is_joining(&known.path);
+        let must_wait = sync_waits(&known.path) && !(self.options.lazy_sync)(&known.path);
         let end = if must_wait { known.changed + 1 } else { 0 };
         self.wait(&mut state, end)?;
         Ok(is_copy)
@@ -342,20 +318,24 @@ impl Shared {
 
     /// Waits until all changes before `end` are in the bucket.
     fn wait(&self, state: &mut MutexGuard<'_, State>, end: u64) -> io::Result<()> {
-        loop {
-            if state.is_replaced {
-                return Err(replaced());
-            }
-            if state.stored >= end {
-                return Ok(());
-            }
-            if cfg!(test) {
-                // The simulation has one thread, so this must not block. The test tries again.
-                return Err(io::ErrorKind::WouldBlock.into());
-            }
+        while state.is_replaced || state.stored < end {
             self.demand(state, end);
-            self.progress.wait(state);
+            self.wait_for_progress(state)?;
         }
+        Ok(())
+    }
+
+    /// Waits until the next entry or checkpoint is in the bucket.
+    fn wait_for_progress(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
+        if state.is_replaced {
+            return Err(replaced());
+        }
+        if cfg!(test) {
+            // The simulation has one thread, so this must not block. The test tries again.
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.progress.wait(state);
+        Ok(())
     }
 
     /// Requests that the changes before `end` be sent to the bucket soon.
@@ -380,16 +360,10 @@ impl Shared {
         if reached.is_ok_and(|stored| stored.is_some()) { Ok(()) } else { Err(replaced()) }
     }
 
-    /// Runs a task and blocks until it has ended.
-    pub(super) fn wait_for_task<T: Send + 'static>(
-        &self,
-        task: impl Future<Output = io::Result<T>> + Send + 'static,
-    ) -> io::Result<T> {
-        if cfg!(test) {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-        let (done, result) = std::sync::mpsc::sync_channel(1);
-        self.runtime.spawn(async move { done.send(task.await) });
-        result.recv().unwrap_or_else(|_| Err(io::Error::other("the runtime was shut down")))
+    /// Fails all calls that wait, because another process has taken over.
+    pub(super) fn note_replaced(&self) {
+        self.state.lock().is_replaced = true;
+        self.stored.send_replace(None);
+        self.progress.notify_all();
     }
 }

@@ -1,10 +1,22 @@
 //! SH-01, SH-02, SH-05, SH-11: random histories of a directory. Its owners die, lose their disk or their power, are paused and are
-//! replaced, on a bucket that misbehaves. The next owner must find the directory as it was after some change, with
-//! everything that a sync has promised. So must a process that reads the bucket meanwhile.
+//! replaced, on a bucket that misbehaves and a disk that damages their files. The next owner must find the directory as it
+//! was after some change, with everything that a sync has promised. So must a process that reads the bucket meanwhile.
 
 mod checkpoint;
+mod costs;
+mod local_copies;
+mod troubles;
 
-use std::{cell::RefCell, collections::BTreeMap, env, io, path::Path, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    env, io,
+    panic::{RefUnwindSafe, catch_unwind},
+    path::Path,
+    rc::Rc,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use narad_core::{
     disk::{Disk, FileExt, OpenMode},
@@ -16,10 +28,10 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{BucketDisk, Local, snapshot, state::Shared, tree::Name};
+use super::{BucketDisk, Local, file::OpenFile, snapshot, state::Shared, tree::Name};
 use crate::{
     Error, Options,
-    testkit::{Faults, SimBucket},
+    testkit::{Faults, Limits, SimBucket},
 };
 
 const DIR: &str = "/data";
@@ -45,12 +57,13 @@ struct Truth {
 #[derive(Debug, Default, Clone, Copy)]
 struct Counts {
     changes: usize,
-    waits: usize,
     syncs: usize,
     checkpoints: usize,
     kept: usize,
     fetched: usize,
     looks: usize,
+    reads: usize,
+    repairs: u64,
 }
 
 /// Segments may end in zeros that are not part of them.
@@ -61,16 +74,25 @@ fn normal(path: &str, mut content: Vec<u8>) -> Vec<u8> {
     content
 }
 
-async fn directory_of(shared: &Shared) -> io::Result<Directory> {
+/// Reads a file as a user of the disk does.
+pub(super) async fn content_of(shared: &Arc<Shared>, file: u64) -> io::Result<Vec<u8>> {
+    let (file, mut content) = (OpenFile::open(shared, file, OpenMode::Read)?, Vec::new());
+    loop {
+        let mut buf = vec![0; content.len().clamp(50, 100_000)];
+        match file.read(&mut buf, content.len() as u64).await? {
+            0 => return Ok(content),
+            read => content.extend(&buf[..read]),
+        }
+    }
+}
+
+async fn directory_of(shared: &Arc<Shared>) -> io::Result<Directory> {
     let names: Vec<(String, Name)> =
         shared.state.lock().tree.names().map(|(path, name)| (path.to_owned(), name)).collect();
     let mut directory = Directory::new();
     for (path, name) in names {
         let content = match name {
-            Name::File(file) => {
-                let len = shared.len_of(file).unwrap();
-                Some(normal(&path, shared.content(file, 0..len).await?))
-            }
+            Name::File(file) => Some(normal(&path, content_of(shared, file).await?)),
             Name::Dir => None,
         };
         directory.insert(path, content);
@@ -86,6 +108,7 @@ async fn own_directory(disk: &SimDisk, bucket: &SimBucket) -> Result<Arc<Shared>
 /// Takes the directory over, and checks what is there.
 async fn take_over(disk: &SimDisk, bucket: &SimBucket, truth: &RefCell<Truth>) -> Result<BucketDisk, Error> {
     let shared = own_directory(disk, bucket).await?;
+    let kept = shared.state.lock().tree.files().filter(|(_, file)| file.copy.is_some()).count();
     let found =
         directory_of(&shared).await.map_err(|source| Error::Directory { path: DIR.into(), source })?;
     let (next, session) = (shared.state.lock().next, shared.log.session());
@@ -104,7 +127,6 @@ async fn take_over(disk: &SimDisk, bucket: &SimBucket, truth: &RefCell<Truth>) -
     truth.before.insert(next, expected);
     let older = std::mem::replace(&mut truth.owner, session);
     truth.ends.insert(older, next);
-    let kept = shared.state.lock().tree.files().filter(|(_, file)| file.is_local).count();
     truth.counts.kept += kept;
     Ok(BucketDisk { shared, tasks: Vec::new() })
 }
@@ -116,20 +138,25 @@ async fn look(bucket: &SimBucket, truth: &RefCell<Truth>) -> Result<(), Error> {
     let expected = expected.unwrap_or_default();
     assert!(found.tree.names().map(|(path, _)| path).eq(expected.keys()), "after {} changes", found.next);
     for (_, file) in found.tree.files() {
-        match log.read_parts(file.extents.parts(0..file.len)).await {
-            Ok(content) => assert_eq!(Some(normal(&file.path, content)), expected[&file.path]),
-            Err(error) => assert_eq!(error.kind(), io::ErrorKind::StaleNetworkFileHandle, "{error}"),
+        match log.read_extents(0..file.len, file.extents.iter().cloned().collect()).await {
+            Ok(content) => assert_eq!(Some(normal(&file.path, content.bytes.to_vec())), expected[&file.path]),
+            Err(error) => assert!(is_from_the_bucket(&error), "{error}"),
         }
     }
     truth.borrow_mut().counts.looks += 1;
     Ok(())
 }
 
+/// Returns true if a read has failed because the bucket refuses, or because another process has deleted an object.
+fn is_from_the_bucket(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StaleNetworkFileHandle | io::ErrorKind::HostUnreachable)
+}
+
 /// Makes local copies of all files, and returns how many there were to make.
 async fn fetch_all(shared: &Shared) -> usize {
     let missing: Vec<u64> = {
         let state = shared.state.lock();
-        state.tree.files().filter(|(_, file)| !file.is_local).map(|(number, _)| number).collect()
+        state.tree.files().filter(|(_, file)| file.copy.is_none()).map(|(number, _)| number).collect()
     };
     for &file in &missing {
         while shared.fetch(file).await.is_err() {
@@ -139,7 +166,7 @@ async fn fetch_all(shared: &Shared) -> usize {
     missing.len()
 }
 
-/// Makes one random change. `WouldBlock` means that it must wait for the bucket.
+/// Makes one random change.
 fn change(disk: &BucketDisk, directory: &mut Directory, rng: &mut StdRng) -> io::Result<()> {
     let path = |name: &str| Path::new(DIR).join(name);
     let names: Vec<String> = directory.keys().cloned().collect();
@@ -226,8 +253,23 @@ fn change(disk: &BucketDisk, directory: &mut Directory, rng: &mut StdRng) -> io:
     Ok(())
 }
 
+/// Makes a checkpoint, and deletes what it supersedes.
+async fn checkpoint(shared: &Arc<Shared>) -> Result<(), Error> {
+    shared.checkpoint().await?;
+    shared.clean_up().await
+}
+
 /// One process: takes the directory over, changes it at random, and syncs its files.
 async fn own(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut rng: StdRng) {
+    let damage = troubles::of_a_disk(disk.clone(), StdRng::seed_from_u64(rng.random()));
+    tokio::select! {
+        biased;
+        () = damage => {}
+        () = Box::pin(own_on(disk, bucket, truth, rng)) => {}
+    }
+}
+
+async fn own_on(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut rng: StdRng) {
     let owned = loop {
         match take_over(&disk, &bucket, &truth).await {
             Ok(owned) => break owned,
@@ -246,17 +288,19 @@ async fn own(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut rn
     let checkpoints = async {
         loop {
             sleep(Duration::from_millis(checkpoint_rng.random_range(1..400))).await;
-            match owned.shared.checkpoint().await {
+            if checkpoint_rng.random_bool(0.1) {
+                _ = owned.shared.sweep().await;
+            }
+            match checkpoint(&owned.shared).await {
                 Ok(()) => {
                     truth.borrow_mut().counts.checkpoints += 1;
                     if checkpoint_rng.random_bool(0.5) {
-                        let evicted = owned.shared.evict(0);
-                        // A replaced owner may have removed a file and not recorded it.
-                        assert!(evicted.is_ok() || owned.shared.state.lock().is_replaced, "{evicted:?}");
+                        owned.shared.evict(0);
                     }
                 }
                 Err(Error::Replaced) => return,
-                Err(Error::Unavailable(_)) => {}
+                Err(Error::Unavailable(_) | Error::Unconfirmed { .. }) => {}
+                Err(Error::Directory { source, .. }) if is_from_the_bucket(&source) => {}
                 Err(error) => panic!("{error:?}"),
             }
         }
@@ -266,32 +310,32 @@ async fn own(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut rn
             truth.borrow().before.last_key_value().map(|(_, last)| last.clone()).unwrap_or_default();
         loop {
             sleep(Duration::from_millis(rng.random_range(0..30))).await;
-            let seed = rng.random();
-            loop {
-                truth.borrow_mut().counts.fetched += fetch_all(&owned.shared).await;
-                let mut changed = directory.clone();
-                match change(&owned, &mut changed, &mut StdRng::seed_from_u64(seed)) {
-                    Ok(()) => directory = changed,
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                        truth.borrow_mut().counts.waits += 1;
-                        sleep(Duration::from_millis(20)).await;
-                        continue;
-                    }
-                    Err(_) if owned.shared.state.lock().is_replaced => return,
-                    Err(error) => panic!("{error}"),
-                }
-                break;
+            if rng.random_bool(0.7) {
+                let fetched = fetch_all(&owned.shared).await;
+                truth.borrow_mut().counts.fetched += fetched;
+            }
+            match change(&owned, &mut directory, &mut rng) {
+                Err(_) if owned.shared.state.lock().is_replaced => return,
+                changed => changed.unwrap(),
             }
             let next = owned.shared.state.lock().next;
-            let mut truth = truth.borrow_mut();
-            if truth.owner == session {
-                truth.before.insert(next, directory.clone());
-                truth.counts.changes += 1;
+            if truth.borrow().owner == session {
+                truth.borrow_mut().before.insert(next, directory.clone());
+                truth.borrow_mut().counts.changes += 1;
             }
+            if rng.random_bool(0.2) {
+                match directory_of(&owned.shared).await {
+                    Ok(found) => assert_eq!(found, directory, "the owner reads what it has not written"),
+                    Err(error) => assert!(is_from_the_bucket(&error), "{error}"),
+                }
+                truth.borrow_mut().counts.reads += 1;
+            }
+            let mut truth = truth.borrow_mut();
+            truth.counts.repairs += owned.shared.repairs.swap(0, Ordering::Relaxed);
             if rng.random_bool(0.3) {
                 let name = directory.iter().find(|(_, content)| content.is_some()).map(|(name, _)| name);
                 let Some(name) = name else { continue };
-                let file = owned.shared.find(name).unwrap().file;
+                let file = owned.shared.find(name).unwrap();
                 let changed = owned.shared.state.lock().tree.file(file).unwrap().changed;
                 let file = owned.open(&Path::new(DIR).join(name), OpenMode::Read);
                 let synced = file.and_then(|file| file.sync_data());
@@ -324,6 +368,8 @@ async fn history(seed: u64) -> Counts {
     let (processes, mut replaced) = (LocalSet::new(), Vec::new());
     let (looked_at, known, mut pauses) =
         (bucket.clone(), Rc::clone(&truth), StdRng::seed_from_u64(rng.random()));
+    let refusals =
+        processes.spawn_local(troubles::of_a_bucket(bucket.clone(), StdRng::seed_from_u64(rng.random())));
     let looks = processes.spawn_local(async move {
         loop {
             sleep(Duration::from_millis(pauses.random_range(1..2000))).await;
@@ -367,7 +413,11 @@ async fn history(seed: u64) -> Counts {
                     }
                 }
             }
+            refusals.abort();
             bucket.set_faults(Faults::default());
+            bucket.set_limits(Limits::default());
+            disk.set_capacity(None);
+            disk.clear_faults();
             let last = async {
                 while let Err(error) = take_over(&disk, &bucket, &truth).await {
                     tracing::debug!(%error, "trying again");
@@ -386,6 +436,15 @@ async fn history(seed: u64) -> Counts {
     truth.borrow().counts
 }
 
+/// Runs a history for one in `every` of 1,000 seeds, or of `NARAD_CASES`, or only for `NARAD_SEED`.
+fn for_seeds<T>(every: u64, history: impl Fn(u64) -> T + RefUnwindSafe) -> Vec<T> {
+    let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let cases = number("NARAD_CASES").unwrap_or(1000).div_ceil(every);
+    let run =
+        |seed| catch_unwind(|| history(seed)).unwrap_or_else(|_| panic!("repeat it with NARAD_SEED={seed}"));
+    number("NARAD_SEED").map_or(0..cases, |seed| seed..seed + 1).map(run).collect()
+}
+
 /// Runs a test in one thread, with simulated time.
 fn simulate<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
@@ -400,11 +459,11 @@ async fn with_a_segment() -> (SimBucket, Vec<u8>) {
     let segment = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
     segment.write_all_at(&content, 0).unwrap();
     owned.shared.send().await.unwrap();
-    owned.shared.checkpoint().await.unwrap();
+    checkpoint(&owned.shared).await.unwrap();
     (bucket, content)
 }
 
-async fn segment(shared: &Shared) -> Vec<u8> {
+async fn segment(shared: &Arc<Shared>) -> Vec<u8> {
     directory_of(shared).await.unwrap().remove("0.log").flatten().unwrap()
 }
 
@@ -438,28 +497,25 @@ fn sh_02_a_start_that_was_interrupted_can_be_repeated() {
 
 #[test]
 fn sh_02_the_next_owner_finds_the_directory_as_it_was_after_a_change() {
-    let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let (first, cases) = (number("NARAD_SEED"), number("NARAD_CASES").unwrap_or(1000));
-    let seeds = first.map_or(0..cases, |seed| seed..seed + 1);
-    let mut total = Counts::default();
-    for seed in seeds {
-        let outcome = std::panic::catch_unwind(|| simulate(history(seed)));
-        let counts = outcome.unwrap_or_else(|_| panic!("repeat it with NARAD_SEED={seed}"));
+    let (mut total, all) = (Counts::default(), for_seeds(1, |seed| simulate(history(seed))));
+    for counts in &all {
         total = Counts {
             changes: total.changes + counts.changes,
-            waits: total.waits + counts.waits,
             syncs: total.syncs + counts.syncs,
             checkpoints: total.checkpoints + counts.checkpoints,
             kept: total.kept + counts.kept,
             fetched: total.fetched + counts.fetched,
             looks: total.looks + counts.looks,
+            reads: total.reads + counts.reads,
+            repairs: total.repairs + counts.repairs,
         };
     }
     println!("{total:?}");
-    if first.is_none() {
-        let Counts { changes, waits, syncs, checkpoints, kept, fetched, looks } = total;
+    if all.len() > 1 {
+        let Counts { changes, syncs, checkpoints, kept, fetched, looks, reads, repairs } = total;
         assert!(
-            [changes, waits, syncs, checkpoints, kept, fetched, looks].iter().all(|&count| count > 0),
+            [changes, syncs, checkpoints, kept, fetched, looks, reads].iter().all(|&count| count > 0)
+                && repairs > 0,
             "{total:?}"
         );
     }

@@ -12,6 +12,7 @@ use narad_core::disk::{FileKind, Metadata};
 use super::{
     change::{CreateFile, Exclude, Kind, Rename, SetLen, Write},
     extents::{Extent, Extents, Source},
+    piece::Span,
 };
 
 /// What a name stands for.
@@ -22,28 +23,40 @@ pub(super) enum Name {
     File(u64),
 }
 
-#[derive(Debug, Clone)]
+impl Name {
+    pub(super) fn kind(self) -> FileKind {
+        if self == Self::Dir { FileKind::Directory } else { FileKind::File }
+    }
+}
+
+/// Files and pieces of files below this size share objects, and are fetched as a whole.
+pub(super) const SMALL: u64 = 256 << 10;
+
+/// Tells a local copy of a file from earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CopyId(u64);
+
+#[derive(Debug, Clone, Default)]
 pub(super) struct FileState {
     pub(super) path: String,
-    /// Its length. The local copy of a segment can be longer, by zeros.
     pub(super) len: u64,
+    /// The length with the zeros that were preallocated for the next frames of a segment. These are stored nowhere.
+    pub(super) padded_len: u64,
     pub(super) modified_ms: i64,
     /// True if the file is in an excluded directory. Nothing else is tracked for such a file.
     pub(super) is_excluded: bool,
-    /// Where the content is, besides the local copy. A local copy always has all of it.
+    /// Where the true content is.
     pub(super) extents: Extents,
-    /// True if there is a local copy.
-    pub(super) is_local: bool,
+    /// `None` if there is no local copy.
+    pub(super) copy: Option<CopyId>,
     /// The number of its last change.
     pub(super) changed: u64,
-    /// The lowest byte that was changed since the last checkpoint began.
-    pub(super) touched_from: u64,
+    /// The number of changes that were no appends.
+    pub(super) rewrites: u64,
     /// The number of open handles.
     pub(super) open_handles: usize,
     /// Orders files by when they were last opened.
     pub(super) last_opened: u64,
-    /// The number of the change that truncated the file, if any. It must be in the bucket before the next write.
-    pub(super) cut_by: Option<u64>,
 }
 
 impl FileState {
@@ -51,10 +64,25 @@ impl FileState {
     pub(super) fn is_segment(&self) -> bool {
         is_segment(&self.path)
     }
+
+    /// Returns true for a segment that can be read in parts, without a local copy.
+    pub(super) fn is_large(&self) -> bool {
+        self.is_segment() && self.len >= SMALL
+    }
+
+    /// Returns true for a small file that is overwritten in place, which checksums of blocks cannot follow.
+    pub(super) fn stays_in_memory(&self) -> bool {
+        !self.is_segment() && self.len < SMALL
+    }
+
+    /// Returns the length that the file's users see.
+    pub(super) fn visible_len(&self) -> u64 {
+        self.len.max(self.padded_len)
+    }
 }
 
 /// Returns true for the segments of a log.
-pub(super) fn is_segment(path: &str) -> bool {
+fn is_segment(path: &str) -> bool {
     path.ends_with(".log")
 }
 
@@ -66,12 +94,12 @@ pub(super) fn sync_waits(path: &str) -> bool {
     !is_position && !name.ends_with(".offset")
 }
 
-/// Where the content of a change is.
+/// Where a change comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// In the local file too.
+    /// From this process.
     Local,
-    /// Only in the change.
+    /// From the log in the bucket.
     Log,
 }
 
@@ -82,11 +110,18 @@ pub(super) struct Tree {
     /// Directories whose content stays on the owner's disk, each with the id of its valid copy.
     excluded: BTreeMap<String, u64>,
     next_file: u64,
+    /// The number of local copies that were made.
+    copies: u64,
 }
 
 /// Returns a path and every directory above it.
 fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| parent(path))
+}
+
+/// Returns the path of an entry in a directory.
+pub(super) fn below(dir: &str, name: &str) -> String {
+    if dir.is_empty() { name.to_owned() } else { format!("{dir}/{name}") }
 }
 
 fn parent(path: &str) -> Option<&str> {
@@ -110,8 +145,26 @@ impl Tree {
         self.files.iter().map(|(&number, file)| (number, file))
     }
 
-    pub(super) fn files_mut(&mut self) -> impl Iterator<Item = &mut FileState> {
-        self.files.values_mut()
+    /// Records that a file has a new local copy.
+    pub(super) fn add_copy(&mut self, file: u64) -> CopyId {
+        self.copies += 1;
+        let id = CopyId(self.copies);
+        if let Some(file) = self.files.get_mut(&file) {
+            file.copy = Some(id);
+        }
+        id
+    }
+
+    /// Returns the files that a start reads: the newest segment of each directory, and all files that are no segments.
+    pub(super) fn files_of_a_start(&self) -> impl Iterator<Item = &FileState> {
+        let mut newest = HashMap::new();
+        for file in self.files.values().filter(|file| file.is_segment()) {
+            let known: &mut &FileState = newest.entry(parent(&file.path)).or_insert(file);
+            if known.path < file.path {
+                *known = file;
+            }
+        }
+        self.files.values().filter(|file| !file.is_segment()).chain(newest.into_values())
     }
 
     /// Returns all paths in order, so that a directory precedes its contents.
@@ -136,11 +189,6 @@ impl Tree {
         rest.take_while(move |(path, _)| path.starts_with(&folder)).map(|(path, &name)| (&**path, name))
     }
 
-    /// Returns true if `path` is a segment, or a directory with segments below.
-    pub(super) fn holds_segments(&self, path: &str) -> bool {
-        !self.is_excluded(path) && (is_segment(path) || self.below(path).any(|(path, _)| is_segment(path)))
-    }
-
     pub(super) fn excluded(&self) -> impl Iterator<Item = Exclude> {
         self.excluded.iter().map(|(path, &id)| Exclude { path: path.clone(), id })
     }
@@ -153,6 +201,12 @@ impl Tree {
     /// Returns true if `path` is an excluded directory, or in one.
     pub(super) fn is_excluded(&self, path: &str) -> bool {
         !self.excluded.is_empty() && ancestors(path).any(|dir| self.excluded.contains_key(dir))
+    }
+
+    /// Returns true if there is an excluded directory below `dir`.
+    pub(super) fn holds_excluded(&self, dir: &str) -> bool {
+        let folder = format!("{dir}/");
+        self.excluded.range(folder.clone()..).next().is_some_and(|(path, _)| path.starts_with(&folder))
     }
 
     /// Returns true if `path` is inside an excluded directory.
@@ -203,12 +257,15 @@ impl Tree {
                     let file = self.next_file;
                     let create = Kind::CreateFile(CreateFile { path: path.clone(), file });
                     self.apply(0, &create, modified_ms, Origin::Local);
+                    self.add_copy(file);
                     file
                 }
             };
             let is_excluded = self.is_excluded(&path);
             if let Some(file) = self.files.get_mut(&number) {
                 (file.len, file.modified_ms, file.is_excluded) = (len, modified_ms, is_excluded);
+                file.extents = Extents::default();
+                file.extents.put(Extent { range: 0..len, source: Source::Original });
             }
         }
     }
@@ -250,25 +307,19 @@ impl Tree {
             Kind::CreateFile(CreateFile { path, file }) => {
                 let state = FileState {
                     path: path.clone(),
-                    len: 0,
                     modified_ms: unix_ms,
                     is_excluded: self.is_excluded(path),
-                    extents: Extents::default(),
-                    is_local: origin == Origin::Local,
                     changed: number,
-                    touched_from: 0,
-                    open_handles: 0,
-                    last_opened: 0,
-                    cut_by: None,
+                    ..FileState::default()
                 };
                 self.remove(path);
                 self.restore(path.clone(), Some((*file, state)));
             }
             Kind::Write(Write { file, at, content }) => {
-                self.change(*file, number, unix_ms, |file| file.write(*at, content, origin));
+                self.change(*file, number, unix_ms, |file| file.write(*at, content, number));
             }
             Kind::SetLen(SetLen { file, len }) => {
-                self.change(*file, number, unix_ms, |file| file.set_len(*len, number));
+                self.change(*file, number, unix_ms, |file| file.set_len(*len));
             }
             Kind::Rename(Rename { from, to }) => self.rename(from, to),
             Kind::Remove(path) => self.remove(path),
@@ -310,23 +361,16 @@ impl Tree {
 }
 
 impl FileState {
-    fn write(&mut self, at: u64, content: &Bytes, origin: Origin) {
-        let len = content.len() as u64;
-        match origin {
-            Origin::Local => self.extents.cut(at..at + len),
-            Origin::Log => self.extents.put(Extent { at, len, source: Source::Memory(content.clone()) }),
-        }
-        self.len = self.len.max(at + len);
-        self.touched_from = self.touched_from.min(at);
-        self.cut_by = None;
+    fn write(&mut self, at: u64, bytes: &Bytes, change: u64) {
+        let content = Span { at, bytes: bytes.clone() };
+        self.rewrites += u64::from(at < self.len);
+        self.len = self.len.max(content.end());
+        self.extents.put(Extent { range: at..content.end(), source: Source::Written { content, change } });
     }
 
-    fn set_len(&mut self, len: u64, number: u64) {
-        if len < self.len {
-            self.extents.cut(len..u64::MAX);
-            self.cut_by = Some(number);
-        }
-        self.touched_from = self.touched_from.min(len.min(self.len));
+    fn set_len(&mut self, len: u64) {
+        self.extents.cut(len..u64::MAX);
+        self.rewrites += 1;
         self.len = len;
     }
 }

@@ -47,7 +47,7 @@ fn sh_05_an_owner_that_was_replaced_deletes_nothing() {
         old.shared.send().await.unwrap();
         own_directory(&SimDisk::new(2), &bucket).await.unwrap();
 
-        let checkpoint = old.shared.checkpoint().await;
+        let checkpoint = checkpoint(&old.shared).await;
         assert!(matches!(checkpoint, Err(Error::Replaced)), "{checkpoint:?}");
 
         let last = own_directory(&SimDisk::new(3), &bucket).await.unwrap();

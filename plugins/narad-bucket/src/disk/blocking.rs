@@ -1,0 +1,61 @@
+//! Bridges between the blocking calls of a disk and the async requests to the bucket.
+
+use std::{
+    io,
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
+    thread::{self, Thread},
+};
+
+use super::state::Shared;
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// Runs a future in this thread. Unlike tokio's `block_on`, this works inside a runtime too. The future must send its
+/// requests through [`Shared::on_runtime`].
+pub(super) fn block_on<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let mut work = pin!(tokio::task::unconstrained(work));
+    // Most calls need no request.
+    if let Poll::Ready(done) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        return done;
+    }
+    if cfg!(test) {
+        // The simulation has one thread, so this must not block.
+        return Err(io::ErrorKind::WouldBlock.into());
+    }
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    loop {
+        match work.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(done) => return done,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+impl Shared {
+    /// Runs requests as a task of the runtime, which has the timers and the connections.
+    pub(super) async fn on_runtime<T: Send + 'static>(
+        &self,
+        requests: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        self.runtime.spawn(requests).await.map_err(io::Error::other)?
+    }
+}
+
+/// Runs file I/O or a long computation without blocking the async tasks.
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    if cfg!(test) {
+        // The simulation has one thread.
+        return work();
+    }
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}

@@ -1,0 +1,118 @@
+//! Knows which data objects and checkpoints exist, so that no checkpoint has to list them. Deletes those that a confirmed
+//! checkpoint no longer needs, and no others.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use object_store::path::Path;
+
+use super::{manifest::Base, plan, state::Shared, tree::Tree};
+use crate::{Error, Position, store};
+
+/// The most objects that one round of a clean-up deletes.
+const DELETES: usize = 10_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Objects {
+    /// The name of the next data object or checkpoint.
+    next: Position,
+    /// The data objects that may exist, with their sizes. Those of older sessions are known only after a sweep.
+    data: HashMap<Position, u64>,
+    checkpoints: BTreeSet<Position>,
+    /// The last confirmed checkpoint of this session that names all files.
+    base: Option<Base>,
+    /// The objects that can be deleted.
+    garbage: BTreeSet<Path>,
+    /// True if the next checkpoint has work although nothing has changed.
+    pub(super) is_untidy: bool,
+    /// The bytes that checkpoints have written.
+    pub(super) written_bytes: u64,
+}
+
+impl Objects {
+    pub(super) fn new(session: u64) -> Self {
+        Self { next: Position { session, slot: 0 }, ..Self::default() }
+    }
+
+    fn take_name(&mut self) -> Position {
+        let name = self.next;
+        self.next.slot += 1;
+        name
+    }
+
+    /// Returns the name for a data object of `len` bytes.
+    pub(super) fn begin_object(&mut self, len: u64) -> Position {
+        let name = self.take_name();
+        self.data.insert(name, len);
+        name
+    }
+
+    /// Returns the name for a checkpoint, and the older one that it can build on.
+    pub(super) fn begin_checkpoint(&mut self) -> (Position, Option<Base>) {
+        let name = self.take_name();
+        self.checkpoints.insert(name);
+        (name, self.base.clone())
+    }
+
+    /// Returns the objects whose pieces the next checkpoint moves.
+    pub(super) fn to_empty(&mut self, tree: &Tree) -> HashSet<Position> {
+        let (to_empty, has_more) = plan::objects_to_empty(tree, &self.data);
+        self.is_untidy = has_more;
+        to_empty
+    }
+}
+
+fn used_by(tree: &Tree) -> HashSet<Position> {
+    tree.files().flat_map(|(_, file)| file.extents.pieces()).map(|piece| piece.object).collect()
+}
+
+impl Shared {
+    /// Notes as garbage what the confirmed checkpoint at `at` does not need. It has `tree`, and builds on `base`.
+    pub(super) fn supersede(&self, tree: &Tree, at: Position, base: Base) {
+        let (names, used) = (&self.log.names, used_by(tree));
+        let Objects { data, checkpoints, garbage, base: known, .. } = &mut *self.objects.lock();
+        garbage.extend(
+            data.extract_if(|object, _| !used.contains(object)).map(|(object, _)| names.data(object)),
+        );
+        let older = checkpoints.extract_if(.., |checkpoint| *checkpoint != at && *checkpoint != base.at);
+        garbage.extend(older.map(|checkpoint| names.checkpoint(checkpoint)));
+        *known = Some(base);
+    }
+
+    /// Deletes the entries and objects that confirmed checkpoints have superseded.
+    pub(super) async fn clean_up(&self) -> Result<(), Error> {
+        let checkpoints = self.upkeep.lock().checkpoints;
+        loop {
+            let paths: Vec<Path> = self.objects.lock().garbage.iter().take(DELETES).cloned().collect();
+            if paths.is_empty() {
+                break;
+            }
+            store::delete(&*self.log.store, paths.clone(), self.log.patience)
+                .await
+                .map_err(Error::Unavailable)?;
+            let garbage = &mut self.objects.lock().garbage;
+            paths.iter().for_each(|path| _ = garbage.remove(path));
+        }
+        self.log.delete_given_up().await?;
+        self.upkeep.lock().cleaned_up(checkpoints);
+        Ok(())
+    }
+
+    /// Finds the objects of older sessions. If some are not needed, the next checkpoint supersedes them.
+    pub(super) async fn sweep(&self) -> Result<(), Error> {
+        let (log, names) = (&self.log, &self.log.names);
+        let list = async |folder: Path| store::list(&*log.store, &folder, None, log.patience).await;
+        let data = list(names.all_data()).await.map_err(Error::Unavailable)?;
+        let checkpoints = list(names.checkpoints()).await.map_err(Error::Unavailable)?;
+        // Objects of newer sessions belong to an owner that has replaced this one.
+        let is_older = |name: &Position| name.session < log.session;
+        let data =
+            data.iter().filter_map(|(path, size)| Some((names.data_of(path).filter(is_older)?, *size)));
+        let checkpoints = checkpoints.keys().filter_map(|path| names.checkpoint_of(path).filter(is_older));
+        let mut objects = self.objects.lock();
+        let known = objects.data.len() + objects.checkpoints.len();
+        objects.data.extend(data);
+        objects.checkpoints.extend(checkpoints);
+        objects.is_untidy |= objects.data.len() + objects.checkpoints.len() > known;
+        Ok(())
+    }
+}

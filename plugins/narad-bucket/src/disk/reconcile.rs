@@ -1,0 +1,136 @@
+//! Makes the local directory match the tree at a start. Reads no content: each later read checks what it gets.
+
+use std::{io, path::Path};
+
+use narad_core::disk::{Disk, DiskExt, FileKind, Metadata, OpenMode};
+
+use super::{
+    copy::complete,
+    excluded,
+    state::{LOCAL_ONLY, SET_ASIDE},
+    tree::{FileState, Name, Tree, below},
+};
+
+/// Which local copies a start keeps. It drops those that can differ from the bucket without being damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keep {
+    /// Another machine has changed the directory since this one did.
+    Nothing,
+    /// The last process here has died, so other files can have changes that the bucket never got.
+    Segments,
+    Everything,
+}
+
+impl Keep {
+    fn includes(self, file: &FileState) -> bool {
+        self == Self::Everything || (self == Self::Segments && file.is_segment())
+    }
+}
+
+/// Returns what a local directory holds, except for the files that belong to the machine.
+pub(super) fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, Metadata)>> {
+    let mut found = Vec::new();
+    for entry in disk.list(root)? {
+        let name = entry.name.to_str().ok_or_else(|| io::Error::other("a name is not valid UTF-8"))?;
+        if !LOCAL_ONLY.contains(&name) {
+            found.extend(excluded::walk(disk, root, name)?);
+        }
+    }
+    // Directories that were excluded from a previous bucket are included in this one.
+    for (path, _) in found.iter().filter(|(_, metadata)| metadata.kind == FileKind::Directory) {
+        excluded::unmark(disk, &root.join(path))?;
+    }
+    Ok(found)
+}
+
+/// Makes the local directory match the tree. Returns the directories whose content stays here.
+pub(super) fn reconcile(
+    disk: &dyn Disk,
+    root: &Path,
+    tree: &mut Tree,
+    keep: Keep,
+) -> io::Result<Vec<String>> {
+    let mut originals = Vec::new();
+    reconcile_dir(disk, root, "", tree, keep, &mut originals)?;
+    for (path, _) in tree.names().filter(|(_, name)| *name == Name::Dir) {
+        match disk.create_dir(&root.join(path)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(originals)
+}
+
+fn reconcile_dir(
+    disk: &dyn Disk,
+    root: &Path,
+    dir: &str,
+    tree: &mut Tree,
+    keep: Keep,
+    originals: &mut Vec<String>,
+) -> io::Result<()> {
+    for entry in disk.list(&root.join(dir))? {
+        let name = entry.name.to_string_lossy();
+        if dir.is_empty() && LOCAL_ONLY.contains(&&*name) {
+            continue;
+        }
+        let path = root.join(dir).join(&entry.name);
+        let name = below(dir, &name);
+        let original = match entry.kind {
+            FileKind::Directory => excluded::id_of(disk, &path)?,
+            _ => None,
+        };
+        if original.is_some() && tree.excluded_id(&name) == original {
+            originals.push(name);
+            continue;
+        }
+        // The directory has since moved to the bucket or to another machine, or a user has added the entry.
+        if original.is_some() || (dir.is_empty() && tree.get(&name).is_none() && !tree.is_excluded(&name)) {
+            set_aside(disk, root, &path)?;
+            continue;
+        }
+        if entry.kind == FileKind::Directory {
+            reconcile_dir(disk, root, &name, tree, keep, originals)?;
+            if tree.get(&name) != Some(Name::Dir) {
+                disk.remove_dir(&path)?;
+            }
+            continue;
+        }
+        let is_completed = |file: &FileState| {
+            keep.includes(file)
+                && disk.open(&path, OpenMode::ReadWrite).and_then(|copy| complete(&*copy, file)).is_ok()
+        };
+        match tree.get(&name) {
+            Some(Name::File(file)) if tree.file(file).is_some_and(is_completed) => _ = tree.add_copy(file),
+            Some(_) => disk.remove_file(&path)?,
+            None => {
+                tracing::warn!(path = %path.display(), "removed, because the bucket does not have it");
+                disk.remove_file(&path)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Moves an entry that the bucket does not have out of the way.
+fn set_aside(disk: &dyn Disk, root: &Path, path: &Path) -> io::Result<()> {
+    let folder = root.join(SET_ASIDE);
+    disk.create_dir_all_durable(&folder)?;
+    let name = path.file_name().unwrap_or_default();
+    let free = (0u32..).map(|n| {
+        let mut numbered = name.to_owned();
+        numbered.push(if n == 0 { String::new() } else { format!("-{n}") });
+        folder.join(numbered)
+    });
+    for place in free {
+        match disk.metadata(&place) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                tracing::warn!(path = %path.display(), to = %place.display(), "this is not a copy of what the bucket has; it was set aside");
+                return disk.rename(path, &place);
+            }
+            Err(error) => return Err(error),
+            Ok(_) => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! Tests that the requests and the space of a directory do not grow with its history. The owners here decide for
+//! themselves when to make a checkpoint.
+
+use narad_core::disk::Replica;
+use object_store::ObjectStoreExt;
+
+use super::*;
+use crate::testkit::Right;
+
+async fn open(bucket: &SimBucket) -> BucketDisk {
+    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
+    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await.unwrap()
+}
+
+fn cloud(latency_ms: u64) -> SimBucket {
+    let bucket = SimBucket::new(0, Faults::default());
+    bucket.set_limits(Limits::of_a_cloud(Duration::from_millis(latency_ms)));
+    bucket
+}
+
+fn bytes_in(bucket: &SimBucket) -> usize {
+    bucket.sizes().iter().map(|(_, size)| size).sum()
+}
+
+/// An owner commits small appends to the segments of many logs, and its machine is lost.
+async fn long_history(seed: u64) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let faults = Faults { refused: rng.random_range(0.0..0.02), unanswered: 0.01, ..Faults::default() };
+    let bucket = SimBucket::new(seed, faults);
+    let mut limits = Limits::of_a_cloud(Duration::from_millis(rng.random_range(2..100)));
+    limits.denied.extend(rng.random_bool(0.2).then_some(Right::Delete));
+    bucket.set_limits(limits);
+    let (owned, mut expected, mut logs) = (open(&bucket).await, Directory::new(), Vec::new());
+    for log in 0..rng.random_range(1..300) {
+        let (dir, name) = (format!("p{log}"), format!("p{log}/0.log"));
+        owned.create_dir(&Path::new(DIR).join(&dir)).unwrap();
+        logs.push((owned.open(&Path::new(DIR).join(&name), OpenMode::CreateNew).unwrap(), name.clone()));
+        expected.extend([(dir, None), (name, Some(Vec::new()))]);
+    }
+    for _ in 0..rng.random_range(2000..8000) {
+        let (file, name) = logs.choose(&mut rng).unwrap();
+        let content = expected.get_mut(name).unwrap().as_mut().unwrap();
+        let frame = vec![rng.random_range(1..=255); 100];
+        file.write_all_at(&frame, content.len() as u64).unwrap();
+        content.extend(frame);
+        owned.settled().await.unwrap();
+    }
+    drop((logs, owned));
+    let before = bucket.requests();
+
+    let found = directory_of(&open(&bucket).await.shared).await.unwrap();
+
+    assert!(found == expected);
+    assert!(bucket.requests() - before <= 1100, "{} requests", bucket.requests() - before);
+}
+
+#[test]
+fn sh_02_a_start_after_any_number_of_commits_sends_a_bounded_number_of_requests() {
+    for_seeds(100, |seed| simulate(long_history(seed)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_reads_few_objects_although_each_file_was_written_at_another_time() {
+    let bucket = cloud(0);
+    let owned = open(&bucket).await;
+    for number in 0..300 {
+        let file = owned.open(&Path::new(DIR).join(number.to_string()), OpenMode::CreateNew).unwrap();
+        file.write_all_at(b"1", 0).unwrap();
+        // Otherwise a checkpoint moves no more in these tests.
+        while owned.shared.checkpoint().await.is_ok() && owned.shared.objects.lock().is_untidy {}
+    }
+    let before = bucket.requests();
+
+    assert_eq!(directory_of(&open(&bucket).await.shared).await.unwrap().len(), 300);
+
+    assert!(bucket.requests() - before < 100, "{} requests", bucket.requests() - before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_writes_what_has_changed_and_not_the_names_of_all_files() {
+    let bucket = cloud(10);
+    let owned = open(&bucket).await;
+    let create =
+        |number: u32| owned.open(&Path::new(DIR).join(format!("{number:020}.log")), OpenMode::CreateNew);
+    (0..3000).for_each(|number| create(number).unwrap().write_all_at(b"old", 0).unwrap());
+    checkpoint(&owned.shared).await.unwrap();
+    let (requests, bytes) = (bucket.requests(), bucket.written_bytes());
+
+    create(3000).unwrap().write_all_at(b"new", 0).unwrap();
+    owned.remove_file(&Path::new(DIR).join(format!("{:020}.log", 0))).unwrap();
+    checkpoint(&owned.shared).await.unwrap();
+
+    assert!(bucket.requests() - requests < 15, "{} requests", bucket.requests() - requests);
+    assert!(bucket.written_bytes() - bytes < 1000, "{} bytes", bucket.written_bytes() - bytes);
+    let names: Vec<_> =
+        open(&bucket).await.list(Path::new(DIR)).unwrap().into_iter().map(|entry| entry.name).collect();
+    assert_eq!(names.len(), 3001, "with the note");
+    assert_eq!(names[0], *format!("{:020}.log", 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_07_space_comes_back_within_two_minutes_also_after_a_crash() {
+    for crashes in [false, true] {
+        let bucket = cloud(50);
+        let mut owned = open(&bucket).await;
+        for (name, len) in [("0.log", 3 << 20), ("1.log", 300_000)] {
+            let file = owned.open(&Path::new(DIR).join(name), OpenMode::CreateNew).unwrap();
+            file.write_all_at(&vec![7; len], 0).unwrap();
+        }
+        sleep(Duration::from_secs(60)).await;
+
+        owned.remove_file(&Path::new(DIR).join("0.log")).unwrap();
+        if crashes {
+            owned.shared.checkpoint().await.unwrap();
+            owned = open(&bucket).await;
+        }
+        sleep(Duration::from_secs(110)).await;
+
+        assert!((300_000..301_000).contains(&bytes_in(&bucket)), "{} bytes", bytes_in(&bucket));
+        let requests = bucket.written_bytes();
+        sleep(Duration::from_secs(600)).await;
+        assert!(bucket.written_bytes() - requests < 1000, "an idle owner writes only heartbeats");
+        drop(owned);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_listing_has_to_end_within_one_timeout() {
+    let bucket = SimBucket::new(0, Faults::default());
+    let old =
+        BucketDisk { shared: own_directory(&SimDisk::new(0), &bucket).await.unwrap(), tasks: Vec::new() };
+    let file = old.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    for at in 0..300 {
+        file.write_all_at(b"1", at).unwrap();
+        old.shared.send().await.unwrap();
+        bucket
+            .put(&old.shared.log.names.data(crate::Position { session: 1, slot: at }), "left".into())
+            .await
+            .unwrap();
+    }
+    // A hundred pages of two seconds for each folder, and every fifth request fails.
+    bucket.set_limits(Limits {
+        page_time: Duration::from_secs(2),
+        delete_objects: 1000,
+        ..Limits::default()
+    });
+    bucket.set_faults(Faults { refused: 0.2, ..Faults::default() });
+
+    let new = open(&bucket).await;
+    sleep(Duration::from_secs(900)).await;
+
+    assert_eq!((new.log().session(), segment(&new.shared).await.len()), (2, 300));
+    assert!(bucket.sizes().len() < 20, "{:?}", bucket.sizes());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_with_little_time_skips_the_checkpoint_and_gives_the_directory_up() {
+    let bucket = cloud(400);
+    let owned = open(&bucket).await;
+    owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap().write_all_at(b"abc", 0).unwrap();
+    sleep(Duration::from_millis(1100)).await;
+
+    owned.close_within(Duration::from_secs(4)).await.unwrap();
+
+    let begun = Instant::now();
+    crate::wait_for_turn(&bucket, &"a".into(), None, Duration::from_secs(60), |_| {}).await;
+    assert!(begun.elapsed() < Duration::from_secs(2));
+    assert_eq!(segment(&open(&bucket).await.shared).await, b"abc");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_owner_can_prove_that_it_is_the_owner() {
+    let bucket = cloud(10);
+    let old = open(&bucket).await;
+    old.prove_ownership().await.unwrap();
+
+    let new = open(&bucket).await;
+
+    old.prove_ownership().await.unwrap_err();
+    new.prove_ownership().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_wait_for_a_checkpoint_when_memory_holds_too_much_of_the_log() {
+    let owned = open(&cloud(10)).await;
+    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    owned.shared.state.lock().log_size.bytes = 1 << 30;
+
+    assert_eq!(file.write_at(b"1", 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    sleep(Duration::from_secs(2)).await;
+    file.write_at(b"1", 0).unwrap();
+}

@@ -1,0 +1,209 @@
+//! Tests what happens to local copies: damage, a full disk, eviction.
+
+use super::*;
+use crate::testkit::Right;
+
+fn path(name: &str) -> std::path::PathBuf {
+    Path::new(DIR).join(name)
+}
+
+async fn owner(disk: &SimDisk, bucket: &SimBucket) -> BucketDisk {
+    BucketDisk { shared: own_directory(disk, bucket).await.unwrap(), tasks: Vec::new() }
+}
+
+fn put(owned: &BucketDisk, name: &str, content: &[u8]) {
+    owned.open(&path(name), OpenMode::CreateNew).unwrap().write_all_at(content, 0).unwrap();
+}
+
+async fn get(owned: &BucketDisk, name: &str) -> Vec<u8> {
+    content_of(&owned.shared, owned.shared.find(name).unwrap()).await.unwrap()
+}
+
+fn pattern(len: usize) -> Vec<u8> {
+    (1..=251).cycle().take(len).collect()
+}
+
+fn data_bytes(bucket: &SimBucket) -> usize {
+    bucket.sizes().iter().filter(|(path, _)| path.as_ref().starts_with("a/data/")).map(|(_, size)| size).sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_stores_what_was_written_and_not_what_the_disk_has() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    put(&owned, "0.log", &pattern(9000));
+    disk.alter(path("0.log"), |bytes| bytes.truncate(3000));
+
+    owned.close().await.unwrap();
+
+    assert_eq!(get(&owner(&SimDisk::new(1), &bucket).await, "0.log").await, pattern(9000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_between_two_starts_is_repaired_and_counted() {
+    for (name, len) in [("0.log", 9000), ("0.log", 900_000), ("state", 8), ("state", 900_000)] {
+        let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+        let first = owner(&disk, &bucket).await;
+        put(&first, name, &pattern(len));
+        put(&first, "sound.log", &pattern(len));
+        first.close().await.unwrap();
+        disk.crash_process();
+        disk.alter(path(name), |bytes| bytes[len / 2] ^= 4);
+
+        let second = owner(&disk, &bucket).await;
+
+        assert!(get(&second, name).await == pattern(len), "{name}, {len}");
+        assert!(disk.contents(path(name)) == Some(pattern(len)), "{name}, {len}");
+        let requests = bucket.requests();
+        assert!(get(&second, "sound.log").await == pattern(len));
+        assert_eq!((second.figures().repairs, bucket.requests()), (1, requests), "{name}, {len}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_directory_that_the_disk_has_lost_comes_back() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    owned.create_dir(&path("topic")).unwrap();
+    put(&owned, "topic/0.log", b"first");
+    disk.remove_file(&path("topic/0.log")).unwrap();
+    disk.remove_dir(&path("topic")).unwrap();
+
+    assert_eq!(owned.list(&path("topic")).unwrap().len(), 1);
+    put(&owned, "topic/1.log", b"second");
+
+    assert_eq!(get(&owned, "topic/0.log").await, b"first");
+    assert_eq!(disk.contents(path("topic/0.log")).unwrap(), b"first");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_fails_its_checksum_is_not_replaced_by_what_was_read() {
+    use object_store::ObjectStoreExt;
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    put(&owned, "0.log", &pattern(1000));
+    checkpoint(&owned.shared).await.unwrap();
+    let (object, _) =
+        bucket.sizes().into_iter().find(|(path, _)| path.as_ref().starts_with("a/data/")).unwrap();
+    bucket.put(&object, vec![9; 1000].into()).await.unwrap();
+    disk.alter(path("0.log"), Vec::clear);
+    // So much that the checkpoint joins it with the first piece.
+    owned.open(&path("0.log"), OpenMode::ReadWrite).unwrap().write_all_at(&pattern(9000), 1000).unwrap();
+
+    let failed = checkpoint(&owned.shared).await.unwrap_err();
+    owned.shared.clean_up().await.unwrap();
+
+    assert!(failed.to_string().contains("is damaged"), "{failed}");
+    assert_eq!(data_bytes(&bucket), 10_000, "the new bytes are stored all the same");
+    bucket.put(&object, pattern(1000).into()).await.unwrap();
+    let found = get(&owner(&SimDisk::new(1), &bucket).await, "0.log").await;
+    assert!(found == [pattern(1000), pattern(9000)].concat());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_refuses_no_write_while_it_has_copies() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    disk.set_capacity(Some(1 << 20));
+    let names = ["0.log", "1.log", "2.log"];
+    let files = names.map(|name| owned.open(&path(name), OpenMode::CreateNew).unwrap());
+    let content = pattern(2 << 20);
+
+    for (at, bytes) in (0..).step_by(256 << 10).zip(content.chunks(256 << 10)) {
+        files.iter().for_each(|file| file.write_all_at(bytes, at).unwrap());
+        checkpoint(&owned.shared).await.unwrap();
+    }
+    put(&owned, "3.log", &content[..900_000]);
+    owned.create_dir(&path("ingress-local")).unwrap();
+    put(&owned, "ingress-local/0.log", &content[..900_000]);
+
+    for name in names {
+        assert!(get(&owned, name).await == content, "{name}");
+    }
+    let beyond =
+        owned.open(&path("ingress-local/1.log"), OpenMode::CreateNew).unwrap().write_all_at(&content, 0);
+    assert_eq!(
+        beyond.unwrap_err().1.kind(),
+        io::ErrorKind::StorageFull,
+        "the bucket does not keep this file"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_07_a_local_copy_goes_when_the_bucket_has_it_and_an_object_when_its_segment_goes() {
+    let (disk, bucket) = (SimDisk::new(7), SimBucket::new(7, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    let (shared, path) = (&owned.shared, path("0.log"));
+    let content = vec![7; 1 << 20];
+    let write = |at: u64| owned.open(&path, OpenMode::ReadWrite)?.write_at(&content, at);
+    let is_local = || disk.contents(&path).is_some();
+    drop(owned.open(&path, OpenMode::CreateNew).unwrap());
+
+    write(0).unwrap();
+    shared.evict(0);
+    assert!(is_local(), "only the log has it");
+    checkpoint(shared).await.unwrap();
+    write(1 << 20).unwrap();
+    shared.evict(0);
+    assert!(is_local(), "the bucket has only a part of it");
+    checkpoint(shared).await.unwrap();
+    let open = owned.open(&path, OpenMode::ReadWrite).unwrap();
+    shared.evict(0);
+    assert!(is_local(), "it is open");
+    drop(open);
+    shared.evict(2 << 20);
+    assert!(is_local(), "there is enough space");
+    shared.evict(0);
+    assert!(!is_local());
+    assert_eq!(get(&owned, "0.log").await, [&content[..], &content].concat());
+
+    assert_eq!(data_bytes(&bucket), 2 << 20);
+    owned.remove_file(&path).unwrap();
+    checkpoint(shared).await.unwrap();
+    assert_eq!(data_bytes(&bucket), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_an_evicted_segment_ends_soon_if_the_bucket_is_silent() {
+    let (bucket, _) = with_a_segment().await;
+    let owned = owner(&SimDisk::new(1), &bucket).await;
+    bucket.set_limits(Limits { latency: Duration::from_secs(3600), ..Limits::default() });
+    let begun = Instant::now();
+
+    let failed = content_of(&owned.shared, owned.shared.find("0.log").unwrap()).await.unwrap_err();
+
+    assert_eq!(failed.kind(), io::ErrorKind::HostUnreachable);
+    assert!(begun.elapsed() <= Duration::from_secs(6), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_read_goes_on_while_bytes_arrive() {
+    let (bucket, content) = with_a_segment().await;
+    let (disk, begun) = (SimDisk::new(1), Instant::now());
+    bucket.set_limits(Limits { read_rate: Some(10_000), ..Limits::default() });
+
+    fetch_all(&owner(&disk, &bucket).await.shared).await;
+
+    assert!(disk.contents(path("0.log")) == Some(content));
+    assert!(begun.elapsed() >= Duration::from_secs(40), "the read was not slow");
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_are_evicted_and_the_trouble_is_named_while_deletes_are_refused() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
+    let options = Options { keep_local_bytes: 0, ..Options::default() };
+    let owned = BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await.unwrap();
+    bucket.set_limits(Limits { denied: vec![Right::Delete], ..Limits::default() });
+
+    put(&owned, "0.log", &pattern(1000));
+    sleep(Duration::from_secs(100)).await;
+
+    assert_eq!(disk.contents(path("0.log")), None);
+    let troubles = owned.shared.troubles().join("; ");
+    assert!(troubles.contains("cannot delete") && troubles.contains("a right is missing"), "{troubles}");
+    assert!(owned.figures().checkpoint_age >= Duration::from_secs(100));
+    bucket.set_limits(Limits::default());
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!((owned.shared.troubles(), owned.figures().checkpoint_age), (Vec::new(), Duration::ZERO));
+}

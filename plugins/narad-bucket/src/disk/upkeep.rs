@@ -1,0 +1,201 @@
+//! Decides when to make a checkpoint, delete objects and evict local copies, and remembers what keeps failing. Each of
+//! the three goes on while another one fails.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::{
+    blocking::run_blocking,
+    state::{LogSize, Shared},
+};
+use crate::{Error, store};
+
+/// Make a checkpoint when the log has this many entries. A start reads each of them, and those that arrive during the
+/// checkpoint.
+const LOG_ENTRIES: u64 = 800;
+/// Make a checkpoint when the log has this many bytes.
+const LOG_BYTES: u64 = 64 << 20;
+/// Make a checkpoint after this time if anything has changed, so that the space of deleted files comes back.
+const INTERVAL: Duration = Duration::from_secs(45);
+/// How often to check what is due.
+const LOOK: Duration = Duration::from_secs(1);
+/// The pause after a failure.
+const PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct Upkeep {
+    /// The number of checkpoints that this process has confirmed.
+    pub(super) checkpoints: u64,
+    /// How many of them were cleaned up after.
+    cleaned: u64,
+    checkpoint_at: Instant,
+    /// When the last checkpoint was cleaned up after.
+    complete_at: Instant,
+    /// True if the last checkpoint could not give up the entries before it.
+    is_unfinished: bool,
+    /// Why the last checkpoint, clean-up and sweep have failed, if they have.
+    failures: [Option<String>; 3],
+}
+
+/// The work that can fail.
+#[derive(Debug, Clone, Copy)]
+enum Work {
+    Checkpoint,
+    CleanUp,
+    Sweep,
+}
+
+impl LogSize {
+    /// Returns true if it is time for a checkpoint.
+    pub(super) fn is_long(self) -> bool {
+        self.entries >= LOG_ENTRIES || self.bytes >= LOG_BYTES
+    }
+}
+
+impl Upkeep {
+    pub(super) fn new() -> Self {
+        let now = Instant::now();
+        let failures = Default::default();
+        Self {
+            checkpoints: 0,
+            cleaned: 0,
+            checkpoint_at: now,
+            complete_at: now,
+            is_unfinished: false,
+            failures,
+        }
+    }
+
+    pub(super) fn checkpoint_made(&mut self, is_finished: bool) {
+        self.checkpoints += 1;
+        (self.checkpoint_at, self.is_unfinished) = (Instant::now(), !is_finished);
+    }
+
+    /// Notes that everything is deleted that this many checkpoints have superseded.
+    pub(super) fn cleaned_up(&mut self, checkpoints: u64) {
+        if checkpoints > self.cleaned {
+            (self.cleaned, self.complete_at) = (checkpoints, Instant::now());
+        }
+    }
+}
+
+impl Shared {
+    /// Does the upkeep until another process takes over.
+    pub(super) async fn keep_up(self: Arc<Self>) {
+        let sweep = async {
+            while !self.report(Work::Sweep, self.sweep().await).await {}
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = self.keep_checkpoints() => {}
+            () = self.keep_cleaning() => {}
+            () = self.keep_evicting() => {}
+            () = sweep => {}
+        }
+    }
+
+    async fn keep_checkpoints(self: &Arc<Self>) {
+        while !self.state.lock().is_replaced {
+            _ = timeout(LOOK, self.log_is_long.notified()).await;
+            if self.is_checkpoint_due() {
+                self.report(Work::Checkpoint, self.checkpoint().await.map(drop)).await;
+            }
+        }
+    }
+
+    fn is_checkpoint_due(&self) -> bool {
+        let log = self.state.lock().log_size;
+        let upkeep = self.upkeep.lock();
+        let [failure, ..] = &upkeep.failures;
+        let is_late = upkeep.checkpoint_at.elapsed() >= INTERVAL;
+        if log.is_long() || upkeep.is_unfinished {
+            return true;
+        }
+        is_late && (log.entries > 0 || failure.is_some() || self.objects.lock().is_untidy)
+    }
+
+    async fn keep_cleaning(&self) {
+        loop {
+            sleep(LOOK).await;
+            if self.awaits_clean_up() {
+                self.report(Work::CleanUp, self.clean_up().await).await;
+            }
+        }
+    }
+
+    fn awaits_clean_up(&self) -> bool {
+        let upkeep = self.upkeep.lock();
+        upkeep.cleaned < upkeep.checkpoints
+    }
+
+    async fn keep_evicting(self: &Arc<Self>) {
+        loop {
+            sleep(LOOK).await;
+            let shared = Arc::clone(self);
+            let evict = move || {
+                shared.evict(shared.options.keep_local_bytes);
+                Ok(())
+            };
+            // This fails only when the runtime is shut down.
+            _ = run_blocking(evict).await;
+        }
+    }
+
+    /// Notes the outcome of some work. Returns true after a success, and false after a failure and a pause.
+    async fn report(&self, work: Work, outcome: Result<(), Error>) -> bool {
+        let what = match work {
+            Work::Checkpoint => "cannot make a checkpoint",
+            Work::CleanUp => "cannot delete old objects",
+            Work::Sweep => "cannot list old objects",
+        };
+        let failure = outcome.err().map(|error| format!("{what}: {error}"));
+        let is_done = failure.is_none();
+        if let Some(known) = self.upkeep.lock().failures.get_mut(work as usize) {
+            if let (None, Some(error)) = (&known, &failure) {
+                tracing::warn!(error, "the upkeep of the bucket fails; trying again");
+            }
+            *known = failure;
+        }
+        if !is_done {
+            sleep(PAUSE).await;
+        }
+        is_done
+    }
+
+    /// See [`Replica::troubles`](narad_core::disk::Replica::troubles).
+    pub(super) fn troubles(&self) -> Vec<String> {
+        let writes = self.heartbeat.failure().map(|(_, why)| format!("cannot write: {why}"));
+        writes.into_iter().chain(self.upkeep.lock().failures.iter().flatten().cloned()).collect()
+    }
+
+    /// See [`Figures::checkpoint_age`](super::Figures::checkpoint_age).
+    pub(super) fn checkpoint_age(&self) -> Duration {
+        let has_changed = self.state.lock().log_size.entries > 0;
+        if has_changed || self.awaits_clean_up() {
+            self.upkeep.lock().complete_at.elapsed()
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// See [`BucketDisk::close_within`](super::BucketDisk::close_within).
+    pub(super) async fn close_within(self: &Arc<Self>, time: Duration) -> Result<(), Error> {
+        let now = Instant::now();
+        let (halfway, end) = (now + time / 2, now + time);
+        let give_up = async {
+            let changes = self.state.lock().next;
+            self.send_until(changes).await?;
+            match timeout_at(halfway, self.checkpoint()).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "no last checkpoint; the next start reads the log"),
+                Err(_) => tracing::info!("no time for a last checkpoint; the next start reads the log"),
+            }
+            self.log.end().await
+        };
+        timeout_at(end, give_up).await.map_err(|_| Error::Unavailable(store::late()))??;
+        // The next owner deletes what is left.
+        _ = timeout_at(end.min(Instant::now() + time / 4), self.clean_up()).await;
+        Ok(())
+    }
+}

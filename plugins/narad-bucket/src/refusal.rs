@@ -1,0 +1,133 @@
+//! Tells the errors of a store that last from those that pass, and names their cause.
+//!
+//! object_store reports most statuses as `Generic`, and the type that has the status is private. So the status is taken
+//! from the error's text. The tests of the built broker check this against real answers.
+
+use std::error::Error as _;
+
+use object_store::Error;
+
+/// The most characters of a store's own words that a message repeats.
+const QUOTED: usize = 400;
+
+/// Returns the text of an error with all its causes.
+fn full_text(error: &Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| (*cause).source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+/// Returns the cause of an error that a retry does not mend, or `None` if the error can pass.
+fn lasting_cause(error: &Error) -> Option<&'static str> {
+    const REGION: &str = "the region or the endpoint is wrong";
+    const CREDENTIALS: &str = "the credentials are not valid";
+    const RIGHT: &str = "a right is missing";
+    const NO_BUCKET: &str = "there is no such bucket";
+    let text = full_text(error);
+    let has = |codes: &[&str]| codes.iter().any(|code| text.contains(code));
+    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+    Some(match (status, error) {
+        (Some(408 | 409 | 412 | 429 | 499 | 500 | 502..), _) => return None,
+        // S3 answers 400 to a request that arrives too slowly or in part.
+        _ if has(&["<Code>RequestTimeout<", "<Code>IncompleteBody<", "<Code>BadDigest<"]) => return None,
+        _ if has(&["ExpiredToken", "TokenRefreshRequired"]) => "the token of the credentials has expired",
+        _ if has(&["RequestTimeTooSkewed"]) => "the clock of this machine is wrong",
+        _ if has(&["without LOCATION", "AuthorizationHeaderMalformed", "IllegalLocationConstraint"]) => {
+            REGION
+        }
+        _ if has(&[
+            "InvalidAccessKeyId",
+            "SignatureDoesNotMatch",
+            "InvalidToken",
+            "AuthenticationFailed",
+        ]) =>
+        {
+            CREDENTIALS
+        }
+        _ if has(&["invalid peer certificate"]) => {
+            "its certificate is not trusted; install the system's certificates or set SSL_CERT_FILE"
+        }
+        // A bulk delete answers 200, and names each object that it has kept.
+        _ if has(&["code: AccessDenied"]) => RIGHT,
+        (Some(300..400), _) => REGION,
+        (Some(401), _) | (_, Error::Unauthenticated { .. }) => CREDENTIALS,
+        (Some(403), _) | (_, Error::PermissionDenied { .. }) => RIGHT,
+        (Some(404), _) | (_, Error::NotFound { .. }) => NO_BUCKET,
+        (Some(405 | 501), _) | (_, Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
+            "it does not support the request"
+        }
+        (Some(400..500), _) => "it does not accept the request",
+        _ => return None,
+    })
+}
+
+/// Returns true if the same request would fail again.
+pub(crate) fn is_lasting(error: &Error) -> bool {
+    lasting_cause(error).is_some()
+}
+
+/// Describes an error in one line, with its cause.
+pub(crate) fn describe(error: &Error) -> String {
+    let text = full_text(error);
+    let mut words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let length = words.chars().count();
+    if length > QUOTED {
+        // The beginning of a failed bulk delete names a thousand objects. The answer is at the end.
+        let answer = words.rfind("Server returned").and_then(|at| words.get(at..));
+        words = match answer {
+            Some(answer) => answer.chars().take(QUOTED).collect(),
+            None => words.chars().skip(length - QUOTED).collect(),
+        };
+    }
+    match lasting_cause(error) {
+        Some(cause) => format!("the bucket refuses, because {cause}: {words}"),
+        None => format!("the bucket does not answer: {words}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(status: u16, code: &str) -> Error {
+        let text =
+            format!("Server returned non-2xx status code: {status} X: <Error><Code>{code}</Code></Error>");
+        Error::Generic { store: "S3", source: text.into() }
+    }
+
+    #[test]
+    fn only_overload_and_the_network_are_worth_a_retry() {
+        for (status, code) in [(408, ""), (429, ""), (500, ""), (503, "SlowDown"), (400, "RequestTimeout")] {
+            assert!(!is_lasting(&answer(status, code)), "{status} {code}");
+        }
+        assert!(!is_lasting(&Error::Generic { store: "S3", source: "connection refused".into() }));
+    }
+
+    #[test]
+    fn a_lasting_error_has_a_name() {
+        for (status, code, cause) in [
+            (301, "PermanentRedirect", "region"),
+            (400, "AuthorizationHeaderMalformed", "region"),
+            (400, "ExpiredToken", "has expired"),
+            (403, "SignatureDoesNotMatch", "credentials are not valid"),
+            (403, "AccessDenied", "right is missing"),
+            (404, "NoSuchBucket", "no such bucket"),
+            (501, "NotImplemented", "does not support"),
+        ] {
+            let described = describe(&answer(status, code));
+            assert!(described.contains(cause) && described.contains(code), "{described}");
+        }
+    }
+
+    #[test]
+    fn a_long_error_keeps_its_answer() {
+        let source = Box::new(answer(403, "AccessDenied"));
+        let described = describe(&Error::PermissionDenied { path: "log/1,".repeat(1000), source });
+        assert!(described.len() < 500 && described.contains("AccessDenied"), "{described}");
+    }
+}
