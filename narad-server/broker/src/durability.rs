@@ -27,6 +27,10 @@ use crate::{Broker, BrokerError, catalog::TopicEntry, tasks::blocking};
 
 /// How long a direct commit to a partition in the bucket may take before the message also goes to the produce log.
 const REPLICA_PATIENCE: Duration = Duration::from_secs(1);
+/// The size of the produce log's segments in a bucket, and how often those that are done are deleted. The bucket's
+/// checkpoints store every segment that is still there.
+const REPLICA_SEGMENT_BYTES: u64 = 256 << 10;
+const REPLICA_SWEEP: Duration = Duration::from_millis(50);
 /// How long the producers of a topic wait while its last local messages reach their partitions.
 const MOVE_WAIT: Duration = Duration::from_secs(5);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -73,6 +77,8 @@ impl ProduceLogs {
         if has_bucket {
             (main_options.direct_patience, main_options.note_commits) = (REPLICA_PATIENCE, true);
             main_options.boot = None;
+            (main_options.segment_bytes, main_options.checkpoint_sync) =
+                (REPLICA_SEGMENT_BYTES, REPLICA_SWEEP);
         }
         // Open the main log first: it checks its commit notes against the partitions before any new commit.
         let main =

@@ -78,6 +78,9 @@ metrics! {
     BUCKET_BYTES = Counter "narad_bucket_written_bytes_total", "Bytes of changes written to the bucket.";
     BUCKET_WAITING = Gauge "narad_bucket_waiting_bytes", "Bytes of changes that the bucket does not have yet.";
     BUCKET_AWAY = Gauge "narad_bucket_away_seconds", "How long the bucket has not answered; 0 if it does.";
+    BUCKET_CHECKPOINT_AGE = Gauge "narad_bucket_checkpoint_age_seconds", "Time since the last complete checkpoint in the bucket; 0 if nothing has changed since.";
+    BUCKET_CHECKPOINT_BYTES = Counter "narad_bucket_checkpoint_bytes_total", "Bytes that checkpoints have written to the bucket.";
+    BUCKET_REPAIRS = Counter "narad_bucket_repairs_total", "Damaged local files that were repaired from the bucket.";
 
     IDLE_LOGS_EVICTED = Counter "narad_idle_logs_evicted_total", "Logs closed for being idle.";
     COLD_RETENTION_SWEPT = Counter "narad_cold_retention_swept_total", "Closed partitions of which retention deleted something.";

@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 
 use crate::{Broker, BrokerError, replica::AWAY};
 
+/// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
+const OPENS_FROM_A_BUCKET: usize = 32;
 /// How many topics the startup reads at a time.
 const PAGE: usize = 1000;
 /// How long the metastore or a partition may take to answer before it counts as failed.
@@ -129,7 +131,8 @@ impl Broker {
         }
         let specs = entries.iter().filter_map(|entry| entry.spec().ok().map(|spec| TopicSpec::clone(spec)));
         let (store, specs) = (self.0.store.clone(), specs.collect::<Vec<_>>());
-        let failures = crate::tasks::blocking(move || store.open_all(&specs, None)).await?;
+        let at_once = self.0.runtime.disk().replica().map(|_| OPENS_FROM_A_BUCKET);
+        let failures = crate::tasks::blocking(move || store.open_all(&specs, at_once)).await?;
         catalog.learn(&entries, &failures).await;
         for entry in &entries {
             self.watch_dead_letters(entry).await;
@@ -152,11 +155,13 @@ impl Broker {
         if let Some(error) = self.0.produce_logs.failure() {
             degraded.push(format!("produce log: {error}"));
         }
-        let away = self.0.runtime.disk().replica().map(|replica| replica.away_for());
-        let away = away.filter(|away| *away >= AWAY);
+        let replica = self.0.runtime.disk().replica();
+        let away = replica.map(|replica| replica.away_for()).filter(|away| *away >= AWAY);
         if let Some(away) = away {
             degraded.push(format!("bucket: no answer for {} s", away.as_secs()));
         }
+        let troubles = replica.map(|replica| replica.troubles()).unwrap_or_default();
+        degraded.extend(troubles.into_iter().map(|trouble| format!("bucket: {trouble}")));
         degraded.extend(self.failing_metadata().await);
         // While the bucket is unreachable, commits wait for the bucket, not for the disk.
         if away.is_none() {

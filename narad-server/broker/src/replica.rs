@@ -38,6 +38,21 @@ impl Broker {
         }
     }
 
+    /// Runs `work`, which can wait for the replica, for at most `PATIENCE` times `steps`.
+    ///
+    /// # Errors
+    /// `Unconfirmed`: `work` was dropped, and what it has begun may be done later.
+    pub(super) async fn in_time<T>(
+        &self,
+        steps: u32,
+        work: impl Future<Output = T>,
+    ) -> Result<T, BrokerError> {
+        if self.0.runtime.disk().replica().is_none() {
+            return Ok(work.await);
+        }
+        timeout(PATIENCE * steps, work).await.map_err(|_| BrokerError::Unconfirmed)
+    }
+
     /// Waits for the replica to respond, then runs `work`, a change of topics or users. `work` runs to completion even
     /// if the caller disconnects.
     ///
@@ -48,10 +63,6 @@ impl Broker {
         work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
     ) -> Result<T, BrokerError> {
         self.wait_for_replica().await?;
-        let work = run_to_completion(work);
-        if self.0.runtime.disk().replica().is_none() {
-            return work.await;
-        }
-        timeout(PATIENCE, work).await.unwrap_or(Err(BrokerError::Unconfirmed))
+        self.in_time(1, run_to_completion(work)).await?
     }
 }

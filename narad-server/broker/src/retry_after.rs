@@ -1,6 +1,6 @@
 //! When a client may try again after an error.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use narad_meta::MetaError;
 
@@ -22,6 +22,12 @@ impl BrokerError {
             Self::Meta(MetaError::Unavailable { .. } | MetaError::CannotOpen { .. }) => 1,
             // File descriptors become free as connections end and idle logs close.
             Self::ProduceLog(error) | Self::Storage(error) if error.is_out_of_descriptors() => 1,
+            // The file is only in the bucket, which does not answer.
+            Self::Storage(narad_core::Error::Io { source, .. })
+                if source.kind() == io::ErrorKind::HostUnreachable =>
+            {
+                1
+            }
             Self::Missing(_) | Self::Storage(narad_core::Error::Missing { .. }) | Self::DiskFull => 5,
             Self::Unserved { .. } => 60,
             _ => return None,

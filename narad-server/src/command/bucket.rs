@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use narad_bucket::{BucketSnapshot, Unfit, check_conditions};
+use narad_bucket::{BucketSnapshot, check_conditions};
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, OsDisk};
 use serde_json::json;
@@ -24,7 +24,7 @@ pub(super) enum BucketCommand {
     /// Check that a bucket gives the guarantees that `serve --bucket` relies on
     #[command(
         after_help = "Writes a few small objects and deletes them. Exit status: 0 if the bucket is fit, 1 if it \
-        ignores a condition, 2 if there was no answer."
+        ignores a condition or refuses a request, 2 if there was no answer."
     )]
     Check {
         /// The bucket, such as s3://bucket/prefix
@@ -64,8 +64,8 @@ fn check(url: &str, out: &mut Output) -> Result<Outcome, CliError> {
     let (store, prefix) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
     match block_on(async { Ok(check_conditions(&*store, &prefix).await) })? {
         Ok(()) => {}
-        Err(Unfit::Unavailable(error)) => return Err(cannot_inspect(error.to_string())),
-        Err(unfit) => return Err(CliError::Other(unfit.into())),
+        Err(unfit) if unfit.is_lasting() => return Err(CliError::Other(unfit.into())),
+        Err(unanswered) => return Err(cannot_inspect(unanswered.to_string())),
     }
     if out.is_json() {
         out.object(&json!({ "url": url, "fit": true }))?;

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use narad_broker::{Broker, backup::BackupDir, metric_names};
-use narad_bucket::{BackupFolder, BucketDisk, Local, Options, Unfit, check_new_bucket, wait_for_turn};
+use narad_bucket::{BackupFolder, BucketDisk, Local, Options, check_new_bucket, wait_for_turn};
 use narad_core::{
     disk::{Disk, OsDisk},
     metrics::series::Labels,
@@ -35,28 +35,34 @@ pub enum BucketError {
 
 /// The cloud metadata endpoint. The object store library asks it for credentials if none are configured.
 const CLOUD_METADATA: &str = "169.254.169.254";
+/// How often the metadata endpoint is asked until the machine counts as having no role.
+const METADATA_TRIES: u32 = 3;
 /// The retry interval while the bucket does not respond.
 const RETRY: Duration = Duration::from_secs(1);
+/// How long a start that has failed looks for a broker that has replaced it.
+const LOOK: Duration = Duration::from_secs(2);
 
 /// Repeats `work` until the bucket answers.
 async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(
     work: impl Fn() -> F,
 ) -> Result<T, BucketError> {
+    let mut metadata_tries = 0;
     loop {
         let error = match work().await {
             Err(error) => error,
             done => return done,
         };
-        let (BucketError::Unfit(Unfit::Unavailable(cause))
-        | BucketError::TakeOver(narad_bucket::Error::Unavailable(cause))) = &error
-        else {
-            return Err(error);
+        let is_lasting = match &error {
+            BucketError::Unfit(unfit) => unfit.is_lasting(),
+            BucketError::TakeOver(error) => error.is_lasting(),
+            BucketError::Url(_) | BucketError::Credentials => true,
         };
-        if cause.to_string().contains(CLOUD_METADATA) {
-            return Err(BucketError::Credentials);
-        }
-        // All other errors are permanent refusals, so a retry would not help.
-        if !matches!(cause, object_store::Error::Generic { .. }) {
+        if error.to_string().contains(CLOUD_METADATA) {
+            metadata_tries += 1;
+            if metadata_tries == METADATA_TRIES {
+                return Err(BucketError::Credentials);
+            }
+        } else if is_lasting {
             return Err(error);
         }
         tracing::warn!(%error, "the start waits for the bucket");
@@ -82,7 +88,7 @@ impl Bucket {
         let Some(url) = &config.bucket.url else { return Ok(None) };
         let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
         let local = Local { disk: Arc::new(OsDisk), dir: config.storage.data_dir.clone() };
-        let standby = Standby::new(bound.listen_early()?, bound.tls());
+        let standby = Standby::new(bound.listen_early()?, bound.tls().as_ref());
         tracing::info!(url, "opening the bucket");
         patiently(|| async {
             check_new_bucket(&*store, &prefix).await?;
@@ -134,6 +140,9 @@ impl Bucket {
             out.add(metric_names::BUCKET_BYTES, &none, figures.written_bytes);
             out.add(metric_names::BUCKET_WAITING, &none, figures.waiting_bytes);
             out.add(metric_names::BUCKET_AWAY, &none, figures.away_for);
+            out.add(metric_names::BUCKET_CHECKPOINT_AGE, &none, figures.checkpoint_age);
+            out.add(metric_names::BUCKET_CHECKPOINT_BYTES, &none, figures.checkpoint_bytes);
+            out.add(metric_names::BUCKET_REPAIRS, &none, figures.repairs);
         });
     }
 
@@ -146,14 +155,56 @@ impl Bucket {
         self.0.log().replaced().await;
     }
 
+    /// Returns the error that ends a start: `Replaced` if another broker has taken over meanwhile, since that makes
+    /// every write fail, and otherwise `error`.
+    pub(super) async fn blame(&self, error: ServeError) -> ServeError {
+        match timeout(LOOK, self.replaced()).await {
+            Ok(()) => BucketError::TakeOver(narad_bucket::Error::Replaced).into(),
+            Err(_) => error,
+        }
+    }
+
     /// Releases the bucket. Call it after all files are closed.
     pub(super) async fn close(&self, grace: Duration) {
-        match timeout(grace, self.0.close()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(%error, "the bucket could not be given up; the next start takes longer")
+        match self.0.close_within(grace).await {
+            Ok(()) => {}
+            Err(error) if error.is_lasting() || self.0.figures().away_for >= RETRY => {
+                tracing::error!(%error, "the bucket could not be given up; the next start takes longer");
             }
-            Err(_) => tracing::error!("the bucket does not answer; the next start takes longer"),
+            Err(_) => tracing::error!(
+                "http.shutdown_grace is over before the bucket was given up; the next start takes longer"
+            ),
         }
+    }
+}
+
+/// Returns true if a start has failed because another broker has taken the bucket over.
+pub(super) fn is_replaced(error: &ServeError) -> bool {
+    matches!(error, ServeError::Bucket(BucketError::TakeOver(narad_bucket::Error::Replaced)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Runs a start whose first attempts fail because the metadata endpoint does not answer. Sends no request.
+    async fn start_after(failures: u32) -> Result<(), BucketError> {
+        let attempts = Cell::new(0);
+        patiently(|| async {
+            if attempts.replace(attempts.get() + 1) >= failures {
+                return Ok(());
+            }
+            let source = format!("Error performing PUT http://{CLOUD_METADATA}/latest/api/token").into();
+            Err(narad_bucket::Unfit::Unavailable(object_store::Error::Generic { store: "S3", source }).into())
+        })
+        .await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_machine_has_no_role_only_if_the_metadata_endpoint_fails_again_and_again() {
+        start_after(2).await.unwrap();
+        assert!(matches!(start_after(u32::MAX).await, Err(BucketError::Credentials)));
     }
 }

@@ -105,17 +105,20 @@ impl Bound {
         self.tls.clone()
     }
 
-    /// Starts to listen on the API's address before the broker is open, and returns the listener.
+    /// Starts to listen on the addresses of the API and the metrics before the broker is open, and returns the listeners.
     #[cfg(feature = "bucket")]
-    pub(super) fn listen_early(&mut self) -> Result<tokio::net::TcpListener, ServeError> {
-        let (api, socket) = self.front_ends.remove(0);
-        match socket.listen_early() {
-            Ok((socket, listener)) => {
-                self.front_ends.insert(0, (api, socket));
-                Ok(listener)
+    pub(super) fn listen_early(&mut self) -> Result<Vec<tokio::net::TcpListener>, ServeError> {
+        let mut listeners = Vec::new();
+        for (front_end, mut socket) in std::mem::take(&mut self.front_ends) {
+            if ["http", "metrics"].contains(&&*front_end.name) {
+                let failed = |source| ServeError::Listen { front_end: front_end.name.clone(), source };
+                let listener;
+                (socket, listener) = socket.listen_early().map_err(failed)?;
+                listeners.push(listener);
             }
-            Err(source) => Err(ServeError::Listen { front_end: api.name, source }),
+            self.front_ends.push((front_end, socket));
         }
+        Ok(listeners)
     }
 
     /// Starts to listen on every address.

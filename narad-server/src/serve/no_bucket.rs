@@ -43,7 +43,15 @@ impl Bucket {
         match self.0 {}
     }
 
+    pub(super) async fn blame(&self, _: ServeError) -> ServeError {
+        match self.0 {}
+    }
+
     pub(super) async fn close(&self, _: Duration) {
         match self.0 {}
     }
+}
+
+pub(super) fn is_replaced(_: &ServeError) -> bool {
+    false
 }

@@ -4,6 +4,7 @@ use std::{
     env,
     io::{self, IsTerminal, Write},
     os::unix::process::CommandExt,
+    path::PathBuf,
     process::Command,
     time::Duration,
 };
@@ -12,7 +13,7 @@ use narad_broker::{check_plugins, security::Access};
 use narad_core::units::secret::Secret;
 use tokio::time::Instant;
 
-use super::{Builder, ServeError, Server, limits, service_manager, signals};
+use super::{Builder, ServeError, Server, bucket::is_replaced, limits, service_manager, signals};
 use crate::{
     config::{self, Overrides},
     telemetry,
@@ -34,11 +35,11 @@ pub async fn run(overrides: Overrides) -> Result<(), ServeError> {
 }
 
 /// Replaces this process with a new one that starts as a standby. Returns only if that fails.
-fn start_over() -> ServeError {
+fn start_over(program: io::Result<PathBuf>) -> ServeError {
     tracing::warn!("another broker has taken the bucket over; starting again as a standby");
     let arguments =
         env::args_os().skip(1).filter(|argument| argument != "--take-over" && argument != "--standby");
-    let error = match env::current_exe() {
+    let error = match program {
         Ok(program) => Command::new(program).args(arguments).arg("--standby").exec(),
         Err(error) => error,
     };
@@ -83,10 +84,15 @@ pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<
     if config.security.access(config.dev) == Access::Anybody {
         tracing::warn!(addr = %config.http.addr, "security is off: every client of the API may do everything");
     }
+    // Ask now: once an upgrade has replaced the file, Linux appends " (deleted)" to the answer.
+    let program = env::current_exe();
     let has_bucket = config.bucket.url.is_some();
     let scheme = if config.http.tls_cert_file.is_some() { "https" } else { "http" };
     let server = tokio::select! {
-        server = builder.start(config) => server?,
+        server = builder.start(config) => match server {
+            Err(error) if is_replaced(&error) => return Err(start_over(program)),
+            server => server?,
+        },
         // A standby can wait for days.
         signal = signals.first(), if has_bucket => {
             tracing::info!(signal, "ended before it was active");
@@ -103,7 +109,7 @@ pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<
     service_manager::serves();
     tokio::select! {
         signal = signals.first() => tracing::info!(signal, "shutting down"),
-        () = server.replaced() => return Err(start_over()),
+        () = server.replaced() => return Err(start_over(program)),
     }
     service_manager::stops(grace);
     let end = Instant::now() + grace;

@@ -88,13 +88,18 @@ impl Server {
             options.disk = bucket.disk();
             options.workers = BUCKET_WORKERS;
         }
-        let broker = Broker::open(Runtime::new(options), registry, &config).await.map_err(why)?;
-        if let Some(bucket) = &bucket {
-            bucket.add_series(&broker);
+        let serve = async {
+            let broker = Broker::open(Runtime::new(options), registry, &config).await.map_err(why)?;
+            if let Some(bucket) = &bucket {
+                bucket.add_series(&broker);
+            }
+            broker.set_backup_stores(backup_folder);
+            Self::listen_on(Ok(bound), broker, config).await
+        };
+        match (serve.await, bucket) {
+            (Err(error), Some(bucket)) => Err(bucket.blame(error).await),
+            (server, bucket) => Ok(Self { bucket, ..server? }),
         }
-        broker.set_backup_stores(backup_folder);
-        let server = Self::listen_on(Ok(bound), broker, config).await?;
-        Ok(Self { bucket, ..server })
     }
 
     /// Serves an open broker with the listener settings in `config`. The server then owns the broker: an error or

@@ -11,11 +11,7 @@ use axum::{
 use narad_http::{Tls, TlsStream};
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::{
-    net::TcpListener,
-    sync::mpsc,
-    task::{JoinHandle, JoinSet},
-};
+use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 /// How long a TLS handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -27,34 +23,30 @@ type Active = Arc<Mutex<Option<String>>>;
 pub(super) struct Standby {
     /// The active broker.
     active: Active,
-    task: JoinHandle<()>,
+    _serving: JoinSet<()>,
 }
 
 impl Standby {
-    pub(super) fn new(listener: TcpListener, tls: Option<Arc<Tls>>) -> Self {
-        let active = Active::default();
-        let routes = routes(Arc::clone(&active));
-        let task = tokio::spawn(async move {
-            let served = match tls {
-                Some(tls) => axum::serve(Secured::new(listener, tls), routes).await,
-                None => axum::serve(listener, routes).await,
-            };
-            if let Err(error) = served {
-                tracing::error!(%error, "the standby cannot answer requests");
-            }
-        });
-        Self { active, task }
+    pub(super) fn new(listeners: Vec<TcpListener>, tls: Option<&Arc<Tls>>) -> Self {
+        let (active, mut serving) = (Active::default(), JoinSet::new());
+        for listener in listeners {
+            let (routes, tls) = (routes(Arc::clone(&active)), tls.cloned());
+            serving.spawn(async move {
+                let served = match tls {
+                    Some(tls) => axum::serve(Secured::new(listener, tls), routes).await,
+                    None => axum::serve(listener, routes).await,
+                };
+                if let Err(error) = served {
+                    tracing::error!(%error, "the standby cannot answer requests");
+                }
+            });
+        }
+        Self { active, _serving: serving }
     }
 
     /// Sets the name of the active broker that this one waits for.
     pub(super) fn set_active(&self, active: &str) {
         *self.active.lock() = Some(active.to_owned());
-    }
-}
-
-impl Drop for Standby {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 
