@@ -144,7 +144,7 @@ impl Broker {
     ) -> Result<(), BrokerError> {
         if entry.topic.record_version < NEWEST_VERSION && staged.iter().any(Staged::is_full) {
             // Boxed: this runs only once for each topic.
-            Box::pin(self.note_record_version(entry)).await?;
+            Box::pin(self.in_time(1, self.note_record_version(entry))).await??;
         }
         let sizes: Vec<_> = staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
         let delays = delays(&staged);
@@ -168,7 +168,13 @@ impl Broker {
         if let Some(first_run) = &mut first_run {
             staged.push(first_run.note(entry, &staged, local.is_some())?);
         }
-        let taken = pin!(log.produce(staged)).instrument(span).await;
+        let taking = pin!(log.produce(staged).instrument(span));
+        // A request with a key runs to its end, or a repeat could be stored too. Its caller has a bound of its own.
+        let taken = if local.is_some() || first_run.is_some() {
+            taking.await
+        } else {
+            self.in_time(1, taking).await?
+        };
         match &taken {
             Ok(()) => first_run.into_iter().for_each(|first_run| first_run.accepted()),
             Err(error) => entry.life.reject(reason(error), sizes.len() as u64),
