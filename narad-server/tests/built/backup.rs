@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use super::disk_full::SmallDisk;
 use crate::real_broker::{Attached, Broker, Client, can_trace};
 #[cfg(feature = "bucket")]
-use crate::real_broker::{Weed, serve};
+use crate::real_broker::{Store, serve};
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 8;
@@ -429,10 +429,10 @@ async fn a_snapshot_of_btrfs_has_every_message_that_was_accepted_before() {
 #[cfg(feature = "bucket")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_a_broker_with_a_bucket_goes_to_an_object_store_and_back() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let dir = tempfile::tempdir().unwrap();
     let mut command = serve(&dir.path().join("data"));
-    weed.give_to(&mut command).args(["--bucket", "s3://test/broker"]);
+    store.give_to(&mut command).args(["--bucket", &store.url("broker")]);
     let broker = Broker::spawn(command).unwrap();
     broker.ready().await;
     broker.create_topic("orders").await;
@@ -443,16 +443,16 @@ async fn a_backup_of_a_broker_with_a_bucket_goes_to_an_object_store_and_back() {
     until_accepted(&accepted, 20).await;
 
     let before = accepted.lock().clone();
-    said(&narad(&broker, &["backup", "s3://test/backups/one"]).await, 0);
+    said(&narad(&broker, &["backup", &store.url("backups/one")]).await, 0);
     tasks.iter().for_each(JoinHandle::abort);
-    let again = said(&narad(&broker, &["backup", "s3://test/backups/one"]).await, 1);
+    let again = said(&narad(&broker, &["backup", &store.url("backups/one")]).await, 1);
     assert!(again.contains("it has files"), "{again}");
 
     drop(broker);
     let restored = dir.path().join("restored");
     let mut restore = crate::clean_env::narad();
-    restore.args(["restore", "s3://test/backups/one", "--data-dir", text(&restored)]);
-    said(&weed.give_to(&mut restore).output().unwrap(), 0);
+    restore.args(["restore", &store.url("backups/one"), "--data-dir", text(&restored)]);
+    said(&store.give_to(&mut restore).output().unwrap(), 0);
     let broker = Broker::start(&restored).await;
     let found = payloads(&broker.client("orders")).await;
     for payload in &before {

@@ -13,19 +13,19 @@ use std::{
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::real_broker::{Broker, Client, Ledger, Weed, free_port, serve};
+use crate::real_broker::{Broker, Client, Ledger, Store, free_port, serve};
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 16;
 
-fn spawn(weed: &Weed, data_dir: &Path, bucket: &str, arguments: &[&str]) -> Broker {
+fn spawn(store: &Store, data_dir: &Path, bucket: &str, arguments: &[&str]) -> Broker {
     let mut command = serve(data_dir);
-    weed.give_to(&mut command).args(["--bucket", bucket]).args(arguments);
+    store.give_to(&mut command).args(["--bucket", bucket]).args(arguments);
     Broker::spawn(command).unwrap_or_else(|ended| panic!("the broker ended: {ended:?}"))
 }
 
-pub(crate) async fn start(weed: &Weed, data_dir: &Path, bucket: &str) -> Broker {
-    let broker = spawn(weed, data_dir, bucket, &[]);
+pub(crate) async fn start(store: &Store, data_dir: &Path, bucket: &str) -> Broker {
+    let broker = spawn(store, data_dir, bucket, &[]);
     broker.ready().await;
     broker
 }
@@ -73,7 +73,7 @@ pub(crate) async fn check_copies(broker: &Broker, ledger: &Arc<Mutex<Ledger>>, a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_01_every_202_outlives_its_machine() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let rounds = number("NARAD_ROUNDS").unwrap_or(8);
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     let mut slowest = Duration::ZERO;
@@ -81,7 +81,7 @@ async fn sh_01_every_202_outlives_its_machine() {
         // Each machine begins with an empty disk.
         let dir = tempfile::tempdir().unwrap();
         let begun = Instant::now();
-        let mut broker = start(&weed, dir.path(), "s3://test/lost").await;
+        let mut broker = start(&store, dir.path(), &store.url("lost")).await;
         if round == 0 {
             broker.create_topic("orders").await;
         } else {
@@ -95,7 +95,7 @@ async fn sh_01_every_202_outlives_its_machine() {
         }
     }
     let dir = tempfile::tempdir().unwrap();
-    let broker = start(&weed, dir.path(), "s3://test/lost").await;
+    let broker = start(&store, dir.path(), &store.url("lost")).await;
     let accepted = check(&broker, &ledger).await;
     println!("{rounds} machines lost: {accepted} accepted, 0 lost; the slowest start took {slowest:?}");
     assert!(accepted > rounds as usize * PRODUCERS, "the load was too small to show anything");
@@ -103,18 +103,18 @@ async fn sh_01_every_202_outlives_its_machine() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_05_a_broker_that_was_paused_and_replaced_accepts_nothing() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let (old_dir, new_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     // It must have the same port after it has started again.
-    let command = serve_on(free_port(), &weed, old_dir.path(), "s3://test/paused");
+    let command = serve_on(free_port(), &store, old_dir.path(), &store.url("paused"));
     let old = Broker::spawn(command).unwrap();
     old.ready().await;
     old.create_topic("orders").await;
     let mut tasks = load(&old, &ledger, "old");
     tokio::time::sleep(Duration::from_secs(1)).await;
     signal(&old, "STOP");
-    let new = spawn(&weed, new_dir.path(), "s3://test/paused", &["--take-over"]);
+    let new = spawn(&store, new_dir.path(), &store.url("paused"), &["--take-over"]);
     new.ready().await;
     tasks.extend(load(&new, &ledger, "new"));
     tokio::time::sleep(Duration::from_secs(number("NARAD_PAUSE").unwrap_or(1))).await;
@@ -144,53 +144,53 @@ async fn sh_05_a_broker_that_was_paused_and_replaced_accepts_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_06_a_broker_goes_on_when_its_bucket_is_back() {
-    let Some(mut weed) = Weed::start().await else { return };
+    let Some(mut store) = Store::start().await.filter(Store::survives_a_kill) else { return };
     let dir = tempfile::tempdir().unwrap();
     let ledger = Arc::new(Mutex::new(Ledger::default()));
-    let mut broker = start(&weed, dir.path(), "s3://test/away").await;
+    let mut broker = start(&store, dir.path(), &store.url("away")).await;
     broker.create_topic("orders").await;
     let tasks = load(&broker, &ledger, "1");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    weed.kill();
+    store.kill();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let ready = broker.client("orders").get("/readyz").await;
     assert_eq!(ready.status, 200, "{}", ready.body);
     assert!(ready.body.contains("bucket: no answer for"), "{}", ready.body);
-    weed.restart().await;
+    store.restart().await;
     broker.client("orders").produce_until_accepted("", "again", Duration::from_secs(30)).await;
     ledger.lock().answered("again", true);
     tasks.iter().for_each(JoinHandle::abort);
     check(&broker, &ledger).await;
     broker.kill();
     // A start waits for the bucket, too.
-    weed.kill();
+    store.kill();
     let other = tempfile::tempdir().unwrap();
     let port = free_port();
-    let command = serve_on(port, &weed, other.path(), "s3://test/away");
+    let command = serve_on(port, &store, other.path(), &store.url("away"));
     let starting = tokio::task::spawn_blocking(|| Broker::spawn(command).unwrap());
     tokio::time::sleep(Duration::from_secs(2)).await;
     let ready = Client::new(format!("http://127.0.0.1:{port}"), "orders").get("/readyz").await;
     assert_eq!((ready.status, ready.body.contains("starting")), (503, true), "{}", ready.body);
-    weed.restart().await;
+    store.restart().await;
     let broker = starting.await.unwrap();
     broker.ready().await;
     check(&broker, &ledger).await;
 }
 
-pub(crate) fn serve_on(port: u16, weed: &Weed, data_dir: &Path, bucket: &str) -> Command {
+pub(crate) fn serve_on(port: u16, store: &Store, data_dir: &Path, bucket: &str) -> Command {
     let mut command = crate::clean_env::narad();
     command.args(["serve", "--dev", "--port", &port.to_string(), "--bucket", bucket, "--data-dir"]);
-    weed.give_to(command.arg(data_dir));
+    store.give_to(command.arg(data_dir));
     command
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_11_data_are_read_and_taken_out_of_a_bucket() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let (dir, copy, other) =
         (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ledger = Arc::new(Mutex::new(Ledger::default()));
-    let broker = start(&weed, dir.path(), "s3://test/left").await;
+    let broker = start(&store, dir.path(), &store.url("left")).await;
     broker.create_topic("orders").await;
     for n in 0..300 {
         let payload = format!("message {n}");
@@ -200,33 +200,33 @@ async fn sh_11_data_are_read_and_taken_out_of_a_bucket() {
     }
 
     broker.client("orders").settled().await;
-    let (status, sound) = narad(&weed, &["log", "verify", "s3://test/left"]);
+    let (status, sound) = narad(&store, &["log", "verify", &store.url("left")]);
     assert!(status == Some(0) && sound.contains("topics/orders/p00002"), "{status:?} {sound}");
-    let (status, dumped) = narad(&weed, &["log", "dump", "s3://test/left/topics/orders/p00000"]);
+    let (status, dumped) = narad(&store, &["log", "dump", &store.url("left/topics/orders/p00000")]);
     assert!(status == Some(0) && dumped.contains("payload_sha256"), "{status:?} {dumped}");
-    let (status, refused) = narad(&weed, &["log", "verify", "s3://test/absent"]);
-    assert!(status == Some(2) && refused.contains("s3://test/absent: no broker"), "{status:?} {refused}");
+    let (status, refused) = narad(&store, &["log", "verify", &store.url("absent")]);
+    assert!(status == Some(2) && refused.contains("://test/absent: no broker"), "{status:?} {refused}");
 
     // The owner was not disturbed, and ends in good order.
     assert!(broker.terminate().await.success());
-    let (status, said) = narad(&weed, &["bucket", "download", "s3://test/left", text(copy.path())]);
+    let (status, said) = narad(&store, &["bucket", "download", &store.url("left"), text(copy.path())]);
     assert_eq!(status, Some(0), "{said}");
     let served = Broker::start(copy.path()).await;
     assert_eq!(check(&served, &ledger).await, 300);
 
     let adopting = Broker::start(other.path()).await;
     let topics = other.path().join("topics");
-    let download = ["bucket", "download", "--topic", "orders", "s3://test/left", text(&topics)];
-    let (status, said) = narad(&weed, &download);
+    let download = ["bucket", "download", "--topic", "orders", &store.url("left"), text(&topics)];
+    let (status, said) = narad(&store, &download);
     assert_eq!(status, Some(0), "{said}");
-    let (status, said) = narad(&weed, &["--server", &adopting.url(), "topic", "adopt", "orders"]);
+    let (status, said) = narad(&store, &["--server", &adopting.url(), "topic", "adopt", "orders"]);
     assert_eq!(status, Some(0), "{said}");
     assert_eq!(check(&adopting, &ledger).await, 300);
 }
 
 /// Runs a command of `narad`. Returns its exit status and all that it has written.
-fn narad(weed: &Weed, arguments: &[&str]) -> (Option<i32>, String) {
-    let output = weed.give_to(&mut crate::clean_env::narad()).args(arguments).output().unwrap();
+fn narad(store: &Store, arguments: &[&str]) -> (Option<i32>, String) {
+    let output = store.give_to(&mut crate::clean_env::narad()).args(arguments).output().unwrap();
     let written = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(written).unwrap())
 }

@@ -8,7 +8,7 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{
     bucket::{check, check_copies, load, start},
-    real_broker::{Broker, Ledger, Weed},
+    real_broker::{Broker, Ledger, Store},
 };
 
 async fn create(broker: &Broker, name: &str, durability: &str) {
@@ -20,9 +20,9 @@ async fn create(broker: &Broker, name: &str, durability: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_08_topics_that_the_bucket_does_not_keep_never_wait_for_it() {
-    let Some(mut weed) = Weed::start().await else { return };
+    let Some(mut store) = Store::start().await.filter(Store::survives_a_kill) else { return };
     let dir = tempfile::tempdir().unwrap();
-    let broker = start(&weed, dir.path(), "s3://test/beside").await;
+    let broker = start(&store, dir.path(), &store.url("beside")).await;
     let here = broker.client("here");
     create(&broker, "orders", "shared").await;
     create(&broker, "here", "local").await;
@@ -32,7 +32,7 @@ async fn sh_08_topics_that_the_bucket_does_not_keep_never_wait_for_it() {
     }
     let tasks = load(&broker, &Arc::default(), "1");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    weed.kill();
+    store.kill();
     let (begun, mut slowest, mut produced) = (Instant::now(), Duration::ZERO, 3);
     while begun.elapsed() < Duration::from_secs(6) {
         let asked = Instant::now();
@@ -45,17 +45,17 @@ async fn sh_08_topics_that_the_bucket_does_not_keep_never_wait_for_it() {
     }
     println!("{produced} messages; the slowest took {slowest:?} until it was acked");
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
-    weed.restart().await;
+    store.restart().await;
     broker.client("orders").produce_until_accepted("", "again", Duration::from_secs(30)).await;
     tasks.iter().for_each(JoinHandle::abort);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ledger = Arc::new(Mutex::new(Ledger::default()));
-    let mut broker = start(&weed, own.path(), "s3://test/moves").await;
+    let mut broker = start(&store, own.path(), &store.url("moves")).await;
     create(&broker, "orders", "local").await;
     let tasks = load(&broker, &ledger, "1");
     tokio::time::sleep(Duration::from_millis(700)).await;
@@ -65,13 +65,13 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
     }
 
     // Another machine knows the topic, and not its messages.
-    let mut elsewhere = start(&weed, other.path(), "s3://test/moves").await;
+    let mut elsewhere = start(&store, other.path(), &store.url("moves")).await;
     let ready = elsewhere.client("orders").get("/readyz").await.body;
     assert!(ready.contains("orders/0: messages of topic orders are missing"), "{ready}");
     assert_eq!(elsewhere.client("orders").try_produce("", "lost").await, Some(503));
     elsewhere.kill();
 
-    let mut broker = start(&weed, own.path(), "s3://test/moves").await;
+    let mut broker = start(&store, own.path(), &store.url("moves")).await;
     // Without the bucket, a crash can repeat the newest messages.
     let before = check_copies(&broker, &ledger, 2).await;
     let tasks = load(&broker, &ledger, "2");
@@ -89,7 +89,7 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
         task.await.unwrap();
     }
     let third = tempfile::tempdir().unwrap();
-    let broker = start(&weed, third.path(), "s3://test/moves").await;
+    let broker = start(&store, third.path(), &store.url("moves")).await;
     let accepted = check_copies(&broker, &ledger, 2).await;
     println!("{before} messages were accepted before the topic moved, {accepted} in all; none is lost");
     assert!(accepted > before);
@@ -97,7 +97,7 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_03_files_that_return_while_the_broker_runs_move_to_the_bucket_too() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let (dir, elsewhere, other) =
         (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ledger = Arc::new(Mutex::new(Ledger::default()));
@@ -109,7 +109,7 @@ async fn sh_03_files_that_return_while_the_broker_runs_move_to_the_bucket_too() 
             ledger.lock().answered(&payload, true);
         }
     };
-    let broker = start(&weed, dir.path(), "s3://test/returns").await;
+    let broker = start(&store, dir.path(), &store.url("returns")).await;
     create(&broker, "orders", "local").await;
     produce(&broker, "first").await;
     broker.client("orders").settled().await;
@@ -118,7 +118,7 @@ async fn sh_03_files_that_return_while_the_broker_runs_move_to_the_bucket_too() 
     std::fs::create_dir_all(partition(elsewhere.path()).parent().unwrap()).unwrap();
     std::fs::rename(partition(dir.path()), partition(elsewhere.path())).unwrap();
 
-    let mut broker = start(&weed, dir.path(), "s3://test/returns").await;
+    let mut broker = start(&store, dir.path(), &store.url("returns")).await;
     let client = broker.client("orders");
     let share = || client.http.patch(client.topic_url("")).json(&json!({ "durability": "shared" })).send();
     assert_eq!(share().await.unwrap().status(), 503, "a part of the topic is missing");
@@ -129,13 +129,13 @@ async fn sh_03_files_that_return_while_the_broker_runs_move_to_the_bucket_too() 
     produce(&broker, "third").await;
     broker.kill();
 
-    let broker = start(&weed, other.path(), "s3://test/returns").await;
+    let broker = start(&store, other.path(), &store.url("returns")).await;
     assert_eq!(check(&broker, &ledger).await, 30);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_03_a_local_topic_with_the_name_of_a_moved_one_has_nothing_of_it() {
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let produce = async |broker: &Broker, payload: &str| {
         for partition in 0..3 {
@@ -143,7 +143,7 @@ async fn sh_03_a_local_topic_with_the_name_of_a_moved_one_has_nothing_of_it() {
             assert_eq!(broker.client("orders").try_produce(&query, payload).await, Some(202));
         }
     };
-    let mut broker = start(&weed, own.path(), "s3://test/again").await;
+    let mut broker = start(&store, own.path(), &store.url("again")).await;
     create(&broker, "orders", "local").await;
     produce(&broker, "old").await;
     let client = broker.client("orders");
@@ -154,7 +154,7 @@ async fn sh_03_a_local_topic_with_the_name_of_a_moved_one_has_nothing_of_it() {
     produce(&broker, "new").await;
     broker.kill();
 
-    let mut broker = start(&weed, own.path(), "s3://test/again").await;
+    let mut broker = start(&store, own.path(), &store.url("again")).await;
     let client = broker.client("orders");
     for _ in 0..3 {
         let message = client.consume("?wait=5s").await;
@@ -164,7 +164,7 @@ async fn sh_03_a_local_topic_with_the_name_of_a_moved_one_has_nothing_of_it() {
     assert_eq!(client.consume("?wait=1s").await.status, 204);
     broker.kill();
 
-    let elsewhere = start(&weed, other.path(), "s3://test/again").await;
+    let elsewhere = start(&store, other.path(), &store.url("again")).await;
     let ready = elsewhere.client("orders").get("/readyz").await.body;
     assert!(ready.contains("messages of topic orders are missing"), "{ready}");
 }

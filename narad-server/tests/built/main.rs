@@ -6,10 +6,17 @@
 mod clean_env;
 #[path = "../real_broker/mod.rs"]
 mod real_broker;
+#[cfg(feature = "bucket")]
+#[path = "../simulated_s3/mod.rs"]
+mod simulated_s3;
 
 mod backup;
 #[cfg(feature = "bucket")]
 mod bucket;
+#[cfg(feature = "bucket")]
+mod bucket_damage;
+#[cfg(feature = "bucket")]
+mod bucket_troubles;
 mod crash_children;
 mod crash_kill9;
 mod damaged_directory;

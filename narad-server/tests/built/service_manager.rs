@@ -85,11 +85,11 @@ async fn the_manager_hears_of_the_start_and_of_the_stop() {
 #[cfg(feature = "bucket")]
 #[tokio::test(flavor = "multi_thread")]
 async fn for_the_manager_a_standby_has_started() {
-    let Some(weed) = crate::real_broker::Weed::start().await else { return };
+    let Some(store) = crate::real_broker::Store::start().await else { return };
     let dir = tempfile::tempdir().unwrap();
-    let active = crate::bucket::start(&weed, &dir.path().join("active"), "s3://test/managed").await;
+    let active = crate::bucket::start(&store, &dir.path().join("active"), &store.url("managed")).await;
     let mut command = serve(&dir.path().join("standby"));
-    weed.give_to(&mut command).args(["--bucket", "s3://test/managed", "--standby"]);
+    store.give_to(&mut command).args(["--bucket", &store.url("managed"), "--standby"]);
     let manager = Manager::of(&mut command, dir.path());
 
     let mut standby = command.spawn().unwrap();

@@ -250,16 +250,16 @@ fn a_new_certificate_is_used_without_a_restart() {
 async fn a_standby_speaks_https_as_well() {
     use crate::{
         bucket::{serve_on, start},
-        real_broker::{Weed, free_port},
+        real_broker::{Store, free_port},
     };
 
-    let Some(weed) = Weed::start().await else { return };
+    let Some(store) = Store::start().await else { return };
     let (dir, active_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let dir = dir.path();
     Authority::new(dir, "a").issue(dir, "server");
-    let _active = start(&weed, active_dir.path(), "s3://test/tls").await;
+    let _active = start(&store, active_dir.path(), &store.url("tls")).await;
     let port = free_port();
-    let mut command = serve_on(port, &weed, &dir.join("data"), "s3://test/tls");
+    let mut command = serve_on(port, &store, &dir.join("data"), &store.url("tls"));
     command.env("NARAD_HTTP_TLS_CERT_FILE", dir.join("server.pem"));
     command.env("NARAD_HTTP_TLS_KEY_FILE", dir.join("server.key"));
     // With the same one, it would take over at once.

@@ -4,8 +4,8 @@
 mod client;
 mod copy;
 mod ledger;
+mod store;
 mod strace;
-mod weed;
 
 use std::{
     io::{BufRead, BufReader, Lines},
@@ -19,8 +19,8 @@ pub use client::Client;
 pub use copy::copy_tree;
 pub use ledger::Ledger;
 use parking_lot::Mutex;
+pub use store::Store;
 pub use strace::{Attached, can_trace, has_injected, under_strace};
-pub use weed::Weed;
 
 /// A running `narad serve --dev`. Killed when dropped.
 pub struct Broker {
