@@ -31,3 +31,26 @@ tests:
             exp_annotations:
               summary: "a does not answer"
               description: "It is down, hangs or cannot be reached. Its log ends with the reason."
+  - name: slow fsyncs are normal with a bucket, and an old checkpoint is not
+    interval: 1m
+    input_series:
+      - series: narad_storage_fsync_duration_seconds_bucket{instance="a", le="0.25"}
+        values: "0+60x30"
+      - series: narad_storage_fsync_duration_seconds_bucket{instance="a", le="0.5"}
+        values: "0+100x30"
+      - series: narad_storage_fsync_duration_seconds_bucket{instance="a", le="+Inf"}
+        values: "0+100x30"
+      - series: narad_bucket_kept_bytes{instance="a"}
+        values: "1000x30"
+      - series: narad_bucket_checkpoint_age_seconds{instance="a"}
+        values: "0+60x30"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: NaradFsyncSlow}
+      - {eval_time: 8m, alertname: NaradBucketCheckpointOld}
+      - eval_time: 12m
+        alertname: NaradBucketCheckpointOld
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: "a completes no checkpoint in its bucket"
+              description: "The bucket grows, and the next start can take longer. /readyz has the reason."

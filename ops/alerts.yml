@@ -24,9 +24,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 2 GiB left on the data directory's disk"
           description: "Produces are refused when it is full. Shorten the retention of the topics that narad_topic_bytes names."
+      # With a bucket, an fsync includes a write to it. NaradBucketSlow watches those brokers.
       - alert: NaradFsyncSlow
         expr: |
           histogram_quantile(0.99, sum by (instance, le) (rate(narad_storage_fsync_duration_seconds_bucket[5m]))) > 0.25
+            unless on (instance) narad_bucket_kept_bytes
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -100,6 +102,26 @@ groups:
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires within a week"
           description: "Replace its files. If they are new, the broker's log says why it does not use them."
+      - alert: NaradBucketSlow
+        expr: rate(narad_bucket_write_seconds_total[5m]) / rate(narad_bucket_writes_total[5m]) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a write to the bucket takes more than a second"
+      - alert: NaradBucketCheckpointOld
+        expr: narad_bucket_checkpoint_age_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} completes no checkpoint in its bucket"
+          description: "The bucket grows, and the next start can take longer. /readyz has the reason."
+      - alert: NaradBucketRepairs
+        # A start repairs files before the first scrape.
+        expr: increase(narad_bucket_repairs_total[1h]) > 0 or (narad_bucket_repairs_total > 0 unless narad_bucket_repairs_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired local files from its bucket"
+          description: "Nothing is lost, but the disk may be failing. The log names the files."
       - alert: NaradQuarantined
         expr: narad_quarantined_copies > 0
         for: 1h
