@@ -1,7 +1,10 @@
 //! Produces messages for one caller.
 
 use crate::{
-    Broker, BrokerError, Message, idempotency::IdempotencyKey, quotas::Payer, security::quotas::Slot,
+    Broker, BrokerError, Message,
+    idempotency::{FirstRun, IdempotencyKey},
+    quotas::Payer,
+    security::quotas::Slot,
     tasks::run_to_completion,
 };
 
@@ -37,15 +40,10 @@ impl<'a> Producer<'a> {
             return self.broker.produce_unchecked(self.topic, message, None, payer).await;
         };
         // Most requests have no key. Without the box, their futures would be larger, and each is moved several times.
-        Box::pin(async move {
-            let Some(first_run) = self.broker.first_run(self.topic, request).await? else { return Ok(()) };
-            let (broker, topic) = (self.broker.clone(), self.topic.to_owned());
-            run_to_completion(async move {
-                broker.produce_unchecked(&topic, message, Some(first_run), payer).await
-            })
-            .await
-        })
-        .await
+        let store = |broker: Broker, topic: String, first_run| async move {
+            broker.produce_unchecked(&topic, message, Some(first_run), payer).await
+        };
+        Box::pin(self.once(request, store)).await.map(drop)
     }
 
     /// Stores 1 to 1000 messages in order, all or none. Returns how many, once they are synced to disk.
@@ -57,13 +55,24 @@ impl<'a> Producer<'a> {
         let Some(request) = &self.request else {
             return self.broker.produce_batch_unchecked(self.topic, messages, None, payer).await;
         };
-        let Some(first_run) = self.broker.first_run(self.topic, request).await? else {
-            return Ok(messages.len());
-        };
-        let (broker, topic) = (self.broker.clone(), self.topic.to_owned());
-        run_to_completion(async move {
+        let count = messages.len();
+        let store = |broker: Broker, topic: String, first_run| async move {
             broker.produce_batch_unchecked(&topic, messages, Some(first_run), payer).await
-        })
-        .await
+        };
+        Ok(self.once(request, store).await?.unwrap_or(count))
+    }
+
+    /// Runs `store` to its end, even if the caller stops waiting. Returns `None` if the request was stored before.
+    async fn once<T: Send + 'static, F: Future<Output = Result<T, BrokerError>> + Send + 'static>(
+        &self,
+        request: &IdempotencyKey,
+        store: impl FnOnce(Broker, String, Box<FirstRun>) -> F,
+    ) -> Result<Option<T>, BrokerError> {
+        let work = async {
+            let Some(first_run) = self.broker.first_run(self.topic, request).await? else { return Ok(None) };
+            run_to_completion(store(self.broker.clone(), self.topic.to_owned(), first_run)).await.map(Some)
+        };
+        // It can wait for a bucket twice: before it stores the messages, and after.
+        self.broker.in_time(2, work).await?
     }
 }
