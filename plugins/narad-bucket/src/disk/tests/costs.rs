@@ -1,11 +1,20 @@
 //! Tests that the requests and the space of a directory do not grow with its history. The owners here decide for
 //! themselves when to make a checkpoint.
 
+use std::pin::pin;
+
 use narad_core::disk::Replica;
 use object_store::ObjectStoreExt;
 
 use super::*;
-use crate::testkit::Right;
+use crate::{
+    disk::{
+        extents::{Extent, Extents},
+        piece::Piece,
+        tree::FileState,
+    },
+    testkit::Right,
+};
 
 async fn open(bucket: &SimBucket) -> BucketDisk {
     let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
@@ -189,4 +198,51 @@ async fn writes_wait_for_a_checkpoint_when_memory_holds_too_much_of_the_log() {
     assert_eq!(file.write_at(b"1", 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
     sleep(Duration::from_secs(2)).await;
     file.write_at(b"1", 0).unwrap();
+}
+
+/// Gives an owner 50,000 segments of 64 MiB in 200,000 objects. Only their names are real.
+async fn with_three_terabytes(bucket: &SimBucket) {
+    let shared = own_directory(&SimDisk::new(0), bucket).await.unwrap();
+    for number in 0..50_000 {
+        let mut extents = Vec::new();
+        for at in (0..4).map(|quarter| quarter << 24) {
+            let object = shared.objects.lock().begin_object(1);
+            bucket.put(&shared.log.names.data(object), "1".into()).await.unwrap();
+            extents.push(Extent::of(Piece::found(at..at + (1 << 24), object, 0, Some(0))));
+        }
+        let (path, extents) = (format!("{number:020}.log"), Extents::new(extents));
+        let segment = FileState { path: path.clone(), len: 64 << 20, extents, ..FileState::default() };
+        shared.state.lock().tree.restore(path, Some((number, segment)));
+    }
+    checkpoint(&shared).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_and_a_checkpoint_cost_no_more_with_200_000_objects() {
+    let bucket = SimBucket::new(0, Faults::default());
+    with_three_terabytes(&bucket).await;
+    let page_time = Duration::from_millis(150);
+    bucket.set_limits(Limits { page_time, ..Limits::of_a_cloud(Duration::from_millis(50)) });
+    let costs = async |what: &str, work: std::pin::Pin<&mut dyn Future<Output = ()>>| {
+        let (begun, requests, bytes) = (Instant::now(), bucket.requests(), bucket.written_bytes());
+        work.await;
+        let costs = (begun.elapsed(), bucket.requests() - requests, bucket.written_bytes() - bytes);
+        println!("{what}: simulated time, requests, bytes written: {costs:?}");
+        assert!(costs.0 < Duration::from_secs(2) && costs.1 < 30, "{what}: {costs:?}");
+        costs.2
+    };
+    let mut owned = None;
+
+    costs("start", pin!(async { owned = Some(open(&bucket).await) })).await;
+    let owned = owned.unwrap();
+    let change = async |name: &str| {
+        owned.open(&Path::new(DIR).join(name), OpenMode::CreateNew).unwrap().write_all_at(b"1", 0).unwrap();
+        checkpoint(&owned.shared).await.unwrap();
+    };
+    costs("first checkpoint", pin!(change("one"))).await;
+    sleep(Duration::from_secs(120)).await;
+    let bytes = costs("later checkpoint", pin!(change("two"))).await;
+
+    assert!(bytes < 1000, "{bytes}");
+    assert!(bucket.sizes().len() > 200_000, "objects that are in use were deleted");
 }
