@@ -36,7 +36,7 @@
 //! | `alive/<n>` | the heartbeat of the `n`th owner |
 //! | `alive/needed` | a position before which no entry is needed, so that a listing can begin there |
 //!
-//! Every object is created on the condition that its name is free. A new owner creates the next session. Then it puts
+//! Sessions and entries are created only if their name is free. A new owner creates the next session. Then it puts
 //! an empty object, the fence, into the next free slot of each older log. An old owner needs that slot for its next
 //! entry, finds the fence there, and knows that it was replaced.
 //!

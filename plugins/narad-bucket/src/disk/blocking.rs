@@ -18,8 +18,8 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future in this thread. Unlike tokio's `block_on`, this works inside a runtime too. The future must send its
-/// requests through [`Shared::on_runtime`].
+/// Runs a future in this thread. The future must send its requests through [`Shared::on_runtime`]. On a worker of that
+/// runtime, a request can deadlock. tokio's `block_on` would panic there even if no request is needed.
 pub(super) fn block_on<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let mut work = pin!(tokio::task::unconstrained(work));
     // Most calls need no request.
@@ -50,12 +50,15 @@ impl Shared {
 }
 
 /// Runs file I/O or a long computation without blocking the async tasks.
+///
+/// # Errors
+/// The runtime is shut down.
 pub(super) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     if cfg!(test) {
         // The simulation has one thread.
-        return work();
+        return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }

@@ -1,7 +1,11 @@
 //! Makes a checkpoint: uploads the content that is in no object yet, then the names of the files, and confirms that in
 //! the log. Deletes nothing.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashSet},
+    io,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -14,7 +18,7 @@ use super::{
     content::assemble,
     copy::read_span,
     extents::Extent,
-    manifest,
+    manifest::{self, Base},
     piece::{Piece, Span},
     plan::{self, Part},
     state::{LogSize, Shared},
@@ -40,13 +44,17 @@ struct Moment {
     joining: Vec<Exclude>,
 }
 
-/// How much a checkpoint uploads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Effort {
-    /// Also what [`plan`] finds worth storing again, and a part of the directories that are being included.
-    Tidy,
-    /// Only what the log has.
-    Least,
+/// A checkpoint that is in the bucket and not confirmed yet.
+struct Stored {
+    at: Position,
+    /// Its files point to the new objects.
+    moment: Moment,
+    /// What the next checkpoint can build on.
+    base: Base,
+    /// The data objects that it needs.
+    used: HashSet<Position>,
+    /// The directories that it leaves excluded, because it has only a part of them.
+    lacking: BTreeSet<String>,
 }
 
 impl Shared {
@@ -54,28 +62,51 @@ impl Shared {
     /// and need more checkpoints.
     pub(super) async fn checkpoint(self: &Arc<Self>) -> Result<BTreeSet<String>, Error> {
         let _checkpointing = self.checkpointing.lock().await;
-        let made = self.make_checkpoint(Effort::Tidy).await;
-        if matches!(made, Err(Error::Directory { .. })) {
-            // Old content that cannot be read must not make the log grow without end.
-            self.make_checkpoint(Effort::Least).await?;
+        let made = self.make_checkpoint().await;
+        if matches!(made, Err(Error::Replaced)) {
+            self.note_replaced();
         }
-        made.inspect_err(|error| {
-            if matches!(error, Error::Replaced) {
-                self.note_replaced();
-            }
-        })
+        made
     }
 
-    async fn make_checkpoint(self: &Arc<Self>, effort: Effort) -> Result<BTreeSet<String>, Error> {
+    async fn make_checkpoint(self: &Arc<Self>) -> Result<BTreeSet<String>, Error> {
+        let Stored { at, moment, base, used, lacking } = loop {
+            let (first, unreadable) = {
+                let objects = self.objects.lock();
+                (objects.next, objects.unreadable.len())
+            };
+            let error = match self.store_checkpoint().await {
+                Ok(stored) => break stored,
+                Err(error) => error,
+            };
+            let mut objects = self.objects.lock();
+            objects.discard_from(first, &self.log.names);
+            // Otherwise the next attempt leaves one more file as it is.
+            if objects.unreadable.len() <= unreadable {
+                return Err(error);
+            }
+        };
+        // Fails if another process has taken over, because that process does not know this checkpoint.
+        let confirmation = Changes { checkpoint: Some(at.slot), ..Changes::default() };
+        let confirmed = self.log.append_patiently(&confirmation.encode_to_vec()).await?;
+        self.adopt(&moment, confirmed);
+        self.objects.lock().supersede(at, base, &used, &self.log.names);
+        let given_up = self.log.give_up(moment.needed).await;
+        self.upkeep.lock().checkpoint_made(given_up.is_ok());
+        given_up.map(|()| lacking)
+    }
+
+    async fn store_checkpoint(self: &Arc<Self>) -> Result<Stored, Error> {
         let (shared, moment) = (Arc::clone(self), self.moment());
-        let planned = run_blocking(move || Ok((shared.plan(&moment, effort), moment))).await;
-        let (objects, mut moment) = planned.map_err(self.unreadable())?;
+        let (objects, mut moment) = self.compute(move || (shared.plan(&moment), moment)).await?;
         let uploads: Vec<_> =
             objects.into_iter().map(|parts| self.upload(files_of(&moment.tree, parts))).collect();
         let mut uploads = stream::iter(uploads).buffer_unordered(UPLOADS);
         while let Some(pieces) = uploads.next().await {
             for (file, piece) in pieces? {
-                moment.tree.file_mut(file).into_iter().for_each(|file| file.extents.put(piece.clone()));
+                if let Some(file) = moment.tree.file_mut(file) {
+                    file.extents.put(piece);
+                }
             }
         }
         // Originals may have changed while they were read, and removed files were left out. The log must have those
@@ -86,27 +117,22 @@ impl Shared {
         let (at, base) = self.objects.lock().begin_checkpoint();
         let encode = move || {
             let (named, lacking) = without_lacking(&moment);
-            Ok((manifest::encode(named, moment.next_change, at, base), lacking, moment))
+            let (content, base) = manifest::encode(named, moment.next_change, at, base);
+            let pieces = moment.tree.files().flat_map(|(_, file)| file.extents.pieces());
+            let used = pieces.map(|piece| piece.object).collect();
+            (content, Stored { at, moment, base, used, lacking })
         };
-        let ((content, base), lacking, moment) = run_blocking(encode).await.map_err(self.unreadable())?;
+        let (content, stored) = self.compute(encode).await?;
         self.create(&self.log.names.checkpoint(at), at, &content).await?;
-        // Fails if another process has taken over, because that process does not know this checkpoint.
-        let confirmation = Changes { checkpoint: Some(at.slot), ..Changes::default() };
-        let confirmed = self.log.append_patiently(&confirmation.encode_to_vec()).await?;
-        self.adopt(&moment, confirmed);
-        let (shared, Moment { tree, needed, .. }) = (Arc::clone(self), moment);
-        let supersede = move || {
-            shared.supersede(&tree, at, base);
-            Ok(())
-        };
-        run_blocking(supersede).await.map_err(self.unreadable())?;
-        let given_up = self.log.give_up(needed).await;
-        self.upkeep.lock().checkpoint_made(given_up.is_ok());
-        given_up.map(|()| lacking)
+        Ok(stored)
     }
 
-    fn unreadable(&self) -> impl Fn(io::Error) -> Error {
-        |source| Error::Directory { path: self.dir.clone(), source }
+    /// Runs work that takes long with many files or bytes.
+    async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        run_blocking(work).await.map_err(|source| Error::Directory { path: self.dir.clone(), source })
     }
 
     fn moment(&self) -> Moment {
@@ -121,19 +147,18 @@ impl Shared {
     }
 
     /// Returns the parts to upload, by object.
-    fn plan(&self, Moment { tree, joining, .. }: &Moment, effort: Effort) -> Vec<Vec<Part>> {
-        let to_empty = (effort == Effort::Tidy).then(|| self.objects.lock().to_empty(tree));
+    fn plan(&self, Moment { tree, joining, .. }: &Moment) -> Vec<Vec<Part>> {
+        let (to_empty, unreadable) = self.objects.lock().to_empty(tree);
         let mut files: Vec<_> = tree.files().collect();
         files.sort_unstable_by_key(|(number, _)| *number);
         let (mut parts, mut included) = (Vec::new(), 0);
         for (number, file) in files {
             let can_wait = joining.iter().any(|dir| lacks(dir, file));
-            match &to_empty {
-                Some(to_empty) if !can_wait || included < plan::EXTRA_BYTES => {
-                    included += if can_wait { file.len } else { 0 };
-                    parts.extend(plan::tidy_parts(number, file, to_empty));
-                }
-                _ => parts.extend(plan::new_parts(number, file, !can_wait)),
+            if unreadable.contains(&number) || (can_wait && included >= plan::EXTRA_BYTES) {
+                parts.extend(plan::new_parts(number, file, !can_wait));
+            } else {
+                included += if can_wait { file.len } else { 0 };
+                parts.extend(plan::tidy_parts(number, file, &to_empty));
             }
         }
         plan::packed(parts)
@@ -151,7 +176,16 @@ impl Shared {
                 Ok(content) => contents.push((part.file, file.stays_in_memory(), content)),
                 Err(_) if is_removed() => {}
                 Err(_) if self.log.has_successor().await => return Err(Error::Replaced),
-                Err(error) => return Err(self.unreadable()(error)),
+                Err(error) if error.kind() == io::ErrorKind::HostUnreachable => {
+                    return Err(Error::Unavailable(object_store::Error::Generic {
+                        store: "bucket",
+                        source: error.into(),
+                    }));
+                }
+                Err(source) => {
+                    self.objects.lock().unreadable.insert(part.file, format!("{}: {source}", file.path));
+                    return Err(Error::Directory { path: self.dir.join(&file.path), source });
+                }
             }
         }
         let len = contents.iter().map(|(.., content)| content.bytes.len()).sum();
@@ -169,9 +203,9 @@ impl Shared {
                 packed.extend_from_slice(&bytes);
                 pieces.push((file, Extent::of(piece)));
             }
-            Ok((Bytes::from(packed), pieces))
+            (Bytes::from(packed), pieces)
         };
-        let (content, pieces) = run_blocking(pack).await.map_err(self.unreadable())?;
+        let (content, pieces) = self.compute(pack).await?;
         self.create(&self.log.names.data(object), object, &content).await?;
         Ok(pieces)
     }
@@ -189,14 +223,14 @@ impl Shared {
                 found.filter(|found| extent.confirms(found))
             };
             let find = |extent: Extent| (extent.in_memory().or_else(|| in_copy(&extent)), extent);
-            Ok(extents.into_iter().map(find).collect::<Vec<_>>())
+            extents.into_iter().map(find).collect::<Vec<_>>()
         };
         let mut spans = Vec::new();
         for (found, extent) in run_blocking(nearby).await? {
             let source = match found {
                 Some(found) => found,
                 None if extent.is_original() => {
-                    return Err(io::Error::other(format!("{} cannot be read", file.path)));
+                    return Err(io::Error::other("the local file cannot be read"));
                 }
                 None => self.source_of(&extent).await?,
             };

@@ -14,7 +14,7 @@ use crate::{Position, SharedLog, refusal::describe, store};
 
 /// The number of requests of one read that run at the same time.
 const READS: usize = 16;
-/// How often a read is tried that can fail without a fault of the store.
+/// How often a read is tried after a move or a wrong checksum.
 const TRIES: usize = 3;
 
 /// Returns the bytes of a file in `range` from spans that lie in it. The rest are zeros.
@@ -86,7 +86,7 @@ impl SharedLog {
         Err(io::Error::new(io::ErrorKind::InvalidData, format!("{path} is damaged")))
     }
 
-    /// Returns a part of a data object. A consumer may be waiting, so this gives up after the time for one request.
+    /// Returns a part of a data object. A consumer may be waiting, so no new attempt begins after 5 seconds.
     ///
     /// # Errors
     /// `HostUnreachable` if the bucket does not answer or refuses. `StaleNetworkFileHandle` if the object is gone

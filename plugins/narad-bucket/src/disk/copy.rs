@@ -8,13 +8,13 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use narad_core::disk::{File, FileExt, OpenMode, parent_of};
+use narad_core::disk::{DiskExt, File, FileExt, OpenMode, parent_of};
 
 use super::{
     extents::{Extent, Source},
     piece::{Piece, Span, index},
     state::Shared,
-    tree::{CopyId, FileState},
+    tree::{CopyId, FileState, Name},
 };
 
 /// The number of pieces of one file that are fetched at the same time.
@@ -56,6 +56,24 @@ impl FileState {
 }
 
 impl Shared {
+    /// Repeats `work` if the disk has lost `dir` and the bucket has it, after creating it again.
+    pub(super) fn in_kept_dir<T>(&self, dir: &Path, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let is_kept = || self.name_of(dir).ok().flatten().is_some_and(|name| self.is_kept_dir(&name));
+        match work() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && is_kept() => {
+                self.local.create_dir_all_durable(dir)?;
+                work()
+            }
+            done => done,
+        }
+    }
+
+    /// Returns true for a directory whose content is in the bucket.
+    pub(super) fn is_kept_dir(&self, name: &str) -> bool {
+        let state = self.state.lock();
+        state.tree.get(name) == Some(Name::Dir) && !state.tree.is_excluded(name) && !state.is_joining(name)
+    }
+
     /// Opens the local copy of a file. Returns `None` if it has none.
     pub(super) fn open_copy(&self, file: u64, mode: OpenMode) -> io::Result<Option<LocalCopy>> {
         let names = self.names.lock();
@@ -170,11 +188,10 @@ impl Shared {
         let _names = self.names.lock();
         let _changing = self.lock_of(file).write();
         let now = self.with_file(file, FileState::clone).ok_or(io::ErrorKind::NotFound)?;
-        // The first time for writes that a checkpoint has stored meanwhile, the second time for later ones.
-        complete(&*copy, known)?;
-        if !now.extents.is_clone_of(&known.extents) {
-            complete(&*copy, &now)?;
+        if now.changed != known.changed {
+            return Err(io::Error::other("it was changed meanwhile"));
         }
+        complete(&*copy, known)?;
         self.local.rename(path, &self.dir.join(&now.path))?;
         self.state.lock().tree.add_copy(file);
         Ok(())

@@ -1,12 +1,12 @@
 //! Removes local copies when they take too much space, or when the disk is full.
 
-use std::{cmp::Reverse, io, path::Path, sync::Arc};
+use std::{cmp::Reverse, io, sync::Arc};
 
-use narad_core::disk::{DiskExt, OpenMode};
+use narad_core::disk::OpenMode;
 
 use super::{
     state::Shared,
-    tree::{CopyId, FileState, Name},
+    tree::{CopyId, FileState},
 };
 
 impl FileState {
@@ -85,26 +85,8 @@ impl Shared {
         }
     }
 
-    /// Repeats `work` if the disk has lost `dir` and the bucket has it, after creating it again.
-    pub(super) fn in_kept_dir<T>(&self, dir: &Path, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        let is_kept = || self.name_of(dir).ok().flatten().is_some_and(|name| self.is_kept_dir(&name));
-        match work() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && is_kept() => {
-                self.local.create_dir_all_durable(dir)?;
-                work()
-            }
-            done => done,
-        }
-    }
-
-    /// Returns true for a directory whose content is in the bucket.
-    pub(super) fn is_kept_dir(&self, name: &str) -> bool {
-        let state = self.state.lock();
-        state.tree.get(name) == Some(Name::Dir) && !state.tree.is_excluded(name) && !state.is_joining(name)
-    }
-
-    /// Removes a local copy. Its handles go on with memory and the bucket. Returns false if it is the only place that
-    /// has some of the file's bytes.
+    /// Removes a local copy. Its handles go on with memory and the bucket. Returns false if the file is gone, or if the
+    /// bucket lacks some of its bytes.
     pub(super) fn drop_copy(&self, file: u64, id: CopyId) -> bool {
         let _names = self.names.lock();
         let _changing = self.lock_of(file).write();

@@ -143,12 +143,13 @@ impl Shared {
     /// See [`Replica::include`](narad_core::disk::Replica::include).
     pub(super) async fn include(self: &Arc<Self>, name: String) -> io::Result<()> {
         let (shared, dir) = (Arc::clone(self), name.clone());
-        let Some(id) = run_blocking(move || shared.begin_to_include(&dir)).await? else { return Ok(()) };
+        let Some(id) = run_blocking(move || shared.begin_to_include(&dir)).await?? else { return Ok(()) };
+        self.objects.lock().unreadable.clear();
         // Each checkpoint stores a part of the directory. The first one that has all of it names it.
         loop {
             match self.checkpoint().await {
                 Ok(lacking) if !lacking.contains(&name) => break,
-                Ok(_) => {}
+                Ok(_) => self.check_is_readable(&name)?,
                 Err(Error::Replaced) => return Err(replaced()),
                 Err(error) => {
                     tracing::warn!(%error, dir = name, "a directory could not be copied to the bucket; trying again");
@@ -157,7 +158,18 @@ impl Shared {
             }
         }
         let shared = Arc::clone(self);
-        run_blocking(move || shared.end_to_include(&name, id)).await
+        run_blocking(move || shared.end_to_include(&name, id)).await?
+    }
+
+    /// Fails if a checkpoint could not read a file in the directory.
+    fn check_is_readable(&self, dir: &str) -> io::Result<()> {
+        let unreadable = self.objects.lock().unreadable.clone();
+        let is_inside =
+            |file| self.with_file(file, |file| Path::new(&file.path).starts_with(dir)) == Some(true);
+        unreadable
+            .into_iter()
+            .find(|(file, _)| is_inside(*file))
+            .map_or(Ok(()), |(_, why)| Err(io::Error::other(why)))
     }
 
     /// Begins to record the changes of a directory, and returns its id. `None` if there is nothing to copy.

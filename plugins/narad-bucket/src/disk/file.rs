@@ -24,8 +24,7 @@ use super::{
     evict::{OpenGuard, is_full},
     extents::Extent,
     id_of,
-    piece::Span,
-    state::Shared,
+    state::{Effect, Shared},
     tree::FileState,
     window::{Window, fill, wanted},
 };
@@ -47,7 +46,7 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    /// Opens a file of the tree. An old segment is read in parts. Other files are fetched when they are first used.
+    /// Opens a file of the tree. An old segment is read in parts. Other files are fetched.
     pub(super) fn open(shared: &Arc<Shared>, file: u64, mode: OpenMode) -> io::Result<Self> {
         let opened = shared.mark_open(file);
         let copy = shared.open_copy(file, mode)?;
@@ -74,6 +73,20 @@ impl OpenFile {
         shared.with_file(*file, |file| (!file.is_excluded).then(|| look(file))).flatten()
     }
 
+    fn is_segment(&self) -> bool {
+        self.kept(FileState::is_segment) == Some(true)
+    }
+
+    /// Fetches a file that is not read in parts, so that this handle can read it even after it is removed. A large segment
+    /// that is opened for writing waits for its first use, because it may be opened only to be deleted.
+    pub(super) fn fetched(self) -> io::Result<Self> {
+        if self.kept(FileState::is_large) == Some(false) {
+            block_on(self.fetch_once())?;
+            self.current_copy();
+        }
+        Ok(self)
+    }
+
     /// Returns the local file of a file that the bucket does not keep.
     fn local(&self) -> io::Result<Arc<LocalCopy>> {
         self.copy.lock().clone().ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -90,7 +103,7 @@ impl OpenFile {
     }
 
     /// Fetches the file if this handle has not tried that yet.
-    pub(super) async fn fetch_once(&self) -> io::Result<()> {
+    async fn fetch_once(&self) -> io::Result<()> {
         if self.wants_copy.load(Ordering::Relaxed) {
             self.opened.shared.fetch(self.opened.file).await?;
             self.wants_copy.store(false, Ordering::Relaxed);
@@ -115,7 +128,7 @@ impl OpenFile {
         let read = || async {
             match self.read_copy(&range).await {
                 // The engine's own checksums find the damage, and keep the frames around it.
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
+                Err(error) if error.kind() == io::ErrorKind::InvalidData && self.is_segment() => {}
                 Ok(None) => {}
                 Ok(Some(bytes)) => return Ok(bytes),
                 Err(error) => return Err(error),
@@ -178,7 +191,16 @@ impl OpenFile {
             Err(missing) => missing,
         };
         let (shared, log) = (&self.opened.shared, Arc::clone(&self.opened.shared.log));
-        let fetched: Span = shared.on_runtime(async move { log.read_extents(next, extents).await }).await?;
+        let fetched = if self.is_segment() {
+            shared.on_runtime(async move { log.read_extents(next, extents).await }).await?
+        } else {
+            // These bytes have no checksums of their own, so whole pieces are read and checked.
+            let mut spans = Vec::new();
+            for extent in &extents {
+                spans.push(extent.cut_from(&shared.source_of(extent).await?));
+            }
+            assemble(&next, spans)
+        };
         let bytes = fetched.bytes.clone();
         if is_lasting {
             *self.window.lock() = (Window(fetched), rewrites);
@@ -203,18 +225,24 @@ impl OpenFile {
         }
         loop {
             let copy = self.current_copy();
+            let tried = copy.as_ref().map(|copy| copy.id);
             let writing = (shared.writes.read(), shared.lock_of(*file).write());
-            let kept = shared.describe(*file, &describe)?;
-            let applied = match (&kept, &copy) {
-                (Some((_, None) | (None, _)), _) | (None, None) => Ok(()),
-                (None, Some(copy)) => apply(&*copy.file),
-                (Some((id, _)), Some(copy)) if *id == Some(copy.id) => apply(&*copy.file),
-                (Some(_), _) => Err(io::Error::other("it cannot be opened")),
+            let (id, change) = match shared.effect_of(*file, &describe)? {
+                Effect::NotKept => (tried, None),
+                Effect::Padding => return Ok(()),
+                Effect::Change { copy, kind } => (copy, Some(kind)),
             };
-            let (id, change) = kept.unwrap_or_default();
+            let applied = match copy.filter(|copy| Some(copy.id) == id) {
+                Some(copy) => apply(&*copy.file),
+                None if id.is_none() => Ok(()),
+                // The copy is new, or cannot be opened.
+                None => Err(io::ErrorKind::NotFound.into()),
+            };
             let Err(error) = applied else { return change.map_or(Ok(()), |change| shared.record(change)) };
             drop(writing);
-            if is_full(&error) && shared.make_room() {
+            let has_other_copy =
+                || self.current_copy().map(|copy| copy.id).is_some_and(|now| Some(now) != tried);
+            if has_other_copy() || (is_full(&error) && shared.make_room()) {
                 continue;
             }
             if !id.is_some_and(|id| shared.drop_copy(*file, id)) {

@@ -15,7 +15,6 @@ use tokio::task::JoinHandle;
 
 use super::{
     Figures,
-    blocking::block_on,
     change::{Exclude, Kind, Rename},
     copy::LocalCopy,
     excluded::if_there,
@@ -134,15 +133,15 @@ impl BucketDisk {
     /// Call it when every file is closed. No file can be changed after that.
     ///
     /// # Errors
-    /// `Replaced`, and `Unavailable` if the bucket did not answer. The next start then takes longer.
+    /// `Replaced`, and `Unavailable` if the bucket did not answer. The next owner then does what is left.
     pub async fn close(&self) -> Result<(), Error> {
         self.shared.checkpoint().await?;
         let cleaned = self.shared.clean_up().await;
         self.shared.log.end().await.and(cleaned)
     }
 
-    /// Like [`close`](Self::close), but takes at most `time`. It gives the directory up first and deletes old objects
-    /// last. If the time is short, it leaves the checkpoint to the next owner.
+    /// Like [`close`](Self::close), but takes at most `time`. The checkpoint gets half of it, and is otherwise left to the
+    /// next owner. So are old objects that are not deleted in time.
     ///
     /// # Errors
     /// `Replaced`, and `Unavailable` if the bucket lacks the last changes or the next owner has to wait for its turn.
@@ -168,13 +167,16 @@ impl Disk for BucketDisk {
             return shared.with_room(|| self.create(path, &name));
         }
         match shared.find_or_add(&name, path)? {
-            Some(file) => Ok(Box::new(OpenFile::open(shared, file, mode)?)),
+            Some(file) => Ok(Box::new(OpenFile::open(shared, file, mode)?.fetched()?)),
             None => shared.local.open(path, mode),
         }
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let shared = &self.shared;
+        if !path.starts_with(&shared.dir) {
+            return shared.local.create_dir(path);
+        }
         let Some(name) = shared.name_of(path)? else {
             return shared.with_room(|| shared.local.create_dir(path));
         };
@@ -276,7 +278,7 @@ impl Disk for BucketDisk {
         let Some(name) = shared.name_of(path)? else { return shared.local.lock(path) };
         if let Some(file) = shared.find(&name) {
             // A later fetch would replace the file that is locked.
-            block_on(OpenFile::open(shared, file, OpenMode::ReadWrite)?.fetch_once())?;
+            OpenFile::open(shared, file, OpenMode::ReadWrite)?.fetched()?;
         }
         let (file, lock) = {
             let _names = shared.names.lock();

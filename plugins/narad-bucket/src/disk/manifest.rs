@@ -85,7 +85,7 @@ struct StoredExtent {
 pub(super) struct Base {
     pub(super) at: Position,
     tree: Arc<Tree>,
-    /// Its size, less the sizes of the checkpoints that build on it. When that is used up, a new base is cheaper.
+    /// The bytes that differences may still take before a new base is cheaper.
     credit: usize,
 }
 

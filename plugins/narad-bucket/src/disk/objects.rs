@@ -1,12 +1,12 @@
-//! Knows which data objects and checkpoints exist, so that no checkpoint has to list them. Deletes those that a confirmed
-//! checkpoint no longer needs, and no others.
+//! Knows which data objects and checkpoints exist, so that no checkpoint has to list them. Deletes those that no
+//! confirmed checkpoint needs any more, and no others.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use object_store::path::Path;
 
 use super::{manifest::Base, plan, state::Shared, tree::Tree};
-use crate::{Error, Position, store};
+use crate::{Error, Position, names::Names, store};
 
 /// The most objects that one round of a clean-up deletes.
 const DELETES: usize = 10_000;
@@ -14,7 +14,7 @@ const DELETES: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Objects {
     /// The name of the next data object or checkpoint.
-    next: Position,
+    pub(super) next: Position,
     /// The data objects that may exist, with their sizes. Those of older sessions are known only after a sweep.
     data: HashMap<Position, u64>,
     checkpoints: BTreeSet<Position>,
@@ -22,6 +22,8 @@ pub(super) struct Objects {
     base: Option<Base>,
     /// The objects that can be deleted.
     garbage: BTreeSet<Path>,
+    /// The files whose stored content a checkpoint could not read, with their path and the reason.
+    pub(super) unreadable: BTreeMap<u64, String>,
     /// True if the next checkpoint has work although nothing has changed.
     pub(super) is_untidy: bool,
     /// The bytes that checkpoints have written.
@@ -53,31 +55,37 @@ impl Objects {
         (name, self.base.clone())
     }
 
-    /// Returns the objects whose pieces the next checkpoint moves.
-    pub(super) fn to_empty(&mut self, tree: &Tree) -> HashSet<Position> {
+    /// Returns the objects whose pieces the next checkpoint moves, and the files whose pieces it leaves where they are.
+    pub(super) fn to_empty(&mut self, tree: &Tree) -> (HashSet<Position>, HashSet<u64>) {
         let (to_empty, has_more) = plan::objects_to_empty(tree, &self.data);
         self.is_untidy = has_more;
-        to_empty
+        self.unreadable.retain(|file, _| tree.file(*file).is_some());
+        (to_empty, self.unreadable.keys().copied().collect())
     }
-}
 
-fn used_by(tree: &Tree) -> HashSet<Position> {
-    tree.files().flat_map(|(_, file)| file.extents.pieces()).map(|piece| piece.object).collect()
+    /// Notes as garbage what the confirmed checkpoint at `at` does not need. It builds on `base`, and needs `used`.
+    pub(super) fn supersede(&mut self, at: Position, base: Base, used: &HashSet<Position>, names: &Names) {
+        self.discard(|name| !used.contains(&name) && name != at && name != base.at, names);
+        self.base = Some(base);
+    }
+
+    /// Notes as garbage the objects from `first` on. No checkpoint that needs them may be confirmed.
+    pub(super) fn discard_from(&mut self, first: Position, names: &Names) {
+        self.discard(|name| name >= first, names);
+    }
+
+    fn discard(&mut self, is_garbage: impl Fn(Position) -> bool, names: &Names) {
+        let data = self.data.extract_if(|name, _| is_garbage(*name)).map(|(name, _)| names.data(name));
+        let checkpoints = self.checkpoints.extract_if(.., |name| is_garbage(*name));
+        self.garbage.extend(data.chain(checkpoints.map(|name| names.checkpoint(name))));
+    }
+
+    pub(super) fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
+    }
 }
 
 impl Shared {
-    /// Notes as garbage what the confirmed checkpoint at `at` does not need. It has `tree`, and builds on `base`.
-    pub(super) fn supersede(&self, tree: &Tree, at: Position, base: Base) {
-        let (names, used) = (&self.log.names, used_by(tree));
-        let Objects { data, checkpoints, garbage, base: known, .. } = &mut *self.objects.lock();
-        garbage.extend(
-            data.extract_if(|object, _| !used.contains(object)).map(|(object, _)| names.data(object)),
-        );
-        let older = checkpoints.extract_if(.., |checkpoint| *checkpoint != at && *checkpoint != base.at);
-        garbage.extend(older.map(|checkpoint| names.checkpoint(checkpoint)));
-        *known = Some(base);
-    }
-
     /// Deletes the entries and objects that confirmed checkpoints have superseded.
     pub(super) async fn clean_up(&self) -> Result<(), Error> {
         let checkpoints = self.upkeep.lock().checkpoints;

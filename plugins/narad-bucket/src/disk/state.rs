@@ -78,6 +78,18 @@ pub(super) struct Shared {
     pub(super) note: Box<dyn File>,
 }
 
+/// What a write or a truncation does.
+pub(super) enum Effect {
+    /// It changes a file that the bucket does not keep.
+    NotKept,
+    /// It changes only preallocated zeros.
+    Padding,
+    Change {
+        copy: Option<CopyId>,
+        kind: Kind,
+    },
+}
+
 /// The size of a part of the log.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LogSize {
@@ -251,15 +263,17 @@ impl Shared {
         Some(self.state.lock()).filter(|state| !state.is_replaced).ok_or_else(replaced)
     }
 
-    /// Returns a file's local copy, and the change that `describe` makes of a call. `None` if the bucket does not keep
-    /// the file.
-    pub(super) fn describe(
+    /// Returns what a call does to a file. `describe` returns its change, or `None` if it only preallocates zeros.
+    pub(super) fn effect_of(
         &self,
         file: u64,
         describe: impl FnOnce(&mut FileState) -> Option<Kind>,
-    ) -> io::Result<Option<(Option<CopyId>, Option<Kind>)>> {
+    ) -> io::Result<Effect> {
         let mut state = self.state_to_change()?;
-        Ok(state.tree.file_mut(file).filter(|file| !file.is_excluded).map(|file| (file.copy, describe(file))))
+        let Some(file) = state.tree.file_mut(file).filter(|file| !file.is_excluded) else {
+            return Ok(Effect::NotKept);
+        };
+        Ok(describe(file).map_or(Effect::Padding, |kind| Effect::Change { copy: file.copy, kind }))
     }
 
     /// Records a change that was made locally.

@@ -19,7 +19,7 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode},
+    disk::{Disk, File, FileExt, OpenMode},
     testkit::{CallKind, Failure, Fault, SimDisk},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -316,6 +316,8 @@ async fn own_on(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut
             }
             match change(&owned, &mut directory, &mut rng) {
                 Err(_) if owned.shared.state.lock().is_replaced => return,
+                // The file has to be fetched first.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
                 changed => changed.unwrap(),
             }
             let next = owned.shared.state.lock().next;
@@ -337,7 +339,7 @@ async fn own_on(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut
                 let Some(name) = name else { continue };
                 let file = owned.shared.find(name).unwrap();
                 let changed = owned.shared.state.lock().tree.file(file).unwrap().changed;
-                let file = owned.open(&Path::new(DIR).join(name), OpenMode::Read);
+                let file = OpenFile::open(&owned.shared, file, OpenMode::Read);
                 let synced = file.and_then(|file| file.sync_data());
                 if synced.is_ok() {
                     let known = truth.ends.range(session..).next().map_or(u64::MAX, |(_, end)| *end);

@@ -126,19 +126,15 @@ impl Shared {
 
     fn awaits_clean_up(&self) -> bool {
         let upkeep = self.upkeep.lock();
-        upkeep.cleaned < upkeep.checkpoints
+        upkeep.cleaned < upkeep.checkpoints || self.objects.lock().has_garbage()
     }
 
     async fn keep_evicting(self: &Arc<Self>) {
         loop {
             sleep(LOOK).await;
             let shared = Arc::clone(self);
-            let evict = move || {
-                shared.evict(shared.options.keep_local_bytes);
-                Ok(())
-            };
             // This fails only when the runtime is shut down.
-            _ = run_blocking(evict).await;
+            _ = run_blocking(move || shared.evict(shared.options.keep_local_bytes)).await;
         }
     }
 
@@ -166,7 +162,13 @@ impl Shared {
     /// See [`Replica::troubles`](narad_core::disk::Replica::troubles).
     pub(super) fn troubles(&self) -> Vec<String> {
         let writes = self.heartbeat.failure().map(|(_, why)| format!("cannot write: {why}"));
-        writes.into_iter().chain(self.upkeep.lock().failures.iter().flatten().cloned()).collect()
+        let unreadable =
+            self.objects.lock().unreadable.values().next().map(|why| format!("cannot read {why}"));
+        writes
+            .into_iter()
+            .chain(unreadable)
+            .chain(self.upkeep.lock().failures.iter().flatten().cloned())
+            .collect()
     }
 
     /// See [`Figures::checkpoint_age`](super::Figures::checkpoint_age).

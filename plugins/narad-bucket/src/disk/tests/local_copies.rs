@@ -90,10 +90,10 @@ async fn an_object_that_fails_its_checksum_is_not_replaced_by_what_was_read() {
     // So much that the checkpoint joins it with the first piece.
     owned.open(&path("0.log"), OpenMode::ReadWrite).unwrap().write_all_at(&pattern(9000), 1000).unwrap();
 
-    let failed = checkpoint(&owned.shared).await.unwrap_err();
-    owned.shared.clean_up().await.unwrap();
+    checkpoint(&owned.shared).await.unwrap();
 
-    assert!(failed.to_string().contains("is damaged"), "{failed}");
+    let troubles = owned.shared.troubles().join("; ");
+    assert!(troubles.contains("cannot read 0.log") && troubles.contains("is damaged"), "{troubles}");
     assert_eq!(data_bytes(&bucket), 10_000, "the new bytes are stored all the same");
     bucket.put(&object, pattern(1000).into()).await.unwrap();
     let found = get(&owner(&SimDisk::new(1), &bucket).await, "0.log").await;
@@ -206,4 +206,72 @@ async fn copies_are_evicted_and_the_trouble_is_named_while_deletes_are_refused()
     bucket.set_limits(Limits::default());
     sleep(Duration::from_secs(10)).await;
     assert_eq!((owned.shared.troubles(), owned.figures().checkpoint_age), (Vec::new(), Duration::ZERO));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_state_file_that_is_damaged_in_the_bucket_is_not_served() {
+    use object_store::ObjectStoreExt;
+    let bucket = SimBucket::new(0, Faults::default());
+    let first = owner(&SimDisk::new(0), &bucket).await;
+    put(&first, "state", b"right");
+    first.close().await.unwrap();
+    bucket
+        .put(&first.shared.log.names.data(crate::Position { session: 1, slot: 0 }), "wrong".into())
+        .await
+        .unwrap();
+
+    let second = owner(&SimDisk::new(1), &bucket).await;
+
+    let read = content_of(&second.shared, second.shared.find("state").unwrap()).await;
+    assert_eq!(read.unwrap_err().kind(), io::ErrorKind::InvalidData);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_file_can_be_read_after_it_was_opened_and_removed() {
+    let bucket = SimBucket::new(0, Faults::default());
+    let first = owner(&SimDisk::new(0), &bucket).await;
+    put(&first, "state", b"abc");
+    first.close().await.unwrap();
+    let second = owner(&SimDisk::new(1), &bucket).await;
+    let (file, mut content) = (second.open(&path("state"), OpenMode::Read).unwrap(), [0; 3]);
+
+    second.remove_file(&path("state")).unwrap();
+
+    file.read_exact_at(&mut content, 0).unwrap();
+    assert_eq!(&content, b"abc");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_directory_that_cannot_be_read_is_not_included_and_holds_up_no_checkpoint() {
+    use narad_core::disk::Replica;
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    owned.exclude(&path("topic")).unwrap();
+    owned.create_dir(&path("topic")).unwrap();
+    put(&owned, "topic/0.log", b"local");
+    put(&owned, "1.log", b"shared");
+    disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("0.log").onwards());
+
+    let failed = owned.include(path("topic")).await.unwrap_err();
+
+    assert!(failed.to_string().contains("topic/0.log"), "{failed}");
+    assert_eq!(data_bytes(&bucket), 6);
+    disk.clear_faults();
+    owned.include(path("topic")).await.unwrap();
+    assert_eq!(get(&owner(&SimDisk::new(1), &bucket).await, "topic/0.log").await, b"local");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_objects_of_a_checkpoint_that_has_failed_are_deleted() {
+    use object_store::ObjectStoreExt;
+    let bucket = SimBucket::new(0, Faults::default());
+    let owned = owner(&SimDisk::new(0), &bucket).await;
+    put(&owned, "0.log", b"abc");
+    let taken = owned.shared.log.names.checkpoint(crate::Position { session: 1, slot: 1 });
+    bucket.put(&taken, "something else".into()).await.unwrap();
+
+    owned.shared.checkpoint().await.unwrap_err();
+    owned.shared.clean_up().await.unwrap();
+
+    assert_eq!(data_bytes(&bucket), 0);
 }
