@@ -68,6 +68,8 @@ pub struct SharedLog {
     pub(crate) writer: Mutex<Writer>,
     /// How many heartbeats were written; `None` after the end.
     pub(crate) beats: Mutex<Option<u64>>,
+    /// When a read of a data object last got no answer, and why.
+    pub(crate) unanswered_read: parking_lot::Mutex<Option<(Instant, String)>>,
 }
 
 /// The state between two writes. Locked during each of them, so entries land in order.

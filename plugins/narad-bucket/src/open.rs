@@ -32,8 +32,8 @@ use url::Url;
 /// The URL or a variable is not valid.
 pub fn open(url: &str) -> Result<(Arc<dyn ObjectStore>, Path), Error> {
     let invalid = |reason: String| Error::Generic { store: "bucket", source: reason.into() };
-    let parsed =
-        Url::parse(url).map_err(|_| invalid(format!("{url} is not a URL such as s3://bucket/prefix")))?;
+    let not_a_bucket = || invalid(format!("{url} is not a URL such as s3://bucket/prefix"));
+    let parsed = Url::parse(url).map_err(|_| not_a_bucket())?;
     if parsed.query().is_some() || parsed.fragment().is_some() || url.split('/').any(|part| part == "..") {
         return Err(invalid(format!("{url} must not contain `..`, `?` or `#`")));
     }
@@ -48,7 +48,7 @@ pub fn open(url: &str) -> Result<(Arc<dyn ObjectStore>, Path), Error> {
             tracing::warn!(name, "this variable is ignored: the bucket is reached without a proxy");
         }
     }
-    let (scheme, prefix) = ObjectStoreScheme::parse(&parsed)?;
+    let (scheme, prefix) = ObjectStoreScheme::parse(&parsed).map_err(|_| not_a_bucket())?;
     let store: Arc<dyn ObjectStore> = match scheme {
         ObjectStoreScheme::AmazonS3 => Arc::new(
             AmazonS3Builder::from_env()

@@ -26,7 +26,6 @@ fn full_text(error: &Error) -> String {
 fn lasting_cause(error: &Error) -> Option<&'static str> {
     const REGION: &str = "the region or the endpoint is wrong";
     const CREDENTIALS: &str = "the credentials are not valid";
-    const RIGHT: &str = "a right is missing";
     const NO_BUCKET: &str = "there is no such bucket";
     let text = full_text(error);
     let has = |codes: &[&str]| codes.iter().any(|code| text.contains(code));
@@ -52,11 +51,14 @@ fn lasting_cause(error: &Error) -> Option<&'static str> {
         _ if has(&["invalid peer certificate"]) => {
             "its certificate is not trusted; install the system's certificates or set SSL_CERT_FILE"
         }
-        // A bulk delete answers 200, and names each object that it has kept.
-        _ if has(&["code: AccessDenied"]) => RIGHT,
+        _ if has(&["InvalidContentType"]) => "its endpoint begins with https:// and does not speak TLS",
+        // A bulk delete answers 200, and gives this code for each object that it has kept.
+        _ if has(&["AccessDenied"]) => "a right is missing",
         (Some(300..400), _) => REGION,
         (Some(401), _) | (_, Error::Unauthenticated { .. }) => CREDENTIALS,
-        (Some(403), _) | (_, Error::PermissionDenied { .. }) => RIGHT,
+        (Some(403), _) | (_, Error::PermissionDenied { .. }) => {
+            "a right is missing, or the credentials are not valid"
+        }
         (Some(404), _) | (_, Error::NotFound { .. }) => NO_BUCKET,
         (Some(405 | 501), _) | (_, Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
             "it does not support the request"

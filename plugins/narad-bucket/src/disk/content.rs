@@ -1,6 +1,6 @@
 //! Reads the true content of files from memory and from the bucket. Never reads a local file.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -16,6 +16,8 @@ use crate::{Position, SharedLog, refusal::describe, store};
 const READS: usize = 16;
 /// How often a read is tried after a move or a wrong checksum.
 const TRIES: usize = 3;
+/// After a read without an answer, others fail at once for this time.
+const REST: Duration = Duration::from_secs(1);
 
 /// Returns the bytes of a file in `range` from spans that lie in it. The rest are zeros.
 pub(super) fn assemble(range: &Range<u64>, spans: impl IntoIterator<Item = Span>) -> Span {
@@ -93,6 +95,11 @@ impl SharedLog {
     /// because a checkpoint has moved its content.
     async fn read_data(&self, object: Position, range: Range<u64>) -> io::Result<Bytes> {
         let (path, len) = (self.names.data(object), range.end - range.start);
+        // Readers of one file queue behind each other. Each would wait anew.
+        if let Some((_, reason)) = self.unanswered_read.lock().as_ref().filter(|(at, _)| at.elapsed() < REST)
+        {
+            return Err(io::Error::new(io::ErrorKind::HostUnreachable, reason.clone()));
+        }
         let (kind, reason) =
             match store::read_range(&*self.store, &path, range, Instant::now() + store::ATTEMPT).await {
                 Ok(Some(content)) if content.len() as u64 == len => return Ok(content),
@@ -100,6 +107,9 @@ impl SharedLog {
                 Ok(None) => (io::ErrorKind::StaleNetworkFileHandle, format!("{path} is missing")),
                 Err(error) => (io::ErrorKind::HostUnreachable, describe(&error)),
             };
+        if kind == io::ErrorKind::HostUnreachable {
+            *self.unanswered_read.lock() = Some((Instant::now(), reason.clone()));
+        }
         Err(io::Error::new(kind, reason))
     }
 }

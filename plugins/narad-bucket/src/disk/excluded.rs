@@ -41,13 +41,16 @@ fn mark(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
     if let Some(id) = id_of(disk, dir)?.filter(|&id| id != 0) {
         return Ok(id);
     }
-    unmark(disk, dir)?;
     let id = getrandom::u64().map_err(io::Error::other)?.max(1);
+    write_marker(disk, dir, id).map(|()| id)
+}
+
+pub(super) fn write_marker(disk: &dyn Disk, dir: &Path, id: u64) -> io::Result<()> {
+    unmark(disk, dir)?;
     let file = disk.open(&dir.join(MARKER), OpenMode::CreateNew)?;
     file.write_all_at(format!("{id}\n").as_bytes(), 0).map_err(|(_, error)| error)?;
     file.sync_data()?;
-    disk.sync_dir(dir)?;
-    Ok(id)
+    disk.sync_dir(dir)
 }
 
 /// Removes the marker from a local directory, if there is one.

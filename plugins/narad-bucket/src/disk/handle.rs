@@ -269,7 +269,7 @@ impl Disk for BucketDisk {
         // No need to wait for the bucket: it receives name changes before any later change.
         match self.shared.name_of(path)? {
             Some(name) if self.shared.has_only_copies(&name) => Ok(()),
-            _ => self.shared.local.sync_dir(path),
+            _ => self.shared.in_kept_dir(path, || self.shared.local.sync_dir(path)),
         }
     }
 

@@ -30,14 +30,24 @@ pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
         return Ok(None);
     }
     let text = String::from_utf8_lossy(&bytes);
-    let note = text.trim_end().rsplit_once(' ').and_then(|(bucket, session)| {
+    // Format 2 has no checksum.
+    let fields = match text.trim_end().split_once(" #") {
+        Some((fields, sum)) => Some(fields).filter(|fields| checksum(fields) == sum),
+        None => Some(text.trim_end()),
+    };
+    let note = fields.and_then(|fields| fields.split_once(' ')).and_then(|(bucket, session)| {
         Some(Note { bucket: bucket.to_owned(), session: session.parse().ok()? })
     });
     note.map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file BUCKET is damaged"))
 }
 
+fn checksum(fields: &str) -> String {
+    format!("{:08x}", crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, fields.as_bytes()))
+}
+
 pub(super) fn write(file: &dyn File, note: &Note) -> io::Result<()> {
-    let text = format!("{} {}\n", note.bucket, note.session);
+    let fields = format!("{} {}", note.bucket, note.session);
+    let text = format!("{fields} #{}\n", checksum(&fields));
     file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| error)?;
     file.set_len(text.len() as u64)?;
     file.sync_data()

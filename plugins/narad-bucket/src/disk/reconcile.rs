@@ -76,20 +76,29 @@ fn reconcile_dir(
         }
         let path = root.join(dir).join(&entry.name);
         let name = below(dir, &name);
-        let original = match entry.kind {
-            FileKind::Directory => excluded::id_of(disk, &path)?,
-            _ => None,
-        };
-        if original.is_some() && tree.excluded_id(&name) == original {
+        let is_dir = entry.kind == FileKind::Directory;
+        let marked = if is_dir { excluded::id_of(disk, &path)? } else { None };
+        let expected = tree.excluded_id(&name).filter(|_| is_dir);
+        // No other machine has had the bucket since, so this is the directory, and the disk has lost its marker.
+        if let (None | Some(0), Some(id @ 1..), Keep::Segments | Keep::Everything) = (marked, expected, keep)
+            && !disk.list(&path)?.is_empty()
+        {
+            tracing::warn!(path = %path.display(), "the file {} was damaged, and is written again", excluded::MARKER);
+            excluded::write_marker(disk, &path, id)?;
+            originals.push(name);
+            continue;
+        }
+        if marked.is_some() && marked == expected {
             originals.push(name);
             continue;
         }
         // The directory has since moved to the bucket or to another machine, or a user has added the entry.
-        if original.is_some() || (dir.is_empty() && tree.get(&name).is_none() && !tree.is_excluded(&name)) {
+        let is_unknown = dir.is_empty() && tree.get(&name).is_none() && !tree.is_excluded(&name);
+        if marked.is_some() || expected.is_some() || is_unknown {
             set_aside(disk, root, &path)?;
             continue;
         }
-        if entry.kind == FileKind::Directory {
+        if is_dir {
             reconcile_dir(disk, root, &name, tree, keep, originals)?;
             if tree.get(&name) != Some(Name::Dir) {
                 disk.remove_dir(&path)?;

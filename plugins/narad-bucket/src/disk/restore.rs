@@ -24,6 +24,8 @@ use crate::{
 
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The free bytes that a new directory needs. It has no copies that could make room.
+const LEAST_ROOM: u64 = 256 << 10;
 
 /// How the local directory relates to the bucket.
 #[derive(Clone, Copy)]
@@ -176,16 +178,24 @@ async fn compare(
         return if bucket.is_some_and(|bucket| bucket == note.bucket) {
             Ok(LocalFiles::CopySince(note.session))
         } else {
-            Err(refused("it is a copy of another bucket: give this bucket an empty directory"))
+            Err(refused(
+                "it is a copy of another bucket: check the URL, or give this bucket an empty directory",
+            ))
         };
     }
     let files = disk.list(dir).map_err(local_error)?;
     if files.iter().all(|entry| LOCAL_ONLY.iter().any(|name| entry.name == *name)) {
+        if disk.available_bytes(dir).map_err(local_error)? < LEAST_ROOM {
+            return Err(local_error(io::ErrorKind::StorageFull.into()));
+        }
         return Ok(LocalFiles::CopySince(0));
     }
     // A checkpoint without an entry was never confirmed: it comes from a first copy that was interrupted.
     if list_log(store, &names, Position::default(), patience).await?.values().any(|size| *size > 0) {
-        return Err(refused("it has files, and the bucket has others: give this bucket an empty directory"));
+        return Err(refused(
+            "it has files, and the bucket has others: give this bucket an empty directory. If it is a copy of this \
+             bucket that has lost the content of its file BUCKET, write the word `copy` into that file",
+        ));
     }
     Ok(LocalFiles::Original)
 }

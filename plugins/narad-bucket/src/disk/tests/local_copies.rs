@@ -164,15 +164,17 @@ async fn sh_07_a_local_copy_goes_when_the_bucket_has_it_and_an_object_when_its_s
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_of_an_evicted_segment_ends_soon_if_the_bucket_is_silent() {
+async fn reads_of_an_evicted_segment_end_soon_if_the_bucket_is_silent() {
     let (bucket, _) = with_a_segment().await;
     let owned = owner(&SimDisk::new(1), &bucket).await;
     bucket.set_limits(Limits { latency: Duration::from_secs(3600), ..Limits::default() });
     let begun = Instant::now();
 
-    let failed = content_of(&owned.shared, owned.shared.find("0.log").unwrap()).await.unwrap_err();
+    for _ in 0..10 {
+        let failed = content_of(&owned.shared, owned.shared.find("0.log").unwrap()).await.unwrap_err();
+        assert_eq!(failed.kind(), io::ErrorKind::HostUnreachable);
+    }
 
-    assert_eq!(failed.kind(), io::ErrorKind::HostUnreachable);
     assert!(begun.elapsed() <= Duration::from_secs(6), "{:?}", begun.elapsed());
 }
 
@@ -274,4 +276,40 @@ async fn the_objects_of_a_checkpoint_that_has_failed_are_deleted() {
     owned.shared.clean_up().await.unwrap();
 
     assert_eq!(data_bytes(&bucket), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_excluded_directory_outlasts_damage_to_its_marker_and_to_the_note() {
+    use narad_core::disk::Replica;
+    for (name, is_removed) in
+        [("topic/NOT-IN-BUCKET", true), ("topic/NOT-IN-BUCKET", false), ("BUCKET", false)]
+    {
+        let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+        let first = owner(&disk, &bucket).await;
+        first.exclude(&path("topic")).unwrap();
+        first.create_dir(&path("topic")).unwrap();
+        put(&first, "topic/0.log", b"local");
+        first.close().await.unwrap();
+        disk.crash_process();
+        disk.alter(path(name), |bytes| bytes[3] ^= 0x40);
+        if is_removed {
+            disk.remove_file(&path(name)).unwrap();
+        }
+
+        let second = owner(&disk, &bucket).await;
+
+        assert_eq!(get(&second, "topic/0.log").await, b"local", "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_whose_disk_is_full_does_not_stop_the_owner() {
+    let (full, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let first = owner(&SimDisk::new(1), &bucket).await;
+    full.set_capacity(Some(0));
+
+    let refused = own_directory(&full, &bucket).await.unwrap_err();
+
+    assert!(refused.to_string().contains("space"), "{refused}");
+    first.shared.log.check_is_newest().await.unwrap();
 }
