@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::{sync::MutexGuard, time::timeout};
 
 use crate::{Broker, BrokerError, tasks::run_to_completion};
 
@@ -35,6 +35,18 @@ impl Broker {
         match timeout(PATIENCE, replica.settled()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(BrokerError::Unconfirmed),
+        }
+    }
+
+    /// Takes the lock for changes of topics and of the routes between them.
+    ///
+    /// # Errors
+    /// `ReplicaAway`. Each caller in line for the lock would wait for the replica anew.
+    pub(super) async fn lock_routes(&self) -> Result<MutexGuard<'_, ()>, BrokerError> {
+        let routes = self.0.routes.lock().await;
+        match self.0.runtime.disk().replica() {
+            Some(replica) if replica.away_for() >= PATIENCE / 2 => Err(BrokerError::ReplicaAway),
+            _ => Ok(routes),
         }
     }
 

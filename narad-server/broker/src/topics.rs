@@ -76,7 +76,7 @@ impl Broker {
     ) -> Result<Topic, BrokerError> {
         let parent = new.parent.take();
         let schema = self.checked_schema(new.schema.as_deref()).await?;
-        let _route = self.0.routes.lock().await;
+        let _route = self.lock_routes().await?;
         self.check_may_own_another(caller).await?;
         let above = parent.as_ref().map(|of| &*of.parent.name);
         self.check_dead_letter(caller, &new.name, &new.settings, &TopicSettings::default(), above).await?;
@@ -217,7 +217,7 @@ impl Broker {
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
         let _route = match edit.settings.dead_letter {
-            Some(_) => Some(self.0.routes.lock().await),
+            Some(_) => Some(self.lock_routes().await?),
             None => None,
         };
         loop {

@@ -124,6 +124,9 @@ impl Bucket {
                 opened => break opened?,
             }
         };
+        if disk.log().session() == 1 {
+            tracing::info!(url, "no broker has used this prefix of the bucket before");
+        }
         tracing::info!(url, session = disk.log().session(), "the data directory is kept in the bucket");
         Ok(Some(Self(Arc::new(disk))))
     }

@@ -208,7 +208,9 @@ impl Server {
         for front_end in self.front_ends {
             front_end.end(at_the_latest).await;
         }
-        let for_backlog = end.saturating_duration_since(Instant::now()) / 2;
+        // The next start dispatches what is left. Giving up a slow bucket takes seconds, and saves the next broker more.
+        let for_backlog =
+            end.saturating_duration_since(Instant::now()) / if self.bucket.is_some() { 5 } else { 2 };
         match tokio::time::timeout_at(end, self.broker.close(for_backlog)).await {
             Ok(closed) => {
                 if let Some(bucket) = &self.bucket {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use narad_bucket::testkit::{Limits, Right};
 use tokio::{
     task::spawn_blocking,
@@ -105,13 +106,20 @@ async fn sh_06_every_kind_of_request_gets_an_answer_while_the_bucket_is_silent()
     store.set_latency(Duration::from_secs(3600));
     let with_header =
         client.http.post(client.topic_url("/produce")).header("Narad-Header-Color", "red").body("1");
-    let (bulk, with_header, read, consume) = tokio::join!(
+    let create = |name| {
+        let mut creator = broker.client(name);
+        creator.http = client.http.clone();
+        async move { creator.create().await.status }
+    };
+    let (created, bulk, with_header, read, consume) = tokio::join!(
+        join_all(["a", "b", "c", "d", "e", "f", "g", "h"].map(create)),
         client.produce("?partition=0", &large),
         with_header.send(),
         client.consume("?partition=0&offset=0&wait=1s"),
         client.consume("?partition=0&wait=1s"),
     );
 
+    assert!(created.iter().all(|status| *status >= 500), "{created:?}");
     assert!(bulk.status >= 500 && bulk.body.contains("the bucket"), "{bulk:?}");
     assert!(with_header.unwrap().status().is_server_error());
     for answer in [read, consume] {

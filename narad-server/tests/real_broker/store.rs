@@ -62,6 +62,9 @@ impl Store {
     /// Returns true if the store still has all that it has acknowledged after [`kill`](Self::kill). Azurite saves its
     /// list of objects only every five seconds.
     pub fn survives_a_kill(&self) -> bool {
+        if self.kind == Kind::Azurite {
+            eprintln!("skipped: Azurite loses objects when it is killed");
+        }
         self.kind != Kind::Azurite
     }
 
