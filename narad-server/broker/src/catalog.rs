@@ -33,6 +33,7 @@ use crate::{
     BrokerError,
     counters::{PartitionCounters, TopicLife},
     idempotency,
+    loss::FirstMessages,
     reused_offsets::Readers,
     security::quotas::RateLimits,
     tasks::blocking,
@@ -108,6 +109,7 @@ pub(super) struct Catalog {
     plugins: Arc<Plugins>,
     entries: DashMap<Arc<str>, Cached, RandomState>,
     pub(super) readers: Readers,
+    pub(super) first_messages: FirstMessages,
 }
 
 impl Catalog {
@@ -119,7 +121,16 @@ impl Catalog {
         readers: Readers,
     ) -> Self {
         let (plugins, entries) = (Arc::new(plugins), DashMap::default());
-        Self { runtime, version: meta.version(), meta, store, plugins, entries, readers }
+        Self {
+            runtime,
+            version: meta.version(),
+            meta,
+            store,
+            plugins,
+            entries,
+            readers,
+            first_messages: FirstMessages::default(),
+        }
     }
 
     pub(super) fn meta(&self) -> &Arc<dyn MetaStore> {

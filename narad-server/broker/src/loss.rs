@@ -11,14 +11,39 @@ use narad_core::{
     log::Log,
     store::{OpenFailure, PartitionHistory, TopicHistory, TopicSpec},
 };
-use narad_meta::{Learned, Topic};
+use narad_meta::{Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;
+use parking_lot::Mutex;
 
 use crate::{
     Broker, BrokerError,
     catalog::{Catalog, TopicEntry, unavailable},
     tasks::blocking,
 };
+
+/// Group commit for the records of partitions that get their first message. With a bucket, each transaction of the
+/// metastore waits for several writes to it.
+#[derive(Debug, Default)]
+pub(super) struct FirstMessages {
+    /// The records that are not stored yet. Only the caller whose turn it is removes any.
+    waiting: Mutex<Vec<Arc<Learned>>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl FirstMessages {
+    /// Stores a record, together with all others that wait.
+    async fn remember(&self, learned: Learned, meta: &dyn MetaStore) -> Result<(), MetaError> {
+        let own = Arc::new(learned);
+        self.waiting.lock().push(Arc::clone(&own));
+        let _turn = self.turn.lock().await;
+        let all = self.waiting.lock().clone();
+        let Some(index) = all.iter().position(|one| Arc::ptr_eq(one, &own)) else { return Ok(()) };
+        let stored = meta.remember(all.iter().map(|one| Learned::clone(one)).collect()).await;
+        // After an error, each of the others has its own turn.
+        self.waiting.lock().drain(if stored.is_ok() { 0..all.len() } else { index..index + 1 });
+        stored
+    }
+}
 
 impl Catalog {
     /// Loads the partition history from the topic's record. Call it before any file of the topic is opened.
@@ -60,7 +85,7 @@ impl Catalog {
         let partitions = vec![(partition, known.reaching(next))];
         let (topic, id) = (Arc::clone(&spec.name), spec.incarnation);
         let learned = Learned { topic, id, partitions: partitions.clone(), is_complete: false };
-        self.meta().remember(vec![learned]).await.map_err(unavailable)?;
+        self.first_messages.remember(learned, &**self.meta()).await.map_err(unavailable)?;
         history.learn(partitions);
         Ok(())
     }

@@ -131,6 +131,26 @@ async fn sh_06_every_kind_of_request_gets_an_answer_while_the_bucket_is_silent()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_messages_of_many_partitions_share_writes_to_the_bucket() {
+    let (store, dir) = (SimulatedS3::start(Duration::ZERO).await, tempfile::tempdir().unwrap());
+    let broker = start(&store, dir.path()).await;
+    let client = broker.client("wide");
+    let create =
+        client.http.post(format!("{}/v1/topics", client.url)).body(r#"{"name":"wide","partitions":64}"#);
+    assert_eq!(create.send().await.unwrap().status(), 201);
+    let writes = async || client.metric("narad_bucket_writes_total").await.unwrap();
+    let before = writes().await;
+    store.set_latency(Duration::from_millis(50));
+
+    let produce = async |partition| client.try_produce(&format!("?partition={partition}"), "first").await;
+    assert_eq!(join_all((0..64).map(produce)).await, [Some(202); 64]);
+    client.settled().await;
+
+    // A transaction of the metastore takes two.
+    assert!(writes().await - before < 2 * 64, "{} writes", writes().await - before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_whose_program_was_upgraded_becomes_a_standby_that_serves_its_metrics() {
     let store = SimulatedS3::start(Duration::ZERO).await;
     // Beside the built program, because a link cannot cross file systems.
