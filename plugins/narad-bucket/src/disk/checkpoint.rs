@@ -148,7 +148,7 @@ impl Shared {
 
     /// Returns the parts to upload, by object.
     fn plan(&self, Moment { tree, joining, .. }: &Moment) -> Vec<Vec<Part>> {
-        let (to_empty, unreadable) = self.objects.lock().to_empty(tree);
+        let (to_empty, unreadable) = self.objects.lock().plan_moves(tree);
         let mut files: Vec<_> = tree.files().collect();
         files.sort_unstable_by_key(|(number, _)| *number);
         let (mut parts, mut included) = (Vec::new(), 0);

@@ -56,7 +56,7 @@ impl Objects {
     }
 
     /// Returns the objects whose pieces the next checkpoint moves, and the files whose pieces it leaves where they are.
-    pub(super) fn to_empty(&mut self, tree: &Tree) -> (HashSet<Position>, HashSet<u64>) {
+    pub(super) fn plan_moves(&mut self, tree: &Tree) -> (HashSet<Position>, HashSet<u64>) {
         let (to_empty, has_more) = plan::objects_to_empty(tree, &self.data);
         self.is_untidy = has_more;
         self.unreadable.retain(|file, _| tree.file(*file).is_some());
