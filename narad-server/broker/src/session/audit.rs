@@ -1,7 +1,7 @@
 //! Records each change that a session makes in the audit log.
 
 use super::Session;
-use crate::{BrokerError, Message, quotas::Payer, security::audit::Change, tasks::run_to_completion};
+use crate::{BrokerError, Message, security::audit::Change, tasks::run_to_completion, users::limits::Payer};
 
 impl Session {
     /// Runs a change, and records its outcome in the log and in the audit topic, if there is one. Both finish even if

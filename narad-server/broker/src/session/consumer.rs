@@ -176,7 +176,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`; `Unserved`.
     pub async fn offset_at(&self, partition: PartitionId, unix_ms: i64) -> Result<OffsetAt, BrokerError> {
-        let unix_ms = crate::produce::check_time("time", unix_ms)?;
+        let unix_ms = crate::messages::produce::check_time("time", unix_ms)?;
         self.session.broker.offset_at(self.topic, partition, unix_ms).await
     }
 

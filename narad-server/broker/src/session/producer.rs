@@ -2,10 +2,10 @@
 
 use crate::{
     Broker, BrokerError, Message,
-    idempotency::{FirstRun, IdempotencyKey},
-    quotas::Payer,
     security::quotas::Slot,
+    shard::idempotency::{FirstRun, IdempotencyKey},
     tasks::run_to_completion,
+    users::limits::Payer,
 };
 
 /// Produces to one topic. Counts as one produce in flight until it is dropped.

@@ -2,7 +2,7 @@
 //!
 //! `PartitionQueue::put_back` in `partition/aside.rs` decides that a message was delivered too often; `set_limit` in
 //! the same file does so when the limit changes. The broker implements [`DeadLetters::copy`] in
-//! `broker/src/dead_letter_copies.rs`.
+//! `broker/src/messages/dead_letters.rs`.
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 

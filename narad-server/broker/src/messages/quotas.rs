@@ -1,0 +1,80 @@
+//! Checks a produce against the quotas of its topic, of the topic's owner and of the caller.
+
+use std::sync::Arc;
+
+use narad_produce_log::Staged;
+use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
+
+use crate::{Broker, BrokerError, shard::catalog::TopicEntry, users::limits::Payer};
+
+impl Broker {
+    /// Counts messages against the quotas, or refuses all of them. Call it after all other checks, so that messages
+    /// refused for another reason are not counted.
+    ///
+    /// # Errors
+    /// `Quota`.
+    pub(crate) async fn count_against_quotas(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        payer: &Payer,
+    ) -> Result<(), BrokerError> {
+        let Payer::Caller(caller) = payer else { return Ok(()) };
+        let owner = self.0.user_quotas.owner(entry.topic.owner.as_ref());
+        let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
+        if is_free && entry.topic.settings.max_bytes == 0 {
+            // A quota may have been lifted.
+            entry.life.refused_bytes.lock().take();
+            return Ok(());
+        }
+        // Boxed: most topics have no quotas, and their futures should stay small.
+        Box::pin(self.count(entry, staged, caller.as_ref(), owner)).await.map_err(|exceeded| {
+            entry.life.reject(exceeded.reason(), staged.len() as u64);
+            exceeded.into()
+        })
+    }
+
+    async fn count(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        caller: Option<&Arc<RateLimits>>,
+        owner: Option<Owner>,
+    ) -> Result<(), Exceeded> {
+        let (clock, amount) = (self.0.runtime.clock(), Amount::of(staged.iter().map(Staged::size)));
+        let max_bytes = entry.topic.settings.max_bytes;
+        let mut storages = Vec::new();
+        if max_bytes > 0 {
+            let measure = async { self.stored_by(vec![Arc::clone(entry.spec().ok()?)]).await };
+            entry.life.storage.refresh(clock.monotonic(), measure).await;
+            storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
+        }
+        if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
+            let measure = async {
+                let mut topics = self.0.catalog.entries();
+                topics.retain(|entry| entry.topic.owner.as_ref() == Some(name));
+                self.stored_by(topics.iter().filter_map(|entry| entry.spec().ok().cloned()).collect()).await
+            };
+            owner.storage.refresh(clock.monotonic(), measure).await;
+            storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
+        }
+
+        // Check all quotas before charging any, with no await in between: waiting requests would all pass together.
+        let (now, rates) = (clock.monotonic(), || entry.rates.iter().chain(caller));
+        rates().try_for_each(|rates| rates.check(now))?;
+        for (scope, storage, most) in &storages {
+            if let Err(stored) = storage.check(amount.bytes, *most) {
+                *entry.life.full_at.lock() = Some(now);
+                if amount.bytes <= *most {
+                    *entry.life.refused_bytes.lock() = Some(amount.bytes);
+                }
+                return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
+            }
+        }
+        *entry.life.full_at.lock() = None;
+        *entry.life.refused_bytes.lock() = None;
+        rates().for_each(|rates| rates.take(amount, now));
+        storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
+        Ok(())
+    }
+}

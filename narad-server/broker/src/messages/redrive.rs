@@ -1,0 +1,209 @@
+//! Moves dead letters back to where they came from, or to another topic.
+
+use std::{collections::BTreeMap, slice, sync::Arc};
+
+use narad_core::{
+    format::{Header, Headers, Offset, Record},
+    identity::PartitionId,
+};
+use narad_meta::Action;
+use narad_produce_log::Staged;
+use narad_queue::{
+    headers::{GROUP, own},
+    leases::{Delivery, QueueTopic, Receipt, Settle},
+};
+
+use crate::{
+    Broker, BrokerError,
+    messages::{
+        dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
+        produce::check_takes_produce,
+    },
+    security::Caller,
+    shard::catalog::TopicEntry,
+    users::limits::Payer,
+};
+
+/// How many messages are read and moved at a time.
+const BATCH: usize = 100;
+
+/// Where a dead letter goes.
+struct Target {
+    topic: Arc<TopicEntry>,
+    /// The only consumer group that receives it; `None` for all groups.
+    group: Option<String>,
+}
+
+/// The messages of one batch that go to the same topic, and their leases.
+struct Load {
+    topic: Arc<TopicEntry>,
+    messages: Vec<Staged>,
+    leases: Vec<Receipt>,
+}
+
+/// A running redrive.
+struct Redrive<'a> {
+    caller: &'a Caller,
+    payer: &'a Payer,
+    from: &'a QueueTopic,
+    to: Option<Arc<TopicEntry>>,
+    moved: usize,
+    /// Why the first message that a schema refused has stayed.
+    refusal: Option<BrokerError>,
+}
+
+impl Broker {
+    /// Moves up to `max` messages that wait in the default group of the topic `from`. Each copy is committed before its
+    /// message is settled. Moves only messages that are there now, and that lie below the offset which `before` has for
+    /// their partition.
+    ///
+    /// # Errors
+    /// `NoTopic` for either topic; the errors of a produce to the target, if no message was moved. Messages that the
+    /// schema of their origin refuses stay without an error.
+    pub(crate) async fn redrive(
+        &self,
+        (caller, payer): (&Caller, &Payer),
+        from: &str,
+        to: Option<&str>,
+        max: usize,
+        before: Option<&[Offset]>,
+    ) -> Result<usize, BrokerError> {
+        let entry = self.0.catalog.topic(from).await?;
+        let to = match to {
+            Some(to) if *to == *entry.topic.name => {
+                return Err(BrokerError::invalid("to", "the messages are in this topic already"));
+            }
+            Some(to) => Some(self.0.catalog.topic(to).await?),
+            None => None,
+        };
+        // A message that goes back to a child with a delay is not a new one, and has waited already.
+        to.iter().try_for_each(|to| check_takes_produce(to, 1))?;
+        // Each redrive stores the messages again. Only an admin who moves them back to their origin bypasses the
+        // quotas.
+        let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
+        let mut redrive = Redrive { caller, payer, from: entry.queue()?, to, moved: 0, refusal: None };
+        let mut ends = Vec::new();
+        for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
+            let given = before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
+            // A partition that cannot be opened fails the redrive only when its turn comes.
+            let log = self.0.store.log_async(entry.spec()?, partition).await;
+            let end = log.map_or(Offset::MAX, |log| log.high_watermark());
+            ends.extend(given.map(|given| (partition, end.min(given))));
+        }
+        let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
+        // Report a failure only if nothing was moved. The caller repeats the call anyway.
+        match redrive {
+            Redrive { moved: 0, to: Some(_), refusal: Some(refusal), .. } => outcome.and(Err(refusal)),
+            Redrive { moved: 0, .. } => outcome.map(|()| 0),
+            Redrive { moved, .. } => Ok(moved),
+        }
+    }
+
+    async fn redrive_up_to(
+        &self,
+        redrive: &mut Redrive<'_>,
+        ends: Vec<(PartitionId, Offset)>,
+        max: usize,
+    ) -> Result<(), BrokerError> {
+        for (partition, end) in ends {
+            let mut next = Offset::ZERO;
+            while redrive.moved < max && next < end {
+                let most = BATCH.min(max - redrive.moved);
+                let mut waiting = self.0.queues.pick(redrive.from, partition, next, most).await?;
+                let Some(last) = waiting.last() else { break };
+                next = last.record.offset.saturating_add(1);
+                let later =
+                    waiting.extract_if(.., |one| one.record.offset >= end).map(|one| one.receipt).collect();
+                self.settle_all(redrive.from, later, Settle::Undelivered).await;
+                self.redrive_batch(redrive, waiting).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the messages in `waiting` that their destination takes, and releases the others.
+    async fn redrive_batch(
+        &self,
+        redrive: &mut Redrive<'_>,
+        waiting: Vec<Delivery>,
+    ) -> Result<(), BrokerError> {
+        let mut by_topic: BTreeMap<Arc<str>, Load> = BTreeMap::new();
+        let mut staying = Vec::new();
+        for Delivery { record, receipt, .. } in waiting {
+            let Some((topic, staged)) = self.readdress(redrive, record).await else {
+                staying.push(receipt);
+                continue;
+            };
+            let name = Arc::clone(&topic.topic.name);
+            let load =
+                by_topic.entry(name).or_insert(Load { topic, messages: Vec::new(), leases: Vec::new() });
+            load.messages.push(staged);
+            load.leases.push(receipt);
+        }
+        let mut outcome = Ok(());
+        for Load { topic, messages, leases } in by_topic.into_values() {
+            if outcome.is_ok() {
+                outcome = self.store_again(&topic, messages, redrive.payer).await;
+            }
+            if outcome.is_ok() {
+                redrive.moved += leases.len();
+                self.settle_all(redrive.from, leases, Settle::Ack).await;
+            } else {
+                staying.extend(leases);
+            }
+        }
+        self.settle_all(redrive.from, staying, Settle::Undelivered).await;
+        outcome
+    }
+
+    /// Returns the destination of a message, and its copy for there. `None` if the message stays.
+    async fn readdress(
+        &self,
+        redrive: &mut Redrive<'_>,
+        record: Record,
+    ) -> Option<(Arc<TopicEntry>, Staged)> {
+        let (Target { topic, group }, first) = match &redrive.to {
+            Some(topic) => (Target { topic: Arc::clone(topic), group: None }, Headers::default()),
+            None => (self.origin(redrive.caller, &record.headers).await?, first_death(&record.headers)),
+        };
+        let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
+        // This fails if the topic is not served now.
+        let staged = restage(&topic, record, first.iter().chain(group)).ok()?;
+        // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
+        if let Ok(Some((_, refusal))) = self.refused_by_schema(&topic, slice::from_ref(&staged)).await {
+            redrive.refusal.get_or_insert(refusal);
+            return None;
+        }
+        Some((topic, staged))
+    }
+
+    async fn store_again(
+        &self,
+        topic: &TopicEntry,
+        messages: Vec<Staged>,
+        payer: &Payer,
+    ) -> Result<(), BrokerError> {
+        let _in_flight = topic.life.in_flight.begin();
+        self.admit(topic, &messages, payer, |_, refusal| refusal).await?;
+        self.take(topic, messages, None).await
+    }
+
+    async fn settle_all(&self, topic: &QueueTopic, leases: Vec<Receipt>, how: Settle) {
+        for lease in leases {
+            // This fails only if the topic was deleted meanwhile.
+            _ = self.0.queues.settle(topic, lease, how).await;
+        }
+    }
+
+    /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or
+    /// group is gone, or the caller may not produce there.
+    async fn origin(&self, caller: &Caller, headers: &Headers) -> Option<Target> {
+        let text = |name| own(headers, name).and_then(|value| std::str::from_utf8(value).ok());
+        let name = text(DEAD_TOPIC)?;
+        let group = text(DEAD_GROUP).unwrap_or_default();
+        let topic = self.0.catalog.topic(name).await.ok()?;
+        let has_group = group.is_empty() || self.0.groups.find(topic.topic.id, group).is_some();
+        let is_possible = has_group && caller.may(Action::Produce, name);
+        is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
+    }
+}

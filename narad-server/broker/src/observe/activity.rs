@@ -1,0 +1,277 @@
+//! Recent activity of each topic: messages produced and consumed, and the lag, over the last hour.
+//!
+//! The broker takes a sample every 30 seconds, so a page can plot the past hour as soon as it loads. Sampling opens no
+//! log. A topic with no messages and no lag in that hour takes no memory here. Any other topic takes 3 KiB.
+
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
+
+use narad_core::identity::Incarnation;
+use parking_lot::Mutex;
+
+use crate::{
+    Broker,
+    broker::Inner,
+    security::Caller,
+    shard::{
+        catalog::TopicEntry,
+        partition_gauges::{self, PartitionGauges},
+    },
+};
+
+/// The time between two samples.
+const INTERVAL: Duration = Duration::from_secs(30);
+/// How many samples are kept: those of an hour.
+const KEPT: usize = 120;
+
+/// The recent activity of the topics that a caller may see.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Activity {
+    /// The broker's time, in Unix milliseconds.
+    pub now: i64,
+    /// When the samples were taken, in Unix milliseconds.
+    pub times: Vec<i64>,
+    /// The topics, by name.
+    pub topics: Vec<TopicActivity>,
+}
+
+/// The recent activity of one topic.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TopicActivity {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// Messages produced since the broker started.
+    pub produced: u64,
+    /// Messages given to consumers since the broker started, repeats included.
+    pub consumed: u64,
+    /// Messages that a consumer group has not settled: in each partition, from the oldest one to the end. `None` if the
+    /// disk does not answer.
+    pub lag: Option<u64>,
+    /// One sample for each entry of `Activity::times`; empty if all samples would be zero.
+    pub samples: Vec<ActivitySample>,
+}
+
+/// What a topic did between two samples, and its lag at the later one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActivitySample {
+    /// Messages produced since the previous sample.
+    pub produced: u64,
+    /// Messages given to consumers since the previous sample.
+    pub consumed: u64,
+    /// The lag, as defined for [`TopicActivity::lag`]. If it was unknown, the last known lag.
+    pub lag: u64,
+}
+
+/// The samples of the last hour.
+#[derive(Debug, Default)]
+pub(crate) struct ActivityLog {
+    samples: Mutex<Samples>,
+    /// The lags by topic, and when their scan began. Locked during a scan.
+    last_scan: tokio::sync::Mutex<Option<(Instant, Arc<Lags>)>>,
+}
+
+type Lags = HashMap<Arc<str>, u64>;
+
+#[derive(Debug, Default)]
+struct Samples {
+    times: VecDeque<i64>,
+    topics: HashMap<Incarnation, TopicSamples>,
+}
+
+#[derive(Debug, Default)]
+struct TopicSamples {
+    /// The totals at the last sample.
+    produced: u64,
+    consumed: u64,
+    /// The most recent samples. Earlier ones were zero.
+    latest: VecDeque<ActivitySample>,
+}
+
+impl Samples {
+    fn add(&mut self, time: i64, topics: &[(Incarnation, TopicActivity)]) {
+        self.times.push_back(time);
+        let surplus = self.times.len().saturating_sub(KEPT);
+        self.times.drain(..surplus);
+        let mut before = std::mem::take(&mut self.topics);
+        for (id, now) in topics {
+            let mut topic = before.remove(id).unwrap_or_default();
+            topic.add(now);
+            self.topics.insert(*id, topic);
+        }
+    }
+
+    /// Returns how many samples are later than `since`.
+    fn later_than(&self, since: i64) -> usize {
+        self.times.iter().rev().take_while(|time| **time > since).count()
+    }
+
+    /// Returns the last `count` samples of a topic.
+    fn of(&self, id: Incarnation, count: usize) -> Vec<ActivitySample> {
+        let latest = self.topics.get(&id).map(|topic| &topic.latest);
+        let Some(latest) = latest.filter(|latest| !latest.is_empty()) else { return Vec::new() };
+        let missing = count.saturating_sub(latest.len());
+        let skipped = latest.len().saturating_sub(count);
+        let zeros = std::iter::repeat_n(ActivitySample::default(), missing);
+        zeros.chain(latest.iter().skip(skipped).copied()).collect()
+    }
+}
+
+impl TopicSamples {
+    fn add(&mut self, now: &TopicActivity) {
+        let sample = ActivitySample {
+            produced: now.produced.saturating_sub(self.produced),
+            consumed: now.consumed.saturating_sub(self.consumed),
+            lag: now.lag.or(self.latest.back().map(|last| last.lag)).unwrap_or_default(),
+        };
+        (self.produced, self.consumed) = (now.produced, now.consumed);
+        let is_zero = |sample: &ActivitySample| *sample == ActivitySample::default();
+        if self.latest.is_empty() && is_zero(&sample) {
+            return;
+        }
+        self.latest.push_back(sample);
+        if self.latest.len() > KEPT {
+            self.latest.pop_front();
+        }
+        if self.latest.iter().all(is_zero) {
+            self.latest = VecDeque::new();
+        }
+    }
+}
+
+impl Broker {
+    /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that `caller` may see.
+    pub(crate) async fn activity(&self, caller: &Caller, since: i64) -> Activity {
+        let mut topics = self.activity_now().await;
+        let seen = self.0.catalog.entries().into_iter().filter(|entry| caller.may_see(&entry.topic));
+        let seen: HashSet<_> = seen.map(|entry| entry.topic.id).collect();
+        topics.retain(|(id, _)| seen.contains(id));
+        let samples = self.0.activity.samples.lock();
+        let count = samples.later_than(since);
+        let times = samples.times.iter().skip(samples.times.len().saturating_sub(count)).copied().collect();
+        for (id, topic) in &mut topics {
+            topic.samples = samples.of(*id, count);
+        }
+        let now = self.0.runtime.clock().unix_ms();
+        Activity { now, times, topics: topics.into_iter().map(|(_, topic)| topic).collect() }
+    }
+
+    /// Takes a sample of each topic. The broker does this every 30 seconds by itself.
+    pub async fn sample_activity(&self) {
+        let now = self.activity_now().await;
+        self.0.activity.samples.lock().add(self.0.runtime.clock().unix_ms(), &now);
+    }
+
+    /// Takes samples until the broker is dropped.
+    pub(crate) fn sample_periodically(&self) {
+        let broker: Weak<Inner> = Arc::downgrade(&self.0);
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                let Some(broker) = broker.upgrade().map(Self) else { return };
+                broker.sample_activity().await;
+            }
+        });
+    }
+
+    /// Returns the totals and the lag of each topic, without samples.
+    async fn activity_now(&self) -> Vec<(Incarnation, TopicActivity)> {
+        let lags = self.lags().await;
+        let of = |entry: Arc<TopicEntry>| {
+            let (mut produced, mut consumed) = (0u64, 0u64);
+            for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
+                (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
+            }
+            let topic = Arc::clone(&entry.topic.name);
+            let lag = lags.get(&*topic).copied();
+            (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
+        };
+        self.0.catalog.entries().into_iter().map(of).collect()
+    }
+
+    /// Scans all partitions for their lags. Requests that wait share the next scan, so that many of them cannot keep
+    /// a scrape of the metrics waiting.
+    async fn lags(&self) -> Arc<Lags> {
+        let asked = Instant::now();
+        let mut last_scan = self.0.activity.last_scan.lock().await;
+        if let Some((_, lags)) = last_scan.as_ref().filter(|(begun, _)| *begun > asked) {
+            return Arc::clone(lags);
+        }
+        let (begun, entries, logs) =
+            (Instant::now(), self.0.catalog.entries(), self.0.runtime.metrics().logs());
+        // Ages are not needed, so no record is read.
+        let gauges = self.0.partition_gauges.look(&self.0, entries, &logs, Duration::ZERO).await;
+        Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
+    }
+}
+
+/// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
+fn lags(gauges: &[PartitionGauges]) -> Lags {
+    let topics = partition_gauges::by_topic(gauges).filter_map(|(topic, partitions)| {
+        let sum = partitions.iter().try_fold(0_u64, |sum, partition| {
+            let of_default = if partition.uses_default_group { partition.lag? } else { 0 };
+            let slowest =
+                partition.groups.values().try_fold(of_default, |most, group| Some(group.lag?.max(most)));
+            Some(sum.saturating_add(slowest?)).filter(|_| partition.is_topic_whole)
+        });
+        Some((Arc::clone(topic), sum?))
+    });
+    topics.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOPIC: Incarnation = Incarnation::new(1);
+
+    fn now(produced: u64, lag: Option<u64>) -> [(Incarnation, TopicActivity); 1] {
+        let topic = "t".into();
+        [(TOPIC, TopicActivity { topic, produced, consumed: 0, lag, samples: Vec::new() })]
+    }
+
+    fn sample(produced: u64, lag: u64) -> ActivitySample {
+        ActivitySample { produced, consumed: 0, lag }
+    }
+
+    #[test]
+    fn samples_are_differences_and_end_with_the_latest_time() {
+        let mut samples = Samples::default();
+        samples.add(10, &now(0, Some(0)));
+        samples.add(20, &now(7, Some(7)));
+        samples.add(30, &now(9, None));
+
+        assert_eq!(samples.of(TOPIC, 3), [sample(0, 0), sample(7, 7), sample(2, 7)]);
+        assert_eq!((samples.later_than(0), samples.later_than(20), samples.later_than(30)), (3, 1, 0));
+        assert_eq!(samples.of(TOPIC, 1), [sample(2, 7)]);
+        assert_eq!(samples.of(Incarnation::new(2), 3), []);
+    }
+
+    #[test]
+    fn an_hour_is_kept_and_an_idle_topic_takes_no_memory() {
+        let mut samples = Samples::default();
+        samples.add(0, &now(5, Some(0)));
+        for time in 1..KEPT as i64 {
+            samples.add(time, &now(5, Some(0)));
+        }
+        assert_eq!(samples.of(TOPIC, KEPT)[0], sample(5, 0));
+
+        samples.add(KEPT as i64, &now(5, Some(0)));
+
+        assert_eq!((samples.times.len(), samples.times[0]), (KEPT, 1));
+        assert_eq!(samples.topics[&TOPIC].latest.capacity(), 0);
+    }
+
+    #[test]
+    fn a_deleted_topic_is_forgotten() {
+        let mut samples = Samples::default();
+        samples.add(1, &now(5, Some(5)));
+        samples.add(2, &[]);
+        assert!(samples.topics.is_empty());
+    }
+}

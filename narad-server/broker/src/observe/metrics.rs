@@ -1,0 +1,224 @@
+//! Collects every metric of the broker. Opens no log and keeps none open. Answers within seconds, even if the disk
+//! hangs.
+
+use std::{
+    collections::HashMap,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering},
+};
+
+use narad_core::{
+    identity::Incarnation,
+    metrics::{
+        LogMetrics, PluginCalls,
+        series::{Families, Labels, Source},
+    },
+};
+use narad_queue::fanout::LinkStats;
+use parking_lot::RwLock;
+
+use crate::{
+    Broker, Gauges, metric_names,
+    observe::group_series,
+    shard::{
+        catalog::TopicEntry,
+        partition_gauges::{self, PartitionGauges},
+    },
+    topics::counters::Outcome,
+};
+
+/// The `topic` label of the produce log: its directory. No topic can have this name.
+const PRODUCE_LOG: &str = "ingress/produce";
+
+type Collect = Box<dyn Fn(&mut Families) + Send + Sync>;
+
+/// Series from outside the broker.
+#[derive(Default)]
+pub(crate) struct ExtraSeries(RwLock<Vec<Collect>>);
+
+impl Source for Broker {
+    fn collect(&self) -> Pin<Box<dyn Future<Output = Families> + Send + '_>> {
+        Box::pin(async {
+            let mut families = Families::default();
+            self.add_all_series(&mut families).await;
+            families
+        })
+    }
+}
+
+impl Broker {
+    /// Registers `collect` as a source of extra series for `/metrics` and the export. Front ends use it to publish
+    /// their metrics.
+    ///
+    /// `collect` must not wait, and must not call this function. It must not hold a `Broker`, which could then never be
+    /// dropped.
+    pub fn add_series(&self, collect: impl Fn(&mut Families) + Send + Sync + 'static) {
+        self.0.extra_series.0.write().push(Box::new(collect));
+    }
+
+    /// Adds every series of this broker: those of each topic, those of the broker as a whole, and those of
+    /// [`add_series`](Self::add_series).
+    pub async fn add_all_series(&self, out: &mut Families) {
+        let entries = self.0.catalog.entries();
+        for entry in &entries {
+            topic(entry, out);
+        }
+        out.add(metric_names::TOPICS, &Labels::none(), entries.len());
+        let partitions: u64 = entries.iter().map(|entry| u64::from(entry.topic.settings.partitions)).sum();
+        out.add(metric_names::PARTITIONS, &Labels::none(), partitions);
+        let engine = self.0.runtime.metrics();
+        let logs = engine.logs();
+        engine_logs(&logs, &entries, out);
+        for calls in engine.plugin_calls() {
+            plugin(&calls, out);
+        }
+        let gauges =
+            self.0.partition_gauges.look(&self.0, entries.clone(), &logs, partition_gauges::READING).await;
+        partition_gauges(&gauges, out);
+        let by_topic: HashMap<_, _> = partition_gauges::by_topic(&gauges).collect();
+        for entry in &entries {
+            let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
+            group_series::add(entry, self.0.groups.of(entry.topic.id), partitions, out);
+        }
+        self.whole(&self.gauges().await, out).await;
+        for collect in self.0.extra_series.0.read().iter() {
+            collect(out);
+        }
+    }
+
+    async fn whole(&self, gauges: &Gauges, out: &mut Families) {
+        links(&gauges.links, out);
+        let none = Labels::none();
+        out.add(metric_names::DISPATCH_BACKLOG, &none, gauges.backlog);
+        out.add(metric_names::PRODUCE_LOG_FAILED, &none, u64::from(gauges.produce_log_failed));
+        out.add_known(metric_names::DATA_DIR_AVAILABLE, &none, gauges.available_bytes);
+        out.add_known(metric_names::BOOT_DURATION, &none, self.0.startup.took());
+        if let Some(seen) = self.0.data_dir.look(&self.0.runtime).await {
+            out.add(metric_names::DATA_DIR_SIZE, &none, seen.bytes);
+            out.add(metric_names::QUARANTINED, &none, seen.quarantined);
+        }
+        let store = &gauges.store;
+        out.add(metric_names::OPEN_LOGS, &none, store.open_logs);
+        out.add(metric_names::IDLE_LOGS_EVICTED, &none, store.evicted);
+        out.add(metric_names::COLD_RETENTION_SWEPT, &none, store.cold_swept);
+        out.add(metric_names::COLD_RETENTION_PANICS, &none, store.cold_panics);
+        let cache = self.0.runtime.cache_stats();
+        out.add(metric_names::CACHE_HITS, &none, cache.hits);
+        out.add(metric_names::CACHE_MISSES, &none, cache.misses);
+        out.add(metric_names::REAPER_RESTARTS, &none, store.reaper_restarts);
+        for ((component, kind), count) in &gauges.errors {
+            out.add(metric_names::ERRORS, &Labels::new([("component", component), ("kind", kind)]), *count);
+        }
+    }
+}
+
+fn topic(entry: &TopicEntry, out: &mut Families) {
+    let (name, life) = (&entry.topic.name, &entry.life);
+    let of_topic = Labels::shared([("topic", name)]);
+    for (counters, partition) in entry.counters.iter().zip(0u32..) {
+        let Some([produced, consumed]) = counters.read() else { continue };
+        let labels = Labels::new([("topic", name), ("partition", &partition.to_string())]);
+        out.add(metric_names::MESSAGES_PRODUCED, &labels, produced.0);
+        out.add(metric_names::BYTES_PRODUCED, &labels, produced.1);
+        out.add(metric_names::MESSAGES_CONSUMED, &labels, consumed.0);
+        out.add(metric_names::BYTES_CONSUMED, &labels, consumed.1);
+    }
+    out.add(metric_names::CONSUME_EMPTY, &of_topic, life.empty.load(Ordering::Relaxed));
+    out.add(metric_names::ACK_EXTENDED, &of_topic, life.extended.load(Ordering::Relaxed));
+    out.add(metric_names::NACK, &of_topic, life.released.load(Ordering::Relaxed));
+    for (reason, count) in life.rejections() {
+        out.add(metric_names::PRODUCE_REJECTIONS, &Labels::new([("topic", name), ("reason", reason)]), count);
+    }
+    for outcome in Outcome::ALL {
+        if let Some(waits) = life.waits.of(outcome).snapshot() {
+            let labels = Labels::new([("topic", name), ("outcome", outcome.label())]);
+            out.add(metric_names::CONSUME_WAIT, &labels, waits);
+        }
+    }
+}
+
+/// Adds the series of the logs: those of existing topics, and the produce log's.
+fn engine_logs(logs: &[Arc<LogMetrics>], entries: &[Arc<TopicEntry>], out: &mut Families) {
+    let topics: HashMap<&str, Incarnation> =
+        entries.iter().map(|entry| (&*entry.topic.name, entry.topic.id)).collect();
+    for log in logs {
+        let identity = log.identity();
+        let topic = match identity.incarnation {
+            None if &*identity.name == "ingress" => PRODUCE_LOG,
+            // The local produce log, which is named after its directory.
+            None => &*identity.name,
+            Some(id) if topics.get(&*identity.name) == Some(&id) => &*identity.name,
+            Some(_) => continue,
+        };
+        let partition = identity.partition.to_string();
+        let labels = Labels::new([("topic", topic), ("partition", &partition)]);
+        if let Some(fsyncs) = log.fsyncs() {
+            out.add(metric_names::FSYNC, &labels, fsyncs);
+        }
+        if let Some(flushes) = log.flushes() {
+            out.add(metric_names::FLUSH, &labels, flushes);
+            out.add(metric_names::FLUSH_BYTES, &labels, log.flushed_bytes());
+        }
+        for (reason, deleted) in log.deletions() {
+            let labels = Labels::new([("topic", topic), ("partition", &partition), ("reason", reason)]);
+            out.add(metric_names::RETENTION_BYTES, &labels, deleted.bytes);
+            out.add(metric_names::RETENTION_MESSAGES, &labels, deleted.messages);
+        }
+        let recovered = log.recovered();
+        let found = [
+            (metric_names::RECOVERY_SCANNED, recovered.scanned_bytes),
+            (metric_names::RECOVERY_CUT, recovered.cut_bytes),
+            (metric_names::RECOVERY_GAPS, recovered.gaps),
+        ];
+        for (metric, count) in found.into_iter().filter(|(_, count)| *count > 0) {
+            out.add(metric, &labels, count);
+        }
+    }
+}
+
+fn plugin(calls: &PluginCalls, out: &mut Families) {
+    let Some(durations) = calls.durations() else { return };
+    let labels = [("kind", calls.kind), ("plugin", &*calls.plugin), ("operation", calls.operation)];
+    let labels = Labels::new(labels);
+    out.add(metric_names::PLUGIN_CALLS, &labels, durations.count());
+    out.add(metric_names::PLUGIN_ERRORS, &labels, calls.errors());
+    out.add(metric_names::PLUGIN_DURATION, &labels, durations);
+}
+
+fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
+    for partition in gauges {
+        let labels = &partition.labels;
+        out.add(metric_names::PARTITION_SIZE, labels, partition.bytes);
+        out.add(metric_names::SEGMENTS, labels, partition.segments);
+        // A default group without consumers is always behind, and would raise the alert on a healthy topic.
+        if partition.uses_default_group {
+            out.add_known(metric_names::CONSUMER_LAG, labels, partition.lag);
+            out.add_known(metric_names::OLDEST_AGE, labels, partition.oldest_age);
+        }
+        if let Some(queue) = &partition.queue {
+            out.add(metric_names::CONSUMER_DROPPED, labels, queue.lost);
+            out.add(metric_names::INFLIGHT, labels, queue.in_flight);
+            out.add(metric_names::ACKED_AHEAD, labels, queue.acked_ahead);
+            out.add(metric_names::WAITING, labels, queue.waiting);
+            out.add(metric_names::CORRUPT_SKIPPED, labels, queue.skipped);
+        }
+    }
+    for (topic, bytes) in partition_gauges::bytes_by_topic(gauges) {
+        out.add(metric_names::TOPIC_BYTES, &Labels::shared([("topic", topic)]), bytes);
+    }
+}
+
+fn links(links: &[LinkStats], out: &mut Families) {
+    for link in links {
+        let of_link = Labels::shared([("parent", &link.parent), ("child", &link.child)]);
+        out.add(metric_names::FANOUT_COMMITTED, &of_link, link.committed);
+        out.add(metric_names::FANOUT_DROPPED, &of_link, link.dropped);
+        for lag in &link.partitions {
+            let partition = lag.partition.to_string();
+            let labels =
+                Labels::new([("parent", &*link.parent), ("child", &*link.child), ("partition", &partition)]);
+            out.add_known(metric_names::FANOUT_LAG, &labels, lag.messages);
+            out.add(metric_names::FANOUT_DUE_LAG, &labels, lag.due_seconds);
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Idempotent produces: a request with an idempotency key is stored once, even if the client sends it again.
+//!
+//! A note of the request goes into the produce log in the same batch as its messages, so a crash keeps both or neither.
+//! The note is then dispatched like a message, to a dedicated log that is stored like a topic. The broker reads that
+//! log after a restart. Requests without a key have no overhead.
+//!
+//! A key ends with its messages: when its topic is restored, or when the loss of a partition is accepted.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use narad_core::{
+    Error,
+    format::Headers,
+    identity::{Incarnation, PartitionId},
+    log::Log,
+    store::{Store, TopicSpec},
+    units::duration::millis,
+};
+use narad_meta::{Durability, Topic};
+use narad_produce_log::Staged;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use tokio::{
+    sync::{OnceCell, watch},
+    time::timeout,
+};
+
+use crate::{Broker, BrokerError, shard::catalog::TopicEntry};
+
+/// How long a request is remembered.
+const KEPT: Duration = Duration::from_secs(600);
+/// The maximum length of a key, in bytes.
+const MAX_KEY: usize = 128;
+/// The directory of the notes, below `topics/`. No topic can have this name.
+const NOTES: &str = "idempotency keys";
+/// The directory of the notes for topics that are only on this disk.
+const LOCAL_NOTES: &str = "idempotency keys (local)";
+/// The incarnation of both note logs.
+pub(crate) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
+/// How long the first request after a start waits until the notes can be read.
+const PATIENCE: Duration = Duration::from_secs(10);
+const READ_RECORDS: usize = 4096;
+const READ_BYTES: usize = 1 << 20;
+
+/// The idempotency key of a request, with the content that a retry must match.
+#[derive(Debug, Clone)]
+pub struct IdempotencyKey {
+    key: String,
+    content: u128,
+}
+
+impl IdempotencyKey {
+    /// Creates a key from its text and the parts of the request that a retry must match.
+    ///
+    /// # Errors
+    /// `Invalid` unless the key has 1 to 128 bytes.
+    pub fn new<'a>(key: &str, content: impl IntoIterator<Item = &'a [u8]>) -> Result<Self, BrokerError> {
+        if !(1..=MAX_KEY).contains(&key.len()) {
+            let reason = format!("1 to {MAX_KEY} bytes, not {}", key.len());
+            return Err(BrokerError::invalid("Idempotency-Key", reason));
+        }
+        Ok(Self { key: key.to_owned(), content: digest(content) })
+    }
+
+    fn name(&self, topic: &Topic) -> u128 {
+        let adoption = topic.adoption.to_be_bytes();
+        let adoption = (topic.adoption != 0).then_some(adoption.as_slice());
+        digest([topic.id.to_string().as_bytes(), self.key.as_bytes()].into_iter().chain(adoption))
+    }
+}
+
+fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
+    let mut digest = Sha256::new();
+    for part in parts {
+        digest.update((part.len() as u64).to_be_bytes());
+        digest.update(part);
+    }
+    let digest: [u8; 32] = digest.finalize().into();
+    digest.first_chunk().map_or(0, |half| u128::from_be_bytes(*half))
+}
+
+/// The stored record of a request whose messages were accepted.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Note {
+    /// The hash of the topic and the key.
+    name: u128,
+    content: u128,
+    at_ms: i64,
+    #[serde(default)]
+    place: Place,
+}
+
+/// Where the messages of a request are stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Place {
+    /// `None` if they can be in any partition.
+    partition: Option<u32>,
+    /// The sum of the offsets at which the logs of these partitions began. Each accepted loss changes it.
+    starts: u64,
+}
+
+impl Place {
+    fn now(entry: &TopicEntry, partition: Option<u32>) -> Self {
+        let starts = match partition {
+            Some(partition) => entry.history.of(PartitionId(partition)).start.get(),
+            None => entry.history.all().iter().map(|one| one.start.get()).fold(0, u64::wrapping_add),
+        };
+        Self { partition, starts }
+    }
+
+    fn is_lost(self, entry: &TopicEntry) -> bool {
+        self != Self::now(entry, self.partition)
+    }
+}
+
+/// The recent requests.
+#[derive(Debug, Default)]
+pub(crate) struct Requests {
+    known: Mutex<Known>,
+    loaded: OnceCell<()>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    by_name: HashMap<u128, Request>,
+    /// The accepted ones, oldest first. Times in memory are milliseconds of the monotonic clock.
+    by_age: VecDeque<(i64, u128)>,
+}
+
+#[derive(Debug)]
+enum Request {
+    /// The request is still running. The channel closes when it finishes.
+    Running(watch::Receiver<()>),
+    Accepted {
+        content: u128,
+        at_ms: i64,
+        place: Place,
+    },
+}
+
+impl Known {
+    fn accept(&mut self, note: Note, at_ms: i64) {
+        self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms, place: note.place });
+        self.by_age.push_back((at_ms, note.name));
+    }
+
+    fn forget_old(&mut self, now_ms: i64) {
+        let is_old = |at_ms: i64| now_ms.saturating_sub(at_ms) >= KEPT.as_millis() as i64;
+        while let Some((_, name)) = self.by_age.pop_front_if(|(at_ms, _)| is_old(*at_ms)) {
+            if matches!(self.by_name.get(&name), Some(Request::Accepted { at_ms, .. }) if is_old(*at_ms)) {
+                self.by_name.remove(&name);
+            }
+        }
+    }
+}
+
+/// The first attempt of a request. If this is dropped before [`accepted`](Self::accepted), the next request with the
+/// same key runs as a first attempt.
+pub(crate) struct FirstRun {
+    broker: Broker,
+    note: Note,
+    _ended: watch::Sender<()>,
+}
+
+impl FirstRun {
+    /// Returns the note to store with the messages in `staged`.
+    pub(crate) fn note(
+        &mut self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        is_local: bool,
+    ) -> Result<Staged, BrokerError> {
+        // A message that is not pinned may be rerouted to any partition.
+        let is_only =
+            |partition: &PartitionId| staged.iter().all(|one| one.pinned && one.partition == *partition);
+        let partition = staged.first().map(|first| first.partition).filter(is_only);
+        self.note.place = Place::now(entry, partition.map(|partition| partition.0));
+        let payload = serde_json::to_vec(&self.note)
+            .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;
+        Ok(Staged {
+            topic: if is_local { LOCAL_NOTES } else { NOTES }.into(),
+            id: ID,
+            partition: PartitionId(0),
+            pinned: true,
+            encrypt_for: None,
+            key: Bytes::new(),
+            payload: payload.into(),
+            headers: Headers::default(),
+            created_at_ms: None,
+            null_key: false,
+            null_payload: false,
+        })
+    }
+
+    /// Called once the messages and the note are stored.
+    pub(crate) fn accepted(self) {
+        let now_ms = millis(self.broker.0.runtime.clock().monotonic());
+        self.broker.0.requests.known.lock().accept(self.note, now_ms);
+    }
+}
+
+impl Drop for FirstRun {
+    fn drop(&mut self) {
+        let by_name = &mut self.broker.0.requests.known.lock().by_name;
+        if matches!(by_name.get(&self.note.name), Some(Request::Running(_))) {
+            by_name.remove(&self.note.name);
+        }
+    }
+}
+
+impl Broker {
+    /// Returns `None` if the messages of this request are stored already. Waits while the same request runs.
+    ///
+    /// # Errors
+    /// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
+    pub(crate) async fn first_run(
+        &self,
+        topic: &str,
+        request: &IdempotencyKey,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        let entry = self.0.catalog.topic(topic).await?;
+        self.0.requests.loaded.get_or_try_init(|| self.load_requests()).await?;
+        let (name, content) = (request.name(&entry.topic), request.content);
+        loop {
+            let mut running = {
+                let mut known = self.0.requests.known.lock();
+                let clock = self.0.runtime.clock();
+                known.forget_old(millis(clock.monotonic()));
+                let is_lost = |known: &&Request| matches!(known, Request::Accepted { place, .. } if place.is_lost(&entry));
+                match known.by_name.get(&name).filter(|known| !is_lost(known)) {
+                    Some(Request::Accepted { content: before, .. }) if *before == content => break,
+                    Some(Request::Accepted { .. }) => {
+                        return Err(BrokerError::KeyReused(request.key.clone()));
+                    }
+                    Some(Request::Running(ended)) => ended.clone(),
+                    None => {
+                        let (ending, ended) = watch::channel(());
+                        known.by_name.insert(name, Request::Running(ended));
+                        let note = Note { name, content, at_ms: clock.unix_ms(), place: Place::default() };
+                        return Ok(Some(Box::new(FirstRun { broker: self.clone(), note, _ended: ending })));
+                    }
+                }
+            };
+            // This fails once the request has an answer.
+            _ = running.changed().await;
+        }
+        // The first answer may have failed because the bucket did not confirm the messages.
+        self.settled().await?;
+        Ok(None)
+    }
+
+    /// Reads the notes of an earlier process.
+    async fn load_requests(&self) -> Result<(), BrokerError> {
+        let not_yet =
+            || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
+        timeout(PATIENCE, self.0.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
+        if self.0.runtime.disk().replica().is_some() {
+            self.place(LOCAL_NOTES, Some(Durability::Local)).await?;
+        }
+        let mut notes = Vec::new();
+        for name in [NOTES, LOCAL_NOTES] {
+            if self.0.store.has_files(name)? {
+                read_notes(&open(&self.0.store, name).await?, &mut notes).await?;
+            }
+        }
+        notes.sort_by_key(|note| note.at_ms);
+        let mut known = self.0.requests.known.lock();
+        let clock = self.0.runtime.clock();
+        let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
+        for note in notes {
+            let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
+            known.accept(note, now_ms.saturating_sub(age_ms));
+        }
+        Ok(())
+    }
+}
+
+/// Opens the log of the notes in the directory `name`.
+pub(crate) async fn open(store: &Store, name: &str) -> Result<Log, Error> {
+    let mut spec = TopicSpec::new(name, ID, 1, Arc::new(narad_codecs::None));
+    spec.retention = narad_retention::from_retention_ms(KEPT.as_millis() as u64);
+    spec.segment_bytes = 1 << 20;
+    store.log_async(&spec, PartitionId(0)).await
+}
+
+async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
+    let mut next = log.oldest_offset();
+    while next < log.high_watermark() {
+        let batch = match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
+            Err(Error::Expired { oldest, .. }) if oldest > next => {
+                next = oldest;
+                continue;
+            }
+            read => read?,
+        };
+        // Unreadable notes are ignored.
+        notes.extend(
+            batch.records.iter().filter_map(|record| serde_json::from_slice::<Note>(&record.payload).ok()),
+        );
+        next = batch.next.max(next.saturating_add(1));
+    }
+    Ok(())
+}

@@ -1,0 +1,173 @@
+//! Detects and handles partitions whose files are missing. The broker records which partitions have messages, so it
+//! notices missing files. It refuses to serve such a partition until the files are back or the topic's owner accepts
+//! the loss.
+
+use std::sync::Arc;
+
+use narad_core::{
+    Error,
+    format::Offset,
+    identity::PartitionId,
+    log::Log,
+    store::{OpenFailure, PartitionHistory, TopicHistory, TopicSpec},
+};
+use narad_meta::{Learned, MetaError, MetaStore, Topic};
+use narad_produce_log::Staged;
+use parking_lot::Mutex;
+
+use crate::{
+    Broker, BrokerError,
+    shard::catalog::{Catalog, TopicEntry, unavailable},
+    tasks::blocking,
+};
+
+/// Group commit for the records of partitions that get their first message. With a bucket, each transaction of the
+/// metastore waits for several writes to it.
+#[derive(Debug, Default)]
+pub(crate) struct FirstMessages {
+    /// The records that are not stored yet. Only the caller whose turn it is removes any.
+    waiting: Mutex<Vec<Arc<Learned>>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl FirstMessages {
+    /// Stores a record, together with all others that wait.
+    async fn remember(&self, learned: Learned, meta: &dyn MetaStore) -> Result<(), MetaError> {
+        let own = Arc::new(learned);
+        self.waiting.lock().push(Arc::clone(&own));
+        let _turn = self.turn.lock().await;
+        let all = self.waiting.lock().clone();
+        let Some(index) = all.iter().position(|one| Arc::ptr_eq(one, &own)) else { return Ok(()) };
+        let stored = meta.remember(all.iter().map(|one| Learned::clone(one)).collect()).await;
+        // After an error, each of the others has its own turn.
+        self.waiting.lock().drain(if stored.is_ok() { 0..all.len() } else { index..index + 1 });
+        stored
+    }
+}
+
+impl Catalog {
+    /// Loads the partition history from the topic's record. Call it before any file of the topic is opened.
+    pub(crate) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
+        // No log is opened under a name that the store refuses.
+        let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
+        let partitions = (0..topic.settings.partitions).map(PartitionId);
+        match &topic.history {
+            Some(known) => history.learn(partitions.zip(known.iter().copied())),
+            None if is_known => {}
+            None => {
+                // The topic was adopted, or comes from an earlier release and is not known to be unused: see
+                // `upgrade.rs`. If it has no files, they were lost.
+                let (store, name) = (self.store().clone(), Arc::clone(&topic.name));
+                if matches!(blocking(move || store.has_files(&name)).await, Ok(Ok(false))) {
+                    let had_messages = PartitionHistory::default().reaching(Offset::ZERO);
+                    history.learn(partitions.map(|partition| (partition, had_messages)));
+                }
+            }
+        }
+        history
+    }
+
+    /// Records durably that the partition has messages. Call it before each commit: it writes only when the log nears
+    /// the recorded limit.
+    pub(crate) async fn before_commit(
+        &self,
+        spec: &Arc<TopicSpec>,
+        partition: PartitionId,
+        log: &Log,
+    ) -> Result<(), Error> {
+        let history = self.store().history(&spec.name, spec.incarnation)?;
+        let (known, next) = (history.of(partition), log.next_offset());
+        if known.covers(next) {
+            return Ok(());
+        }
+        let (store, traced) = (self.store().clone(), Arc::clone(spec));
+        self.runtime().run_blocking(&spec.name, move || store.leave_trace(&traced, partition)).await?;
+        let partitions = vec![(partition, known.reaching(next))];
+        let (topic, id) = (Arc::clone(&spec.name), spec.incarnation);
+        let learned = Learned { topic, id, partitions: partitions.clone(), is_complete: false };
+        self.first_messages.remember(learned, &**self.meta()).await.map_err(unavailable)?;
+        history.learn(partitions);
+        Ok(())
+    }
+
+    /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.
+    pub(crate) async fn learn(&self, entries: &[Arc<TopicEntry>], failures: &[OpenFailure]) {
+        let learned = entries.iter().filter_map(|entry| {
+            let spec = entry.spec().ok()?;
+            // A partition that could not be opened may have messages. The next start looks again.
+            let fails = || failures.iter().any(|failure| failure.topic == entry.topic.name);
+            if entry.topic.history.is_none() && fails() {
+                return None;
+            }
+            for partition in (0..spec.partitions).map(PartitionId) {
+                let known = entry.history.of(partition);
+                let next = self.store().open_stats(spec, partition).and_then(|stats| stats.next);
+                if let Some(next) = next.filter(|&next| next > known.start) {
+                    entry.history.learn([(partition, known.reaching(next))]);
+                }
+            }
+            let known = entry.history.all();
+            (entry.topic.history.as_deref() != Some(&*known)).then(|| learned(entry, true))
+        });
+        let learned: Vec<_> = learned.collect();
+        if !learned.is_empty()
+            && let Err(error) = self.meta().remember(learned).await
+        {
+            tracing::warn!(%error, "which partitions have messages could not be remembered; the next start tries again");
+        }
+    }
+}
+
+fn learned(entry: &TopicEntry, is_complete: bool) -> Learned {
+    let partitions = (0..).map(PartitionId).zip(entry.history.all()).collect();
+    Learned { topic: Arc::clone(&entry.topic.name), id: entry.topic.id, partitions, is_complete }
+}
+
+impl Broker {
+    /// Accepts the loss of the messages in partitions whose files are missing. These partitions are served again, and
+    /// their next messages get offsets starting at the next multiple of 2^32. Changes nothing when no files are
+    /// missing.
+    ///
+    /// # Errors
+    /// `NoTopic`, `Unserved`; a failure of the disk or the metastore, after which the call can be repeated.
+    pub(crate) async fn accept_loss(&self, topic: &Topic) -> Result<Topic, BrokerError> {
+        let entry = self.0.catalog.same(topic).await?;
+        let (broker, spec) = (self.clone(), Arc::clone(entry.spec()?));
+        self.change(async move {
+            let (store, lost) = (broker.0.store.clone(), Arc::clone(&spec));
+            let given_up = blocking(move || store.accept_loss(&lost)).await??;
+            // Do this even if no files are missing: an earlier attempt may have failed here.
+            broker.0.catalog.meta().remember(vec![learned(&entry, false)]).await?;
+            for partition in given_up {
+                broker.0.store.log_async(&spec, partition).await?;
+            }
+            Ok(entry.topic.clone())
+        })
+        .await
+    }
+
+    /// Refuses messages that would have to wait for missing files. These are messages whose producer named such a
+    /// partition, or all messages if the files of every partition are missing.
+    pub(crate) async fn refuse_missing_partitions(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+    ) -> Result<(), BrokerError> {
+        let (store, spec) = (&self.0.store, entry.spec()?);
+        if !staged.iter().any(|message| store.is_missing(spec, message.partition)) {
+            return Ok(());
+        }
+        let has_others =
+            (0..spec.partitions).any(|partition| !store.is_missing(spec, PartitionId(partition)));
+        for message in staged.iter().filter(|message| message.pinned || !has_others) {
+            // The files may be back.
+            if store.is_missing(spec, message.partition)
+                && let Err(Error::Missing { .. }) = store.log_async(spec, message.partition).await
+            {
+                entry.life.reject("unserved", staged.len() as u64);
+                return Err(BrokerError::Missing(Arc::clone(&spec.name)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,286 @@
+//! The size and the consumer lag of each partition, for the metrics.
+//!
+//! For an open log, the values come from memory. The files of a closed log are read only once, because they do not
+//! change until the log is reopened. This never opens a log, and never keeps an idle one open.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use narad_core::{
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+    metrics::{LogMetrics, series::Labels},
+    store::{PartitionStats, Store, TopicSpec},
+};
+use narad_queue::leases::{QueueStats, Queues};
+use tokio::{sync::Mutex, time::timeout};
+
+use crate::{
+    broker::Inner,
+    observe::group_series::GroupGauges,
+    shard::{
+        catalog::TopicEntry,
+        groups::{Groups, KnownGroup},
+    },
+};
+
+/// The timeout of a scan. After a timeout, the partition series are omitted.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
+pub(crate) const READING: Duration = Duration::from_millis(200);
+
+/// The series of one partition.
+#[derive(Debug)]
+pub(crate) struct PartitionGauges {
+    pub(crate) topic: Arc<str>,
+    pub(crate) labels: Labels,
+    pub(crate) bytes: u64,
+    pub(crate) segments: usize,
+    /// Messages that are not acked; `None` when the files do not say where the log ends.
+    pub(crate) lag: Option<u64>,
+    /// The named groups, by id.
+    pub(crate) groups: HashMap<u64, GroupGauges>,
+    /// True if the default group has consumed from any partition of the topic, or if there is no other group.
+    pub(crate) uses_default_group: bool,
+    /// False if a partition of the topic could not be looked at.
+    pub(crate) is_topic_whole: bool,
+    pub(crate) oldest_age: Option<Duration>,
+    /// Leases and acks; `None` if the partition was not consumed since the start.
+    pub(crate) queue: Option<QueueStats>,
+}
+
+/// Values cached between scans, for partitions that still exist.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionGaugeCache(Arc<Mutex<Known>>);
+
+type Known = HashMap<(Incarnation, PartitionId), Seen>;
+
+#[derive(Debug, Clone, Default)]
+struct Seen {
+    labels: Option<Labels>,
+    /// How many times the log had been opened at the last scan.
+    opens: u64,
+    /// What the files hold; `None` if the log was open.
+    files: Option<PartitionStats>,
+    /// The frontier of the consumers, as the files state it.
+    frontier: Option<Option<Offset>>,
+    /// The oldest messages that groups have not acked, and when they were committed.
+    heads: HashMap<Offset, i64>,
+}
+
+impl PartitionGaugeCache {
+    /// Scans every partition of `entries`, which must list all topics. Reads records for up to `reading` to find their
+    /// age. Returns nothing if the disk does not respond.
+    pub(crate) async fn look(
+        &self,
+        broker: &Inner,
+        entries: Vec<Arc<TopicEntry>>,
+        logs: &[Arc<LogMetrics>],
+        reading: Duration,
+    ) -> Vec<PartitionGauges> {
+        let opens = logs.iter().filter_map(|log| {
+            let identity = log.identity();
+            Some(((identity.incarnation?, identity.partition), log.recovered().opens))
+        });
+        let opens: HashMap<_, _> = opens.collect();
+        let (store, queues, known) = (broker.store.clone(), Arc::clone(&broker.queues), Arc::clone(&self.0));
+        let groups = Arc::clone(&broker.groups);
+        let now_ms = broker.runtime.clock().unix_ms();
+        let look = move |known: &mut Known| {
+            let until = Instant::now() + reading;
+            let mut look = Look { store: &store, queues: &queues, groups: &groups, now_ms, opens, until };
+            let before = std::mem::take(known);
+            let mut found = Vec::new();
+            for entry in &entries {
+                look.topic(entry, &before, known, &mut found);
+            }
+            found
+        };
+        let looked = async {
+            // Locked before a worker is asked, so that scans take at most one worker, even if the disk hangs.
+            let mut known = known.lock_owned().await;
+            broker.runtime.run_blocking("broker/metrics", move || look(&mut known)).await
+        };
+        timeout(PATIENCE, looked).await.unwrap_or_default()
+    }
+}
+
+/// A named group, with its queues in the partitions that it has used since the start.
+type GroupQueues = (Arc<KnownGroup>, HashMap<PartitionId, QueueStats>);
+
+struct Look<'a> {
+    store: &'a Store,
+    queues: &'a Queues,
+    groups: &'a Groups,
+    now_ms: i64,
+    opens: HashMap<(Incarnation, PartitionId), u64>,
+    /// The deadline for reading records.
+    until: Instant,
+}
+
+impl Look<'_> {
+    fn topic(
+        &mut self,
+        entry: &TopicEntry,
+        before: &Known,
+        after: &mut Known,
+        found: &mut Vec<PartitionGauges>,
+    ) {
+        let mut queues: HashMap<PartitionId, QueueStats> =
+            self.queues.stats(entry.topic.id).into_iter().map(|stats| (stats.partition, stats)).collect();
+        let with_queues = |group: Arc<KnownGroup>| {
+            let used = self.queues.group_stats(entry.topic.id, group.queue());
+            (group, used.into_iter().map(|stats| (stats.partition, stats)).collect())
+        };
+        let groups: Vec<GroupQueues> = self.groups.of(entry.topic.id).into_iter().map(with_queues).collect();
+        let mut partitions = Vec::new();
+        for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
+            let key = (entry.topic.id, partition);
+            let seen = before.get(&key).cloned().unwrap_or_default();
+            let (gauges, seen) = self.partition(entry, partition, queues.remove(&partition), &groups, seen);
+            after.insert(key, seen);
+            partitions.extend(gauges);
+        }
+        let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
+        let is_topic_whole = partitions.len() == entry.counters.len();
+        found.extend(partitions.into_iter().map(|one| PartitionGauges {
+            uses_default_group,
+            is_topic_whole,
+            ..one
+        }));
+    }
+
+    fn partition(
+        &self,
+        entry: &TopicEntry,
+        partition: PartitionId,
+        queue: Option<QueueStats>,
+        groups: &[GroupQueues],
+        mut seen: Seen,
+    ) -> (Option<PartitionGauges>, Seen) {
+        // A topic that is not served has no series here.
+        let (Ok(spec), name) = (entry.spec(), &entry.topic.name) else { return (None, seen) };
+        let opens = self.opens.get(&(entry.topic.id, partition)).copied().unwrap_or_default();
+        if seen.opens != opens {
+            (seen.files, seen.frontier, seen.opens) = (None, None, opens);
+        }
+        let open = self.store.open_stats(spec, partition);
+        let stats = match open.or_else(|| seen.files.clone()) {
+            Some(stats) => stats,
+            None => match self.store.stats(spec, partition) {
+                Ok(stats) => stats,
+                Err(_) => return (None, seen),
+            },
+        };
+        seen.files = (!stats.open).then(|| stats.clone());
+        let frontier = match (&queue, seen.frontier) {
+            (Some(queue), _) => Some(queue.frontier),
+            (None, Some(stated)) => Some(stated),
+            (None, None) => self.store.stated_frontier(spec, partition).ok(),
+        };
+        seen.frontier = if queue.is_some() { None } else { frontier };
+        let known_heads = std::mem::take(&mut seen.heads);
+        let mut behind = |frontier: Option<Option<Offset>>| {
+            let Some((head, end)) = frontier.map(|frontier| head(frontier, &stats)).zip(stats.high_watermark)
+            else {
+                return (None, None);
+            };
+            if head >= end {
+                return (Some(0), Some(Duration::ZERO));
+            }
+            seen.heads.extend(known_heads.get(&head).map(|committed| (head, *committed)));
+            (Some(end.since(head)), self.age(spec, partition, head, &stats, &mut seen.heads))
+        };
+        let (lag, oldest_age) = behind(frontier);
+        let uses_default_group = groups.is_empty() || queue.is_some() || frontier.flatten().is_some();
+        let is_loaded = !groups.is_empty() && self.queues.load(spec, partition).is_ok();
+        let of_group = |(group, queues): &GroupQueues| {
+            let (group, queue) = (group.queue(), queues.get(&partition));
+            if !is_loaded {
+                return (group.id, GroupGauges::UNKNOWN);
+            }
+            let stored = || self.queues.frontier(spec.incarnation, group, partition);
+            let frontier = queue.map(|queue| queue.frontier).or_else(stored);
+            let (lag, oldest_age) = behind(frontier);
+            // A group notices a loss only when it consumes, and a stalled one does not.
+            let unnoticed = match frontier {
+                Some(frontier) if after(frontier) >= stats.oldest => Some(0),
+                _ => {
+                    let start = entry.history.of(partition).start;
+                    self.queues.unnoticed_loss(spec.incarnation, group, partition, start, &stats)
+                }
+            };
+            let lost =
+                unnoticed.map(|unnoticed| unnoticed.saturating_add(queue.map_or(0, |queue| queue.lost)));
+            let (in_flight, waiting, skipped) =
+                queue.map_or((0, 0, 0), |queue| (queue.in_flight, queue.waiting, queue.skipped));
+            (group.id, GroupGauges { lag, oldest_age, lost, in_flight, waiting, skipped })
+        };
+        let groups = groups.iter().map(of_group).collect();
+        let number = || Labels::new([("topic", &**name), ("partition", &partition.to_string())]);
+        let labels = seen.labels.get_or_insert_with(number).clone();
+        let (bytes, segments) = (stats.bytes, stats.segments);
+        (
+            Some(PartitionGauges {
+                topic: Arc::clone(name),
+                labels,
+                bytes,
+                segments,
+                lag,
+                groups,
+                uses_default_group,
+                is_topic_whole: false,
+                oldest_age,
+                queue,
+            }),
+            seen,
+        )
+    }
+
+    /// Returns the age of the message at `head`.
+    fn age(
+        &self,
+        spec: &TopicSpec,
+        partition: PartitionId,
+        head: Offset,
+        stats: &PartitionStats,
+        heads: &mut HashMap<Offset, i64>,
+    ) -> Option<Duration> {
+        if !heads.contains_key(&head) && stats.open && Instant::now() < self.until {
+            heads
+                .extend(self.store.committed_at_ms(spec, partition, head).map(|committed| (head, committed)));
+        }
+        let since = heads.get(&head).copied().or(stats.oldest_segment_ms)?;
+        Some(Duration::from_millis(u64::try_from(self.now_ms.saturating_sub(since)).unwrap_or_default()))
+    }
+}
+
+/// Returns the oldest offset that is kept and not settled, given that everything up to `frontier` is settled.
+fn head(frontier: Option<Offset>, stats: &PartitionStats) -> Offset {
+    after(frontier).max(stats.oldest)
+}
+
+fn after(frontier: Option<Offset>) -> Offset {
+    frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1))
+}
+
+/// Returns each topic with its partitions. The partitions of a topic must follow each other in `gauges`.
+pub(crate) fn by_topic(gauges: &[PartitionGauges]) -> impl Iterator<Item = (&Arc<str>, &[PartitionGauges])> {
+    let topics = gauges.chunk_by(|one, next| one.topic == next.topic);
+    topics.filter_map(|partitions| Some((&partitions.first()?.topic, partitions)))
+}
+
+/// Adds up the bytes of each topic. The partitions of a topic must follow each other in `gauges`.
+pub(crate) fn bytes_by_topic(gauges: &[PartitionGauges]) -> Vec<(&Arc<str>, u64)> {
+    let mut topics: Vec<(&Arc<str>, u64)> = Vec::new();
+    for partition in gauges {
+        match topics.last_mut().filter(|(topic, _)| **topic == partition.topic) {
+            Some((_, bytes)) => *bytes = bytes.saturating_add(partition.bytes),
+            None => topics.push((&partition.topic, partition.bytes)),
+        }
+    }
+    topics
+}

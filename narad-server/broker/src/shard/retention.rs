@@ -1,0 +1,91 @@
+//! Tells retention what groups and children still need, which messages are not due, and which topics are full.
+
+use std::sync::{Arc, Weak};
+
+use narad_core::{
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+    store::{Expired, Followed, Followers},
+    units::duration::millis,
+};
+use narad_queue::leases::KEPT_AFTER_DUE;
+
+use crate::shard::{
+    catalog::{Catalog, TopicEntry},
+    groups::KnownGroup,
+};
+
+/// Answers the store's questions before a sweep.
+#[derive(Debug)]
+pub(crate) struct Needs {
+    pub(crate) children: Arc<dyn Followers>,
+    pub(crate) catalog: Weak<Catalog>,
+}
+
+impl Needs {
+    /// Returns the first offset that may be waiting for its copy to a child with a delay.
+    fn hold_for_children(&self, entry: &TopicEntry, expired: &Expired<'_>, now_ms: i64) -> Option<Offset> {
+        let delay_ms = entry.topic.children.iter().map(|child| child.delay_ms).max().filter(|&ms| ms > 0)?;
+        let kept_ms = millis(KEPT_AFTER_DUE).saturating_add_unsigned(delay_ms);
+        let young = expired.segments.iter().find(|one| now_ms.saturating_sub(one.last_write_ms) < kept_ms)?;
+        match self.children.followed(expired.topic, expired.incarnation, expired.partition) {
+            Followed::Below(next) => Some(next.max(young.start)),
+            _ => Some(young.start),
+        }
+    }
+}
+
+impl Followers for Needs {
+    fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
+        let Some(catalog) = self.catalog.upgrade() else { return Followed::Unknown };
+        let mut followed = self.children.followed(topic, incarnation, partition);
+        for group in catalog.readers.groups.of(incarnation) {
+            let known = catalog.readers.queues.frontier(incarnation, group.queue(), partition);
+            let Some(frontier) = known else { return Followed::Unknown };
+            let next = frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1));
+            followed = match followed {
+                Followed::ByNobody => Followed::Below(next),
+                Followed::Below(other) => Followed::Below(other.min(next)),
+                other => other,
+            };
+        }
+        followed
+    }
+
+    /// A default group that was never used holds nothing back.
+    fn decide_without_consumers(&self) -> bool {
+        true
+    }
+
+    fn hold(&self, expired: &Expired<'_>) -> Option<Offset> {
+        let Some(catalog) = self.catalog.upgrade() else { return Some(Offset::ZERO) };
+        let entry = catalog.cached(expired.topic, expired.incarnation)?;
+        let for_children = self.hold_for_children(&entry, expired, catalog.runtime().clock().unix_ms());
+        // A message has its time in a header. The records of an adopted topic may not have been looked at yet.
+        let may_have_headers = entry.topic.record_version > 0 || entry.topic.history.is_none();
+        // What a group has settled was due. What a child has copied, or a group has started behind, may not be.
+        let oldest = expired.segments.first()?.start;
+        let has_read = |group: &Arc<KnownGroup>| {
+            group.queue().starts.get(expired.partition.0 as usize).is_none_or(|&start| start <= oldest)
+        };
+        let mut unread = *expired;
+        if expired.consumers.is_none() && !catalog.readers.groups.of(expired.incarnation).iter().any(has_read)
+        {
+            unread.frontier = None;
+        }
+        let not_due = may_have_headers.then(|| catalog.readers.queues.hold(&unread)).flatten();
+        for_children.into_iter().chain(not_due).min()
+    }
+
+    fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {
+        let entry = self.catalog.upgrade()?.cached(topic, incarnation)?;
+        let refused = (*entry.life.refused_bytes.lock())?;
+        Some(refused.div_ceil(entry.topic.settings.partitions.max(1).into()))
+    }
+
+    fn swept(&self, incarnation: Incarnation) {
+        if let Some(catalog) = self.catalog.upgrade() {
+            catalog.readers.queues.wake(incarnation);
+        }
+    }
+}

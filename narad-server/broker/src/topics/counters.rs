@@ -1,0 +1,171 @@
+//! Counters of a topic and its partitions since the process started. They are dropped with the topic.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use narad_core::{
+    identity::PartitionId,
+    metrics::{Histogram, WAIT_BOUNDS},
+};
+use parking_lot::Mutex;
+
+use crate::{
+    security::quotas::StoredBytes,
+    shard::{running_calls::RunningCalls, waiting::Delayed},
+};
+
+/// Counters of one partition.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionCounters {
+    produced: Flow,
+    consumed: Flow,
+    /// The accepted messages that are not due yet.
+    pub(crate) delayed: Mutex<Delayed>,
+    /// Set once no group and no child is beyond the end of the log.
+    pub(crate) readers_cut: tokio::sync::OnceCell<()>,
+}
+
+/// Messages, and the bytes of their payloads.
+#[derive(Debug, Default)]
+struct Flow {
+    messages: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl Flow {
+    fn count(&self, messages: u64, bytes: u64) {
+        self.messages.fetch_add(messages, Ordering::Relaxed);
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn read(&self) -> (u64, u64) {
+        (self.messages.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
+    }
+}
+
+impl PartitionCounters {
+    /// Counts messages that were acknowledged to their producer, and the bytes of their payloads.
+    pub(crate) fn produced(&self, messages: u64, bytes: u64) {
+        self.produced.count(messages, bytes);
+    }
+
+    /// Counts a message with a payload of `bytes` that was given to a consumer.
+    pub(crate) fn consumed(&self, bytes: u64) {
+        self.consumed.count(1, bytes);
+    }
+
+    /// Returns messages and bytes, first those produced, then those consumed; `None` if there were none.
+    pub(crate) fn read(&self) -> Option<[(u64, u64); 2]> {
+        let read = [self.produced.read(), self.consumed.read()];
+        (read != [(0, 0); 2]).then_some(read)
+    }
+}
+
+/// How a consume ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// It returned messages.
+    Hit,
+    /// It waited, and no message came.
+    Timeout,
+    /// The client left, or the consume failed.
+    Cancelled,
+    /// There was no message, and the client did not want to wait.
+    NoWait,
+}
+
+impl Outcome {
+    pub(crate) const ALL: [Self; 4] = [Self::Hit, Self::Timeout, Self::Cancelled, Self::NoWait];
+
+    /// Returns the outcome as a metric label.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Hit => "hit",
+            Self::Timeout => "timeout",
+            Self::Cancelled => "cancelled",
+            Self::NoWait => "no_wait",
+        }
+    }
+}
+
+/// How long consumes took, by outcome.
+#[derive(Debug)]
+pub(crate) struct Waits([Histogram; 4]);
+
+impl Default for Waits {
+    fn default() -> Self {
+        Self([const { Histogram::new(WAIT_BOUNDS) }; 4])
+    }
+}
+
+impl Waits {
+    pub(crate) fn of(&self, outcome: Outcome) -> &Histogram {
+        let [hit, timeout, cancelled, no_wait] = &self.0;
+        match outcome {
+            Outcome::Hit => hit,
+            Outcome::Timeout => timeout,
+            Outcome::Cancelled => cancelled,
+            Outcome::NoWait => no_wait,
+        }
+    }
+}
+
+/// Counters of a topic that survive a change of its settings.
+#[derive(Debug, Default)]
+pub(crate) struct TopicLife {
+    /// Picks the partition of the next message without a key.
+    pub(crate) round_robin: AtomicU32,
+    /// Consumes that returned no message.
+    pub(crate) empty: AtomicU64,
+    /// Leases renewed.
+    pub(crate) extended: AtomicU64,
+    /// Leases given back.
+    pub(crate) released: AtomicU64,
+    /// How long consumes took.
+    pub(crate) waits: Waits,
+    /// Produces that have not been answered yet.
+    pub(crate) in_flight: RunningCalls,
+    /// Each produce holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
+    /// the other produce log.
+    pub(crate) turns: Arc<tokio::sync::RwLock<()>>,
+    /// The bytes that the topic stores, if there is a limit.
+    pub(crate) storage: StoredBytes,
+    /// When a storage quota last refused a produce, by the monotonic clock. Reset to `None` when a produce is accepted.
+    pub(crate) full_at: Mutex<Option<Duration>>,
+    /// The size of the last produce that a storage quota refused, until one is accepted. Retention makes room for it.
+    pub(crate) refused_bytes: Mutex<Option<u64>>,
+    partitions: Mutex<Vec<Arc<PartitionCounters>>>,
+    rejections: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+impl TopicLife {
+    /// Counts `messages` that were refused. `reason` is one of a fixed list.
+    pub(crate) fn reject(&self, reason: &'static str, messages: u64) {
+        *self.rejections.lock().entry(reason).or_default() += messages;
+    }
+
+    pub(crate) fn rejections(&self) -> BTreeMap<&'static str, u64> {
+        self.rejections.lock().clone()
+    }
+
+    /// Returns the counters of the first `partitions` partitions. Creates those that do not exist yet.
+    pub(crate) fn counters(&self, partitions: u32) -> Vec<Arc<PartitionCounters>> {
+        let mut counters = self.partitions.lock();
+        let wanted = partitions as usize;
+        if counters.len() < wanted {
+            counters.resize_with(wanted, Arc::default);
+        }
+        counters.iter().take(wanted).cloned().collect()
+    }
+
+    pub(crate) fn next_partition(&self, partitions: u32) -> PartitionId {
+        let turn = self.round_robin.fetch_add(1, Ordering::Relaxed);
+        PartitionId(turn.checked_rem(partitions).unwrap_or(0))
+    }
+}
