@@ -227,6 +227,10 @@ impl MetaStore for RedbMetaStore {
         self.reading(group::all).await
     }
 
+    async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError> {
+        self.reading(move |transaction| group::of_topic(transaction, topic)).await
+    }
+
     async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
         self.writing(move |transaction, _| group::touch(transaction, &used)).await
     }

@@ -134,6 +134,17 @@ pub(super) fn all(transaction: &ReadTransaction) -> Result<Vec<Group>, Failure> 
     groups.collect()
 }
 
+/// Returns the groups of one topic.
+pub(super) fn of_topic(transaction: &ReadTransaction, topic: Incarnation) -> Result<Vec<Group>, Failure> {
+    let Some(groups) = open_if_there(transaction, GROUPS)? else { return Ok(Vec::new()) };
+    let id = topic.to_string();
+    let groups = groups.range(all_of(&id))?.map(|entry| {
+        let (key, stored) = entry?;
+        decode(&id, key.value().1, stored.value())
+    });
+    groups.collect()
+}
+
 /// Stores when the groups were last used. Skips groups that no longer exist.
 pub(super) fn touch(transaction: &WriteTransaction, used: &[Group]) -> Result<(), Failure> {
     let mut groups = transaction.open_table(GROUPS)?;

@@ -125,6 +125,11 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Returns the consumer groups of the topic with this incarnation. By default this reads those of all topics.
+    async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError> {
+        Ok(self.groups().await?.into_iter().filter(|group| group.topic == topic).collect())
+    }
+
     /// Stores when these groups were last used.
     async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
         _ = used;
