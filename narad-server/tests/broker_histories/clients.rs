@@ -1,0 +1,272 @@
+//! The steps of producers and consumers.
+
+use std::time::Duration;
+
+use narad_server::broker::{
+    Consume, Consumer, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, Session, Settle,
+};
+use rand::RngExt;
+
+use crate::{
+    history::{History, Patience, Sent},
+    model::{AUDIT, Coming, DEAD, DEFAULT, Group, Id, LEASE_MS, Name, ORDERS, Place, Retention},
+};
+
+/// The longest pause before a message that was given back comes again.
+pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(20);
+/// How long an idempotency key counts.
+const KEY_WINDOW_MS: i64 = 600_000;
+
+fn consumer<'a>(session: &'a Session, topic: Name, group: Name) -> Consumer<'a> {
+    let consumer = session.consumer(topic).unwrap();
+    if group == DEFAULT { consumer } else { consumer.in_group(group, GroupStart::Latest) }
+}
+
+fn request(max: usize, wait: Duration) -> Consume {
+    Consume { max, wait, max_bytes: 1 << 20, ..Consume::default() }
+}
+
+impl History {
+    pub(crate) async fn produce(&mut self) {
+        let (count, is_idempotent) = self.pick([(1, false), (1, true), (1, true), (3, false)]);
+        let mut ids = Vec::new();
+        for _ in 0..count {
+            let delay = Duration::from_secs(self.pick([0, 0, 0, 0, 0, 5, 600, 2 * 86_400]));
+            ids.push(self.compose(delay, is_idempotent));
+        }
+        self.send(&ids).await;
+    }
+
+    pub(crate) fn compose(&mut self, delay: Duration, is_idempotent: bool) -> Id {
+        let (id, due_ms) = (self.sent.len(), self.machine.now_ms() + delay.as_millis() as i64);
+        // A repeated request would count a duration from a later time.
+        let deliver = if is_idempotent { DeliverTime::At(due_ms) } else { DeliverTime::After(delay) };
+        let message = Message {
+            key: self.pick(["", "a", "a", "b"]).into(),
+            payload: if self.rng.random_bool(0.2) { format!("text-{id}") } else { id.to_string() }.into(),
+            deliver: Some(deliver).filter(|_| !delay.is_zero()),
+            ..Message::default()
+        };
+        self.sent.push(Sent { message, due_ms, is_idempotent });
+        id as Id
+    }
+
+    /// Repeats the latest requests that had an idempotency key.
+    pub(crate) async fn resend(&mut self) {
+        let ids = (0..self.sent.len()).rev().filter(|id| self.sent[*id].is_idempotent);
+        for id in ids.take(3).collect::<Vec<_>>() {
+            self.send(&[id as Id]).await;
+            self.catch_up().await;
+        }
+    }
+
+    /// Sends one request.
+    pub(crate) async fn send(&mut self, ids: &[Id]) {
+        let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
+        let messages: Vec<Message> = ids.iter().map(|id| self.sent[*id as usize].message.clone()).collect();
+        let (mut producer, is_idempotent) =
+            (session.producer(ORDERS).unwrap(), self.sent[ids[0] as usize].is_idempotent);
+        if is_idempotent {
+            producer = producer.idempotent(IdempotencyKey::new(&ids[0].to_string(), []).unwrap());
+        }
+        let answer = match &messages[..] {
+            [one] => producer.produce(one.clone()).await,
+            _ => producer.produce_batch(messages.clone()).await.map(drop),
+        };
+        let shown: Vec<_> = messages.iter().map(|one| (&one.payload, &one.key, one.deliver)).collect();
+        self.note(format!("produce {shown:?}, idempotent: {is_idempotent}: {answer:?}"));
+        let orders = self.model.topic(ORDERS);
+        let breaks_schema = orders.has_schema && messages.iter().any(|one| one.payload.starts_with(b"text"));
+        let remembered = orders.remembered.get(&ids[0]).copied();
+        match (answer, remembered) {
+            (Err(error), _) => {
+                let may_expire = !matches!(orders.retention, Retention::Nothing | Retention::Settled);
+                let is_late = may_expire && messages.iter().any(|one| one.deliver.is_some());
+                assert!(breaks_schema || is_late || orders.has_quota, "refused without a reason: {error}");
+                assert!(
+                    remembered.is_none_or(|until_ms| until_ms < now_ms),
+                    "a repeat got another answer: {error}"
+                );
+            }
+            (Ok(()), Some(until_ms)) if now_ms <= until_ms => {}
+            (Ok(()), Some(_)) => _ = orders.may_come.insert(ids[0]),
+            (Ok(()), None) => {
+                assert!(!breaks_schema, "a message passed the schema");
+                orders.coming.extend(ids.iter().map(|&id| Coming { id, at_ms: 0, from: None }));
+                orders.remembered.extend(is_idempotent.then_some((ids[0], now_ms + KEY_WINDOW_MS)));
+            }
+        }
+    }
+
+    pub(crate) async fn consume_somewhere(&mut self) {
+        let mut consumers = self.consumers();
+        consumers.retain(|(topic, _)| *topic == ORDERS || self.rng.random_bool(0.4));
+        let ((topic, group), max) = (self.pick(consumers), self.pick([1, 2, 10]));
+        self.consume(topic, group, max).await;
+    }
+
+    /// Consumes once, or until there is a message if there must be one. Returns true if there was one.
+    async fn consume(&mut self, topic: Name, group: Name, max: usize) -> bool {
+        let (session, patience) = (self.machine.session(), Patience::new());
+        loop {
+            let deliveries =
+                consumer(&session, topic, group).consume(request(max, Duration::ZERO)).await.unwrap();
+            self.take(topic, group, &deliveries).await;
+            match self.model.topics[topic].available(group, self.machine.now_ms()) {
+                Some(id) if deliveries.is_empty() => {
+                    patience.wait(&format!("{group:?} of {topic} does not get {id}")).await
+                }
+                _ => return !deliveries.is_empty(),
+            }
+        }
+    }
+
+    async fn take(&mut self, topic: Name, group: Name, deliveries: &[Delivery]) {
+        self.catch_up().await;
+        for delivery in deliveries {
+            self.note(format!(
+                "{group:?} of {topic} gets {:?}, delivery {}",
+                delivery.record.payload, delivery.deliveries
+            ));
+            self.model.topic(topic).delivered(group, delivery, self.machine.now_ms());
+        }
+    }
+
+    /// Consumes and acks all that a group can get now.
+    pub(crate) async fn drain(&mut self, topic: Name, group: Name) {
+        loop {
+            for place in self.leased(topic, group) {
+                self.settle(topic, group, place, Some(Settle::Ack)).await;
+            }
+            if !self.consume(topic, group, 100).await {
+                return;
+            }
+        }
+    }
+
+    fn leased(&self, topic: Name, group: Name) -> Vec<Place> {
+        let claims = &self.model.topics[topic].groups[group].claims;
+        claims.iter().filter(|(_, claim)| claim.lease.is_some()).map(|(place, _)| *place).collect()
+    }
+
+    pub(crate) async fn settle_somewhere(&mut self) {
+        let mut consumers = self.consumers();
+        consumers.retain(|(topic, group)| !self.leased(topic, group).is_empty());
+        if consumers.is_empty() {
+            return self.consume_somewhere().await;
+        }
+        let (topic, group) = self.pick(consumers);
+        self.settle_any(topic, group).await;
+    }
+
+    async fn settle_any(&mut self, topic: Name, group: Name) {
+        let (ack, release) = (Some(Settle::Ack), |after| Some(Settle::Release { after }));
+        let reject = ack.filter(|_| !self.model.topics[topic].has_dead_letter);
+        let how = self.pick([
+            ack,
+            ack,
+            reject,
+            reject,
+            release(Duration::ZERO),
+            release(LONGEST_PAUSE),
+            Some(Settle::Extend),
+        ]);
+        let place = self.pick(self.leased(topic, group));
+        self.settle(topic, group, place, how).await;
+    }
+
+    /// Settles a lease. `None` rejects the message.
+    async fn settle(&mut self, topic: Name, group: Name, place: Place, how: Option<Settle>) {
+        let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
+        let receipt = self.model.topic(topic).claim(group, place).lease.take().unwrap();
+        let answer = match how {
+            Some(how) => consumer(&session, topic, group).settle(receipt, how).await,
+            None => consumer(&session, topic, group).reject(receipt, None).await,
+        };
+        let stored = self.model.topics[topic].records[&place].clone();
+        self.note(format!("{group:?} of {topic} settles {} with {how:?}: {answer:?}", stored.id));
+        assert!(answer.is_ok() || stored.may_go, "a lease in force is refused: {answer:?}");
+        let claim = self.model.topic(topic).claim(group, place);
+        match how {
+            _ if answer.is_err() => {}
+            None => claim.is_rejected = true,
+            Some(Settle::Ack) => claim.is_settled = true,
+            Some(Settle::Extend) => (claim.lease, claim.busy_until_ms) = (Some(receipt), now_ms + LEASE_MS),
+            Some(Settle::Release { after }) => claim.busy_until_ms = now_ms + after.as_millis() as i64,
+            Some(Settle::Undelivered) => unreachable!(),
+        }
+    }
+
+    /// Lets a consumer wait, and makes a change that may free a message for it.
+    pub(crate) async fn wait_to_be_woken(&mut self) {
+        let (topic, group) = self.pick(self.consumers());
+        while self.consume(topic, group, 100).await {}
+        self.note(format!("{group:?} of {topic} waits"));
+        let (session, wait) = (self.machine.session(), Duration::from_secs(3600));
+        let waiting =
+            tokio::spawn(async move { consumer(&session, topic, group).consume(request(1, wait)).await });
+        self.catch_up().await;
+        if self.leased(topic, group).is_empty() {
+            self.produce().await;
+        } else {
+            self.settle_any(topic, group).await;
+        }
+        let patience = Patience::new();
+        while !waiting.is_finished() {
+            self.catch_up().await;
+            match self.model.topics[topic].available(group, self.machine.now_ms()) {
+                Some(id) => patience.wait(&format!("{group:?} of {topic} is not woken for {id}")).await,
+                None => break,
+            }
+        }
+        waiting.abort();
+        if let Ok(deliveries) = waiting.await {
+            self.take(topic, group, &deliveries.unwrap()).await;
+        }
+    }
+
+    pub(crate) async fn redrive(&mut self) {
+        let answer = self.machine.session().consumer(DEAD).unwrap().redrive(None, 1000).await;
+        self.note(format!("redrive: {answer:?}"));
+        let (orders, dead) = (&self.model.topics[ORDERS], &self.model.topics[DEAD]);
+        let must_move = dead.owed(DEFAULT).filter(|(.., letter)| {
+            letter.can_return && !letter.may_go && (letter.fits_schema() || !orders.has_schema)
+        });
+        let (moved, least) = (answer.unwrap(), must_move.count());
+        assert!(moved >= least, "a redrive moves {moved} of {least}");
+        self.model.topic(ORDERS).coming.extend(vec![Coming { id: Id::MAX, at_ms: 0, from: None }; moved]);
+    }
+
+    pub(crate) async fn create_or_delete_group(&mut self) {
+        let (topic, group) =
+            (self.pick([ORDERS, ORDERS, ORDERS, AUDIT, DEAD]), self.pick(["billing", "mail"]));
+        let session = self.machine.session();
+        if self.model.topic(topic).groups.remove(group).is_some() {
+            self.note(format!("delete group {group} of {topic}"));
+            session.consumer(topic).unwrap().delete_group(group).await.unwrap();
+            self.strand_dead_letters(|died_in| topic == ORDERS && died_in == group);
+            return;
+        }
+        let start = self.pick([GroupStart::Earliest, GroupStart::Latest]);
+        self.note(format!("create group {group} of {topic} at {start:?}"));
+        let before = session.describe(topic, None, None).await.unwrap().partitions;
+        session.consumer(topic).unwrap().create_group(group, start).await.unwrap();
+        let after = session.describe(topic, None, Some(group)).await.unwrap().partitions;
+        let mut starts = Vec::new();
+        for (before, after) in before.iter().zip(&after) {
+            let [least, most] =
+                [before, after].map(|at| if start == GroupStart::Latest { at.end() } else { at.oldest() });
+            assert!((least..=most).contains(&after.unacked()), "the group begins at {}", after.unacked());
+            starts.push(least.get());
+        }
+        self.model.topic(topic).groups.insert(group, Group { starts, ..Group::default() });
+        self.model.topic(topic).give_claims();
+    }
+
+    /// Notes that the dead letters of some groups no longer have to go back.
+    pub(crate) fn strand_dead_letters(&mut self, of: impl Fn(&str) -> bool) {
+        for letter in self.model.topic(DEAD).records.values_mut() {
+            letter.can_return &= !of(letter.died_in());
+        }
+    }
+}

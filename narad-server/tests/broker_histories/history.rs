@@ -1,0 +1,234 @@
+//! Runs the steps of a history, and compares the broker with the model after each one.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use narad_core::metrics::{series::Families, text};
+use narad_server::broker::{Message, Offset, PartitionId, ReadRun};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
+
+use crate::{
+    machine::Machine,
+    model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS},
+};
+
+/// Longer than anything takes unless it is stuck.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Bounds a loop that waits for the broker.
+pub(crate) struct Patience(Instant);
+
+impl Patience {
+    pub(crate) fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    /// Lets the broker work for a moment. Fails with `problem` once that has lasted too long.
+    pub(crate) async fn wait(&self, problem: &str) {
+        assert!(self.0.elapsed() < PATIENCE, "{problem}");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// A message that a producer has sent. Its id is its index.
+pub(crate) struct Sent {
+    pub(crate) message: Message,
+    pub(crate) due_ms: i64,
+    pub(crate) is_idempotent: bool,
+}
+
+pub(crate) struct History {
+    pub(crate) machine: Machine,
+    pub(crate) model: Model,
+    pub(crate) rng: StdRng,
+    pub(crate) sent: Vec<Sent>,
+    /// The URL of each backup, and the model at its instant.
+    pub(crate) backups: Vec<(String, Model)>,
+    pub(crate) key_count: u8,
+    seed: u64,
+    /// What has happened, for the report of a finding.
+    trace: Vec<String>,
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the history of seed {}:\n  {}\n", self.seed, self.trace.join("\n  "));
+        }
+    }
+}
+
+impl History {
+    pub(crate) async fn begin(seed: u64, has_bucket: bool) -> Self {
+        let mut history = Self {
+            machine: Machine::new(seed, has_bucket),
+            model: Model { topics: BTreeMap::new(), link_ms: None },
+            rng: StdRng::seed_from_u64(seed),
+            sent: Vec::new(),
+            backups: Vec::new(),
+            key_count: 1,
+            seed,
+            trace: Vec::new(),
+        };
+        history.machine.write_keys(1, 0);
+        history.machine.start().await;
+        for topic in [DEAD, AUDIT, ORDERS] {
+            history.create_topic(topic).await;
+        }
+        history.attach_or_detach().await;
+        history
+    }
+
+    pub(crate) async fn step(&mut self) {
+        match self.rng.random_range(0..100) {
+            0..18 => self.produce().await,
+            18..22 => self.resend().await,
+            22..38 => self.consume_somewhere().await,
+            38..52 => self.settle_somewhere().await,
+            52..58 => self.wait_to_be_woken().await,
+            58..61 => self.redrive().await,
+            61..66 => self.create_or_delete_group().await,
+            66..75 => self.let_time_pass().await,
+            75..76 => self.set_clock_back().await,
+            76..81 => self.edit_retention().await,
+            81..87 => self.edit_another_setting().await,
+            87..89 => self.attach_or_detach().await,
+            89..91 => self.restart().await,
+            91..93 => self.crash().await,
+            93..94 => self.start_with_wrong_key().await,
+            94..96 => self.back_up().await,
+            96..98 => self.restore().await,
+            98..99 => self.lose_partition().await,
+            _ => self.delete_and_create().await,
+        }
+        self.check_figures().await;
+    }
+
+    /// Waits until every message is due, and consumes all that is owed.
+    pub(crate) async fn end(&mut self) {
+        for pause in [0, 60, 3 * 3600, 3 * 86_400] {
+            self.pass(Duration::from_secs(pause)).await;
+            for (topic, group) in self.consumers() {
+                self.drain(topic, group).await;
+            }
+        }
+        self.check_figures().await;
+        for (topic, group) in self.consumers() {
+            assert_eq!(self.model.topics[topic].owed(group).count(), 0, "{group:?} of {topic}");
+        }
+        self.machine.stop().await;
+    }
+
+    pub(crate) fn note(&mut self, what: String) {
+        self.trace.push(what);
+    }
+
+    pub(crate) fn pick<T>(&mut self, choices: impl IntoIterator<Item = T>) -> T {
+        choices.into_iter().choose(&mut self.rng).unwrap()
+    }
+
+    /// Returns the topics and groups that have consumers. The default group of the dead letters is left to redrives.
+    pub(crate) fn consumers(&self) -> Vec<(Name, Name)> {
+        let all = self
+            .model
+            .topics
+            .iter()
+            .flat_map(|(name, topic)| topic.groups.keys().map(|group| (*name, *group)));
+        all.filter(|consumer| *consumer != (DEAD, DEFAULT)).collect()
+    }
+
+    /// Waits until the broker has stored, copied and moved all that it must.
+    pub(crate) async fn catch_up(&mut self) {
+        let patience = Patience::new();
+        loop {
+            let backlog = self.machine.broker().gauges().await.backlog;
+            self.read_topics().await;
+            match self.model.outstanding(self.machine.now_ms()) {
+                Some(problem) => patience.wait(&problem).await,
+                None if backlog > 0 => patience.wait("the produce log keeps a backlog").await,
+                None => return,
+            }
+        }
+    }
+
+    /// Tells the model what the topics hold. The broker works meanwhile, so effects are read before their causes.
+    async fn read_topics(&mut self) {
+        let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
+        let mut oldest = BTreeMap::new();
+        for name in [ORDERS, AUDIT, DEAD] {
+            let partitions = session.describe(name, None, None).await.unwrap().partitions;
+            assert!(partitions.iter().all(|partition| partition.stats.is_some()), "{name}: {partitions:?}");
+            oldest.insert(
+                name,
+                partitions.iter().map(|partition| partition.oldest().get()).collect::<Vec<_>>(),
+            );
+        }
+        let mut found = Vec::new();
+        for name in [DEAD, AUDIT, ORDERS] {
+            for (partition, oldest) in (0..).zip(&oldest[name]) {
+                let from = Offset::new(self.model.topics[name].end(partition).max(*oldest)).unwrap();
+                let request = ReadRun {
+                    partition: PartitionId(partition),
+                    from,
+                    max: 1000,
+                    max_bytes: 1 << 20,
+                    wait: Duration::ZERO,
+                };
+                let run = session.consumer(name).unwrap().read_run(request).await.unwrap();
+                found.push((name, partition, run.records));
+            }
+        }
+        for (name, partition, records) in found.into_iter().rev() {
+            for record in records {
+                self.note(format!("    {name}/{partition} has {:?} at {}", record.payload, record.offset));
+                self.model.found(name, partition, record, |id| self.sent[id as usize].due_ms, now_ms);
+            }
+        }
+        for (name, oldest) in oldest {
+            self.model.kept_from(name, &oldest, now_ms);
+        }
+    }
+
+    /// Waits until no figure of the broker contradicts the model. Retention may change both meanwhile.
+    async fn check_figures(&mut self) {
+        let patience = Patience::new();
+        loop {
+            self.catch_up().await;
+            match self.wrong_figure().await {
+                Some(problem) => patience.wait(&problem).await,
+                None => return,
+            }
+        }
+    }
+
+    async fn wrong_figure(&self) -> Option<String> {
+        let mut families = Families::default();
+        self.machine.broker().add_all_series(&mut families).await;
+        let metrics = text::text(&families);
+        for (name, group) in self.consumers() {
+            let (topic, named) = (&self.model.topics[name], Some(group).filter(|group| *group != DEFAULT));
+            let mut total = 0;
+            for report in self.machine.session().describe(name, None, named).await.unwrap().partitions {
+                let (lag, expected) = (report.lag(), topic.lag(group, report.partition.0));
+                if !expected.contains(&lag) {
+                    return Some(format!(
+                        "{group:?} of {name}/{} lags by {lag}, not {expected:?}",
+                        report.partition
+                    ));
+                }
+                total += lag;
+            }
+            let series = [("lag", total..=total), ("dropped", topic.lost(group))];
+            for (metric, expected) in series.into_iter().filter(|_| named.is_some()) {
+                let series = format!("narad_group_{metric}_messages{{topic=\"{name}\",group=\"{group}\"}} ");
+                let value = metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok());
+                if value.is_none_or(|value| !expected.contains(&value)) {
+                    return Some(format!("{series}is {value:?}, not {expected:?}"));
+                }
+            }
+        }
+        None
+    }
+}

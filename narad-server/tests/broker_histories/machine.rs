@@ -1,0 +1,218 @@
+//! The machine under a history: its disk, clock, bucket and keys, and the broker that runs on them.
+
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use narad_bucket::{BucketDisk, Local, Options};
+use narad_core::{
+    clock::Clock,
+    disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
+    runtime::{Runtime, RuntimeOptions},
+    store::StoreOptions,
+    testkit::{ManualClock, SimDisk},
+};
+use narad_server::{
+    broker::{
+        Broker, Readiness, Session,
+        backup::{BackupDir, Manifest, restore, separate_topic},
+        default_plugins,
+    },
+    config::{Config, Overrides, load},
+    security::Caller,
+};
+use object_store::memory::InMemory;
+use tokio::task::spawn_blocking;
+
+use crate::history::{PATIENCE, Patience};
+
+const DATA: &str = "/data";
+/// The year 2100. The restore of one topic reads the real clock, which must not be ahead.
+const START_MS: i64 = 4_102_444_800_000;
+
+pub(crate) struct Machine {
+    pub(crate) clock: ManualClock,
+    seed: u64,
+    disk: SimDisk,
+    bucket: Option<Arc<InMemory>>,
+    backups: SimDisk,
+    keys: tempfile::NamedTempFile,
+    running: Option<Running>,
+}
+
+struct Running {
+    broker: Broker,
+    disk: Arc<dyn Disk>,
+    bucket: Option<Arc<BucketDisk>>,
+}
+
+impl Machine {
+    pub(crate) fn new(seed: u64, has_bucket: bool) -> Self {
+        let clock = ManualClock::at(START_MS);
+        let (disk, backups) = (SimDisk::with_clock(seed, Arc::new(clock.clone())), SimDisk::new(seed));
+        let (bucket, keys) = (has_bucket.then(Arc::default), tempfile::NamedTempFile::new().unwrap());
+        Self { clock, seed, disk, bucket, backups, keys, running: None }
+    }
+
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.bucket.is_some()
+    }
+
+    pub(crate) fn broker(&self) -> &Broker {
+        &self.running.as_ref().unwrap().broker
+    }
+
+    pub(crate) fn session(&self) -> Session {
+        self.broker().session(Caller::anybody())
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.clock.unix_ms()
+    }
+
+    pub(crate) async fn pass(&self, time: Duration) {
+        self.clock.advance(time);
+        tokio::time::advance(time).await;
+    }
+
+    pub(crate) fn key_file(&self) -> &Path {
+        self.keys.path()
+    }
+
+    /// Writes the keys 1 to `count`. Another `secret` gives other keys under the same numbers.
+    pub(crate) fn write_keys(&self, count: u8, secret: u8) {
+        let line = |number: u8| format!("{number}:{}", BASE64_STANDARD.encode([number, secret].repeat(16)));
+        fs::write(self.key_file(), (1..=count).map(line).collect::<Vec<_>>().join("\n")).unwrap();
+        fs::set_permissions(self.key_file(), fs::Permissions::from_mode(0o600)).unwrap();
+    }
+
+    pub(crate) async fn start(&mut self) {
+        let (mut disk, mut bucket): (Arc<dyn Disk>, _) = (Arc::new(self.disk.process()), None);
+        if let Some(store) = &self.bucket {
+            let mut options = Options::default();
+            options.lazy_sync = |path| path.starts_with("ingress/");
+            options.write_interval = Duration::ZERO;
+            let local = Local { disk, dir: DATA.into() };
+            let opened =
+                BucketDisk::open(local, Arc::<InMemory>::clone(store), &"narad".into(), options).await;
+            let opened = Arc::new(opened.unwrap());
+            (disk, bucket) = (Arc::<BucketDisk>::clone(&opened), Some(opened));
+        }
+        let mut options = RuntimeOptions::default();
+        (options.disk, options.clock) = (Arc::clone(&disk), Arc::new(self.clock.clone()));
+        // Retention runs soon after each step of the clock.
+        let often = |options: &mut StoreOptions| {
+            options.sweep_interval = Duration::from_millis(2);
+            options.cold_walk = Some(Duration::from_millis(10));
+        };
+        let config = config(Path::new(DATA));
+        let broker = Broker::open_with(Runtime::new(options), default_plugins().unwrap(), &config, often)
+            .await
+            .unwrap();
+        let backups = self.backups.clone();
+        broker.set_backup_stores(move |url| Ok(backup_dir(&backups, url)));
+        let patience = Patience::new();
+        while let Readiness::Starting { reason } = broker.readiness().await {
+            patience.wait(&reason).await;
+        }
+        self.running = Some(Running { broker, disk, bucket });
+    }
+
+    pub(crate) async fn stop(&mut self) {
+        let running = self.running.take().unwrap();
+        running.broker.close(PATIENCE).await.unwrap();
+        if let Some(bucket) = &running.bucket {
+            bucket.close().await.unwrap();
+        }
+        // The process ends, which releases its locks.
+        self.disk.crash_process();
+    }
+
+    /// Kills the broker and starts another one. `is_total` adds a power loss or, with a bucket, the loss of the disk.
+    pub(crate) async fn crash(&mut self, is_total: bool) {
+        let killed = self.running.take().unwrap();
+        if is_total {
+            self.disk.power_loss();
+        } else {
+            self.disk.crash_process();
+        }
+        if is_total && self.has_bucket() {
+            self.replace_disk();
+        }
+        self.start().await;
+        // This only ends its threads: it can reach neither the disk nor the bucket any more.
+        tokio::spawn(async move { killed.broker.close(Duration::ZERO).await });
+    }
+
+    fn replace_disk(&mut self) {
+        self.disk = SimDisk::with_clock(self.seed, Arc::new(self.clock.clone()));
+    }
+
+    /// Takes the files of a partition away from a stopped broker.
+    pub(crate) fn lose_partition(&self, topic: &str, partition: u32) {
+        let aside = format!("/lost-{}", self.disk.paths().len());
+        self.disk
+            .rename(Path::new(&format!("{DATA}/topics/{topic}/p{partition:05}")), Path::new(&aside))
+            .unwrap();
+    }
+
+    /// Restores a whole backup to a new disk, with a new bucket. The broker is stopped.
+    pub(crate) fn restore_all(&mut self, url: &str) {
+        self.replace_disk();
+        self.bucket = self.has_bucket().then(Arc::default);
+        let backup = backup_dir(&self.backups, url);
+        let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
+        self.disk.create_dir_all_durable(Path::new(DATA)).unwrap();
+        restore(&backup, &manifest, |_| true, &self.disk, Path::new(DATA)).unwrap();
+    }
+
+    /// Puts the directory of one topic in place, as `narad restore --topic` does. That needs a real directory.
+    pub(crate) async fn restore_topic(&self, url: &str, topic: &str) {
+        let (backup, scratch) = (backup_dir(&self.backups, url), tempfile::tempdir().unwrap());
+        let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
+        let dir = Path::new("topics").join(topic);
+        let wants = |path: &Path| !path.starts_with("topics") || path.starts_with(&dir);
+        restore(&backup, &manifest, wants, &OsDisk, scratch.path()).unwrap();
+        let settings = (&config(scratch.path())).into();
+        Box::pin(separate_topic(default_plugins().unwrap(), settings, topic)).await.unwrap();
+        let disk = Arc::clone(&self.running.as_ref().unwrap().disk);
+        let (from, to) = (scratch.path().join(&dir), Path::new(DATA).join(dir));
+        spawn_blocking(move || copy_dir(&from, &*disk, &to)).await.unwrap();
+    }
+}
+
+fn config(data_dir: &Path) -> Config {
+    let overrides = Overrides { dev: true, data_dir: Some(data_dir.to_owned()), ..Overrides::default() };
+    let mut config = load(&overrides, []).unwrap().0;
+    config.topic.group_expiry_ms = 0;
+    config.storage.prepare_segments = false;
+    config
+}
+
+fn backup_dir(disk: &SimDisk, url: &str) -> BackupDir {
+    BackupDir {
+        disk: Arc::new(disk.clone()),
+        dir: PathBuf::from(url.replace("sim://", "/")),
+        can_link: false,
+    }
+}
+
+fn copy_dir(from: &Path, disk: &dyn Disk, to: &Path) {
+    disk.create_dir_all_durable(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() {
+            copy_dir(&from, disk, &to);
+        } else {
+            let file = disk.open(&to, OpenMode::CreateNew).unwrap();
+            file.write_all_at(&fs::read(from).unwrap(), 0).unwrap();
+            file.sync_data().unwrap();
+        }
+    }
+    disk.sync_dir(to).unwrap();
+}

@@ -1,0 +1,419 @@
+//! The documented rules: what must come out of the broker, and what may. A broken rule is a panic.
+//!
+//! There are three topics. Producers write to `orders`. Its child is `audit`, and its dead letters go to `dead`. The
+//! model learns from replays where each message is stored, and checks that it belongs there.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
+
+use narad_server::broker::{Delivery, Receipt, Record};
+
+pub(crate) const ORDERS: &str = "orders";
+pub(crate) const AUDIT: &str = "audit";
+pub(crate) const DEAD: &str = "dead";
+/// The default group.
+pub(crate) const DEFAULT: &str = "";
+pub(crate) const LEASE_MS: i64 = 30_000;
+
+/// The number in a message's payload.
+pub(crate) type Id = u64;
+pub(crate) type Name = &'static str;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) partition: u32,
+    pub(crate) offset: u64,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Model {
+    pub(crate) topics: BTreeMap<Name, Topic>,
+    /// The delay of `audit`, while it is attached.
+    pub(crate) link_ms: Option<i64>,
+}
+
+/// What a retention policy may delete.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Retention {
+    #[default]
+    Nothing,
+    OlderThan(i64),
+    Settled,
+    SettledOrOlderThan(i64),
+    SettledAndOlderThan(i64),
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Topic {
+    pub(crate) is_ordered: bool,
+    pub(crate) retention: Retention,
+    pub(crate) has_dead_letter: bool,
+    pub(crate) max_deliveries: u32,
+    pub(crate) max_in_flight: Option<usize>,
+    pub(crate) has_schema: bool,
+    pub(crate) has_quota: bool,
+    pub(crate) is_encrypted: bool,
+    pub(crate) records: BTreeMap<Place, Stored>,
+    pub(crate) groups: BTreeMap<Name, Group>,
+    /// Messages that must be stored.
+    pub(crate) coming: Vec<Coming>,
+    /// Messages that may be stored, for example once more after a crash.
+    pub(crate) may_come: BTreeSet<Id>,
+    /// Idempotency keys of stored messages, each with the time until which a repeat must store nothing.
+    pub(crate) remembered: BTreeMap<Id, i64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Coming {
+    pub(crate) id: Id,
+    /// It is stored at this time, and not before.
+    pub(crate) at_ms: i64,
+    /// Where the parent has it.
+    pub(crate) from: Option<Place>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Stored {
+    pub(crate) id: Id,
+    record: Record,
+    due_ms: i64,
+    /// True for a dead letter whose topic and group still exist.
+    pub(crate) can_return: bool,
+    /// True once retention has had the right to delete it.
+    pub(crate) may_go: bool,
+    is_deleted: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Group {
+    /// The first offset that it gets, by partition. It gets all of other partitions.
+    pub(crate) starts: Vec<u64>,
+    pub(crate) claims: BTreeMap<Place, Claim>,
+    /// True once the broker has restarted, which resets its counters.
+    pub(crate) has_restarted: bool,
+}
+
+/// The state of one stored message for one group.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Claim {
+    pub(crate) deliveries: u32,
+    pub(crate) lease: Option<Receipt>,
+    /// The end of the lease, or of the pause after it.
+    pub(crate) busy_until_ms: i64,
+    pub(crate) is_settled: bool,
+    pub(crate) is_rejected: bool,
+    /// A crash may have undone its deliveries and its ack.
+    pub(crate) is_uncertain: bool,
+}
+
+fn header<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
+    let found = record.headers.view().iter().find(|(other, _)| *other == name)?;
+    Some(str::from_utf8(found.1?).unwrap())
+}
+
+impl Stored {
+    /// Returns the group in which a dead letter has died.
+    pub(crate) fn died_in(&self) -> &str {
+        header(&self.record, "narad-dead-group").unwrap_or(DEFAULT)
+    }
+
+    /// Returns true if the payload is a number, which is what the schema asks for.
+    pub(crate) fn fits_schema(&self) -> bool {
+        self.record.payload.iter().all(u8::is_ascii_digit)
+    }
+
+    fn is_for(&self, group: &str) -> bool {
+        header(&self.record, "narad-group").is_none_or(|only| only == group)
+    }
+}
+
+impl Model {
+    pub(crate) fn topic(&mut self, name: &str) -> &mut Topic {
+        self.topics.get_mut(name).unwrap()
+    }
+
+    /// Takes note of a record that a replay has found. `due_ms` has the time that the producer gave each message.
+    pub(crate) fn found(
+        &mut self,
+        name: Name,
+        partition: u32,
+        record: Record,
+        due_ms: impl Fn(Id) -> i64,
+        now_ms: i64,
+    ) {
+        let place = Place { partition, offset: record.offset.get() };
+        let id = str::from_utf8(&record.payload).unwrap().trim_start_matches("text-").parse().unwrap();
+        let is_redriven = header(&record, "narad-group").is_some();
+        let due_ms = if name == DEAD || is_redriven { 0 } else { due_ms(id) };
+        let stored =
+            Stored { id, record, due_ms, can_return: name == DEAD, may_go: false, is_deleted: false };
+        if name == DEAD {
+            self.died(&stored);
+        } else if is_redriven && name == ORDERS {
+            self.returned(&stored);
+        } else {
+            let topic = self.topic(name);
+            match topic.coming.iter().position(|coming| coming.id == id && coming.at_ms <= now_ms) {
+                Some(index) => _ = topic.coming.remove(index),
+                None => assert!(
+                    topic.may_come.contains(&id),
+                    "{name} has {id} early, twice, or though it was refused"
+                ),
+            }
+            if let (ORDERS, Some(delay_ms)) = (name, self.link_ms) {
+                let at_ms = stored.record.committed_at_ms + delay_ms;
+                self.topic(AUDIT).coming.push(Coming { id, at_ms, from: Some(place) });
+            }
+        }
+        let topic = self.topic(name);
+        topic.records.insert(place, stored);
+        topic.give_claims();
+    }
+
+    fn died(&mut self, letter: &Stored) {
+        let number = |name| header(&letter.record, name).unwrap().parse::<u64>().unwrap();
+        let partition = u32::try_from(number("narad-dead-partition")).unwrap();
+        let place = Place { partition, offset: number("narad-dead-offset") };
+        let may_come = self.topic(DEAD).may_come.contains(&letter.id);
+        let orders = self.topic(ORDERS);
+        let is_same = orders.records.get(&place).is_some_and(|stored| stored.id == letter.id);
+        let limit = orders.max_deliveries;
+        let claim = orders.groups.get_mut(letter.died_in()).and_then(|group| group.claims.get_mut(&place));
+        match claim.filter(|claim| is_same && claim.deliveries > 0) {
+            Some(claim) if claim.is_uncertain || claim.must_die(limit) => claim.is_settled = true,
+            claim => assert!(may_come, "message {} is a dead letter without a reason: {claim:?}", letter.id),
+        }
+    }
+
+    fn returned(&mut self, back: &Stored) {
+        let orders = self.topic(ORDERS);
+        if orders.may_come.contains(&back.id) && orders.coming.is_empty() {
+            return;
+        }
+        assert!(back.fits_schema() || !orders.has_schema, "the redrive of {} passed the schema", back.id);
+        assert!(orders.coming.pop().is_some(), "{} came back without a redrive", back.id);
+        let Topic { records, groups, .. } = self.topic(DEAD);
+        let claims = groups.get_mut(DEFAULT).unwrap().claims.iter_mut();
+        let mut letters: Vec<_> = claims
+            .filter(|(place, _)| records[place].id == back.id && back.is_for(records[place].died_in()))
+            .collect();
+        assert!(
+            letters.iter().any(|(_, claim)| claim.may_be_open()),
+            "{} came back, and was no dead letter",
+            back.id
+        );
+        // If the message has died several times, any of its letters may be the one.
+        let is_uncertain = letters.len() > 1;
+        for (_, claim) in &mut letters {
+            (claim.is_settled, claim.is_uncertain) = (true, is_uncertain);
+        }
+    }
+
+    /// Takes note of the oldest offset of each partition, and checks that retention had the right to delete the rest.
+    pub(crate) fn kept_from(&mut self, name: Name, oldest: &[u64], now_ms: i64) {
+        let uncopied: BTreeSet<Place> = self.topics[AUDIT]
+            .coming
+            .iter()
+            .filter_map(|coming| coming.from)
+            .filter(|_| name == ORDERS)
+            .collect();
+        let has_child = name == ORDERS && self.link_ms.is_some();
+        let Topic { records, groups, retention, .. } = self.topic(name);
+        // A default group that has never acked holds nothing back, if there are other groups or a child.
+        let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
+        let waited_for: Vec<_> =
+            groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
+        for (place, stored) in records.iter_mut() {
+            let has_settled = |group: &&Group| group.claims.get(place).is_none_or(|claim| claim.is_settled);
+            let is_settled = waited_for.iter().all(has_settled) && !uncopied.contains(place);
+            let is_older = |ms| stored.record.committed_at_ms + ms <= now_ms && stored.due_ms <= now_ms;
+            stored.may_go |= match *retention {
+                Retention::Nothing => false,
+                Retention::OlderThan(ms) => is_older(ms),
+                Retention::Settled => is_settled,
+                Retention::SettledOrOlderThan(ms) => is_settled || is_older(ms),
+                Retention::SettledAndOlderThan(ms) => {
+                    is_settled && stored.record.committed_at_ms + ms <= now_ms
+                }
+            };
+            stored.is_deleted = place.offset < oldest[place.partition as usize];
+            assert!(
+                stored.may_go || !stored.is_deleted,
+                "{retention:?} deleted {stored:?} of {name} at {now_ms}"
+            );
+        }
+        if name == ORDERS {
+            let deleted: BTreeSet<Place> =
+                records.iter().filter(|(_, one)| one.is_deleted).map(|(place, _)| *place).collect();
+            self.give_up_copies(|place| deleted.contains(&place));
+        }
+    }
+
+    /// The child no longer has to get the messages at these places of its parent.
+    pub(crate) fn give_up_copies(&mut self, which: impl Fn(Place) -> bool) {
+        let Topic { coming, may_come, .. } = self.topic(AUDIT);
+        may_come
+            .extend(coming.extract_if(.., |coming| coming.from.is_some_and(&which)).map(|coming| coming.id));
+    }
+
+    /// Returns something that the broker must still do by itself.
+    pub(crate) fn outstanding(&self, now_ms: i64) -> Option<String> {
+        self.topics.iter().find_map(|(name, topic)| {
+            if let Some(coming) = topic.coming.iter().find(|coming| coming.at_ms <= now_ms) {
+                return Some(format!("{name} does not get {coming:?}"));
+            }
+            let mut claims = topic.groups.values().flat_map(|group| &group.claims);
+            let dying = claims.find(|(place, claim)| {
+                claim.must_die(topic.max_deliveries)
+                    && !claim.is_uncertain
+                    && !topic.records[place].is_deleted
+            });
+            dying.map(|dying| format!("{dying:?} does not move to the dead letters"))
+        })
+    }
+
+    /// Ends the leases that have run out.
+    pub(crate) fn time_is(&mut self, now_ms: i64) {
+        let groups = self.topics.values_mut().flat_map(|topic| topic.groups.values_mut());
+        for claim in groups.flat_map(|group| group.claims.values_mut()) {
+            claim.lease.take_if(|_| claim.busy_until_ms <= now_ms);
+        }
+    }
+}
+
+impl Claim {
+    fn may_be_open(&self) -> bool {
+        !self.is_settled || self.is_uncertain
+    }
+
+    fn must_die(&self, limit: u32) -> bool {
+        let is_used_up = limit > 0 && self.deliveries >= limit && self.lease.is_none();
+        !self.is_settled && (self.is_rejected || is_used_up)
+    }
+}
+
+impl Topic {
+    pub(crate) fn new(is_ordered: bool) -> Self {
+        Self { is_ordered, groups: [(DEFAULT, Group::default())].into(), ..Self::default() }
+    }
+
+    /// Gives each group a claim to every message that is owed to it.
+    pub(crate) fn give_claims(&mut self) {
+        for (name, group) in &mut self.groups {
+            for (place, stored) in &self.records {
+                let start = group.starts.get(place.partition as usize).copied().unwrap_or(0);
+                if place.offset >= start && stored.is_for(name) {
+                    group.claims.entry(*place).or_default();
+                }
+            }
+        }
+    }
+
+    pub(crate) fn claim(&mut self, group: &str, place: Place) -> &mut Claim {
+        self.groups.get_mut(group).unwrap().claims.get_mut(&place).unwrap()
+    }
+
+    /// Returns the offset after the last known record of a partition.
+    pub(crate) fn end(&self, partition: u32) -> u64 {
+        self.records.keys().rfind(|place| place.partition == partition).map_or(0, |place| place.offset + 1)
+    }
+
+    /// Returns the unsettled messages of a group that are still stored.
+    pub(crate) fn owed(&self, group: &str) -> impl Iterator<Item = (Place, &Claim, &Stored)> {
+        let claims =
+            self.groups[group].claims.iter().map(|(place, claim)| (*place, claim, &self.records[place]));
+        claims.filter(|(_, claim, stored)| !claim.is_settled && !stored.is_deleted)
+    }
+
+    /// Returns the earlier messages of the same key that hold up the one at `place`.
+    fn ahead_of(&self, group: &str, place: Place) -> impl Iterator<Item = &Stored> {
+        let key = &self.records[&place].record.key;
+        let earlier =
+            self.owed(group).filter(move |(other, ..)| other.partition == place.partition && *other < place);
+        earlier
+            .map(|(.., stored)| stored)
+            .filter(move |one| self.is_ordered && !key.is_empty() && one.record.key == key)
+    }
+
+    /// Returns a message that a consumer of the group must be able to get now.
+    pub(crate) fn available(&self, group: &str, now_ms: i64) -> Option<Id> {
+        let has_room = |partition| {
+            let claims = self.groups[group].claims.iter();
+            let leased =
+                claims.filter(|(place, claim)| place.partition == partition && claim.lease.is_some());
+            self.max_in_flight.is_none_or(|most| leased.count() < most)
+        };
+        self.owed(group).find_map(|(place, claim, stored)| {
+            let is_due = claim.busy_until_ms <= now_ms && stored.due_ms <= now_ms;
+            (is_due && has_room(place.partition) && self.ahead_of(group, place).next().is_none())
+                .then_some(stored.id)
+        })
+    }
+
+    /// Checks a delivery, and takes note of its lease.
+    pub(crate) fn delivered(&mut self, group: &str, delivery: &Delivery, now_ms: i64) {
+        let place = Place { partition: delivery.partition.0, offset: delivery.record.offset.get() };
+        let stored = &self.records[&place];
+        let (id, limit) = (stored.id, self.max_deliveries);
+        assert_eq!(delivery.record, stored.record, "a replay and a consume disagree");
+        assert!(stored.due_ms <= now_ms, "{id} comes {} ms early", stored.due_ms - now_ms);
+        assert!(self.groups[group].claims.contains_key(&place), "{id} is not owed to {group:?}");
+        assert!(self.ahead_of(group, place).all(|ahead| ahead.may_go), "{id} overtakes a message of its key");
+        let claim = self.claim(group, place);
+        assert!(claim.may_be_open(), "{id} comes again after its ack");
+        assert!(claim.busy_until_ms <= now_ms, "{id} comes during its lease or its pause");
+        assert!(claim.is_uncertain || !claim.must_die(limit), "{id} comes more than {limit} times");
+        let counts = if claim.is_uncertain { 1 } else { claim.deliveries + 1 }..=claim.deliveries + 1;
+        assert!(
+            counts.contains(&delivery.deliveries),
+            "{id} has {} deliveries, not {counts:?}",
+            delivery.deliveries
+        );
+        let (deliveries, lease) = (delivery.deliveries, Some(delivery.receipt));
+        *claim = Claim { deliveries, lease, busy_until_ms: now_ms + LEASE_MS, ..Claim::default() };
+    }
+
+    /// Returns the lags that a group can have in a partition. It passes messages for other groups when it reaches them.
+    pub(crate) fn lag(&self, name: &str, partition: u32) -> RangeInclusive<u64> {
+        let group = &self.groups[name];
+        let start = group.starts.get(partition as usize).copied().unwrap_or(0);
+        let from_first = |is_open: fn(Option<&Claim>) -> bool| {
+            let kept = self.records.iter().filter(|(_, stored)| !stored.is_deleted).map(|(place, _)| place);
+            let mut own = kept.filter(|place| place.partition == partition && place.offset >= start);
+            own.find(|place| is_open(group.claims.get(place)))
+                .map_or(0, |first| self.end(partition) - first.offset)
+        };
+        from_first(|claim| claim.is_some_and(|claim| !claim.is_settled))..=from_first(|claim| {
+            claim.is_none_or(Claim::may_be_open)
+        })
+    }
+
+    /// Returns how many messages a group can have lost to retention.
+    pub(crate) fn lost(&self, name: &str) -> RangeInclusive<u64> {
+        let (group, mut least, mut most) = (&self.groups[name], 0, 0);
+        for (place, stored) in self.records.iter().filter(|(_, stored)| stored.is_deleted) {
+            let claim = group.claims.get(place);
+            least += u64::from(claim.is_some_and(|claim| !claim.is_settled) && !group.has_restarted);
+            most += u64::from(claim.is_some_and(Claim::may_be_open) || !stored.is_for(name));
+        }
+        least..=most
+    }
+
+    /// Ends all leases. After a crash, the broker may also have forgotten what consumers did.
+    pub(crate) fn restarted(&mut self, is_crash: bool) {
+        for group in self.groups.values_mut() {
+            group.has_restarted = true;
+            for (place, claim) in &mut group.claims {
+                let is_deleted = self.records[place].is_deleted;
+                if claim.lease.take().is_some() || is_crash {
+                    claim.busy_until_ms = 0;
+                }
+                claim.is_uncertain |= is_crash && (claim.deliveries > 0 || claim.is_settled || is_deleted);
+                // A crash may bring a deleted segment back.
+                claim.is_settled |= is_crash && is_deleted;
+            }
+        }
+    }
+}
