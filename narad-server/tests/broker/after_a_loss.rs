@@ -60,3 +60,25 @@ async fn a_restore_does_not_count_the_skipped_offsets_as_lost_to_retention() {
     assert!(metrics.contains(&format!("{series}0\n")), "{metrics}");
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_start_after_a_restore_notices_a_lost_partition() {
+    let narad = Narad::start().await;
+    narad.create("t").await;
+    narad.post("/v1/topics/t/produce?partition=0", "old").await.is(202);
+    let old = narad.stop().await;
+    let settings = (&http_support::config(old.path())).into();
+    Box::pin(separate_topic(default_plugins().unwrap(), settings, "t")).await.unwrap();
+    let narad = Narad::start().await;
+    narad.ready().await;
+    fs::rename(old.path().join("topics/t"), narad.dir.path().join("topics/t")).unwrap();
+    narad.post("/v1/directories/t/adopt", "").await.is(201);
+    narad.post("/v1/topics/t/produce?partition=0", "new").await.is(202);
+    let dir = narad.stop().await;
+
+    fs::remove_dir_all(dir.path().join("topics/t/p00000")).unwrap();
+    let narad = Narad::start_in(dir, |_| ()).await;
+
+    assert!(narad.ready().await.text.contains("t/0"));
+    narad.stop().await;
+}

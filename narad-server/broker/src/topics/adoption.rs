@@ -92,7 +92,7 @@ impl Broker {
                 .check_dead_letter(&caller, &directory.topic, &settings, &TopicSettings::default(), None)
                 .await?;
             let mut topic = broker.new_topic(&caller, id, &directory.topic, settings).await?;
-            // The next start finds out which partitions have messages.
+            // Which partitions have messages is found out once they are open.
             (topic.history, topic.is_adopted) = (record.as_ref().and_then(TopicRecord::history), true);
             topic.adoption = rand::random_range(1..=u32::MAX);
             let mut schema = None;
@@ -147,11 +147,27 @@ impl Broker {
         Ok(())
     }
 
+    /// Records which partitions of a restored topic have messages, so that the next start notices missing files.
+    async fn note_partitions_with_messages(&self, entry: &Arc<TopicEntry>) {
+        // A directory that comes from no backup is judged by the next start.
+        if entry.topic.history.is_none() {
+            return;
+        }
+        let Ok(spec) = entry.spec().map(Arc::clone) else { return };
+        let store = self.0.store.clone();
+        if let Ok(failures) = blocking(move || store.open_all(std::slice::from_ref(&*spec), None)).await {
+            self.0.catalog.learn(std::slice::from_ref(entry), &failures).await;
+        }
+    }
+
     /// Scans an adopted topic in the background, and marks it if it has records that older programs cannot read.
     /// Opens every partition in any case, because the files of a killed broker do not state where it ends.
     fn find_full_records(&self, entry: Arc<TopicEntry>) {
         let broker = Arc::downgrade(&self.0);
         tokio::spawn(async move {
+            if let Some(broker) = broker.upgrade().map(Self) {
+                broker.note_partitions_with_messages(&entry).await;
+            }
             let mut is_marked = false;
             for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
                 let mut next = Offset::ZERO;
