@@ -106,11 +106,21 @@ impl PartitionQueue {
         }
     }
 
-    /// Notes that the dead-letter topic did not take a message.
+    /// Notes that the dead-letter topic did not take a message. If the topic has none any more, consumers get the
+    /// message again.
     pub(in crate::leases) fn not_moved(&mut self, offset: Offset) {
-        if self.is_dead(offset) {
-            self.unsettled.change(offset, |_| ());
+        match self.is_dead(offset) {
+            true if self.has_dead_letter => self.unsettled.change(offset, |_| ()),
+            true => self.revive(offset),
+            false => {}
         }
+    }
+
+    /// Makes a message available that waited for the dead-letter topic.
+    fn revive(&mut self, offset: Offset) {
+        self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
+        self.details_changed();
+        self.offer(offset);
     }
 
     fn is_dead(&self, offset: Offset) -> bool {
@@ -120,7 +130,9 @@ impl PartitionQueue {
     /// Sets whether there is a dead-letter topic, and after how many deliveries messages go there; 0 for no limit. Also
     /// applies to messages that were already delivered.
     pub(in crate::leases) fn set_limit(&mut self, has_dead_letter: bool, most: u32) {
-        if (self.has_dead_letter, self.max_deliveries) == (has_dead_letter, most) {
+        // A restored queue can have dead messages although its topic has no dead-letter topic any more.
+        let is_stranded = !has_dead_letter && self.has_dead();
+        if (self.has_dead_letter, self.max_deliveries) == (has_dead_letter, most) && !is_stranded {
             return;
         }
         (self.has_dead_letter, self.max_deliveries) = (has_dead_letter, most);
@@ -134,8 +146,7 @@ impl PartitionQueue {
             concerned.map(|(offset, message)| (offset, message.deliveries)).collect();
         for (offset, deliveries) in concerned {
             if !has_dead_letter {
-                self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
-                self.offer(offset);
+                self.revive(offset);
             } else {
                 self.returned.remove(&offset);
                 self.recalled.remove(&offset);

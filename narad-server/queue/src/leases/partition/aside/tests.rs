@@ -308,6 +308,25 @@ impl Model {
     }
 }
 
+#[test]
+fn a_rejected_message_comes_again_if_the_dead_letter_topic_is_gone() {
+    for is_restored in [false, true] {
+        let mut queue = PartitionQueue::from_start(at(0));
+        queue.take(Duration::ZERO, at(1), CAPS, 7).unwrap();
+        queue.reject(at(0), 7, Duration::ZERO, &"why".into()).unwrap();
+
+        if is_restored {
+            let saved = queue.save(false, Now::at(0)).unwrap();
+            queue = PartitionQueue::restore(&saved, &ConsumerPosition::default(), at(0), at(1)).0;
+            queue.set_limit(false, 0);
+        } else {
+            queue.not_moved(at(0));
+        }
+
+        assert_eq!(queue.take(Duration::ZERO, at(1), CAPS, 8), Some(at(0)), "restored: {is_restored}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() })]
 
