@@ -9,7 +9,10 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use narad_bucket::{BucketDisk, Local, Options};
+use narad_bucket::{
+    BucketDisk, Local, Options,
+    testkit::{Faults, Limits, SimBucket},
+};
 use narad_core::{
     clock::Clock,
     disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
@@ -26,7 +29,6 @@ use narad_server::{
     config::{Config, Overrides, load},
     security::Caller,
 };
-use object_store::memory::InMemory;
 use tokio::task::spawn_blocking;
 
 use crate::history::{PATIENCE, Patience};
@@ -39,7 +41,7 @@ pub(crate) struct Machine {
     pub(crate) clock: ManualClock,
     seed: u64,
     disk: SimDisk,
-    bucket: Option<Arc<InMemory>>,
+    bucket: Option<SimBucket>,
     backups: SimDisk,
     keys: tempfile::NamedTempFile,
     running: Option<Running>,
@@ -55,7 +57,7 @@ impl Machine {
     pub(crate) fn new(seed: u64, has_bucket: bool) -> Self {
         let clock = ManualClock::at(START_MS);
         let (disk, backups) = (SimDisk::with_clock(seed, Arc::new(clock.clone())), SimDisk::new(seed));
-        let (bucket, keys) = (has_bucket.then(Arc::default), tempfile::NamedTempFile::new().unwrap());
+        let (bucket, keys) = (has_bucket.then(|| new_bucket(seed)), tempfile::NamedTempFile::new().unwrap());
         Self { clock, seed, disk, bucket, backups, keys, running: None }
     }
 
@@ -98,8 +100,7 @@ impl Machine {
             options.lazy_sync = |path| path.starts_with("ingress/");
             options.write_interval = Duration::ZERO;
             let local = Local { disk, dir: DATA.into() };
-            let opened =
-                BucketDisk::open(local, Arc::<InMemory>::clone(store), &"narad".into(), options).await;
+            let opened = BucketDisk::open(local, Arc::new(store.clone()), &"narad".into(), options).await;
             let opened = Arc::new(opened.unwrap());
             (disk, bucket) = (Arc::<BucketDisk>::clone(&opened), Some(opened));
         }
@@ -164,7 +165,7 @@ impl Machine {
     /// Restores a whole backup to a new disk, with a new bucket. The broker is stopped.
     pub(crate) fn restore_all(&mut self, url: &str) {
         self.replace_disk();
-        self.bucket = self.has_bucket().then(Arc::default);
+        self.bucket = self.has_bucket().then(|| new_bucket(self.seed));
         let backup = backup_dir(&self.backups, url);
         let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
         self.disk.create_dir_all_durable(Path::new(DATA)).unwrap();
@@ -191,7 +192,15 @@ fn config(data_dir: &Path) -> Config {
     let mut config = load(&overrides, []).unwrap().0;
     config.topic.group_expiry_ms = 0;
     config.storage.prepare_segments = false;
+    config.fanout.linger_ms = 0;
     config
+}
+
+fn new_bucket(seed: u64) -> SimBucket {
+    let (bucket, mut limits) = (SimBucket::new(seed, Faults::default()), Limits::default());
+    (limits.page_objects, limits.delete_objects) = (100, 100);
+    bucket.set_limits(limits);
+    bucket
 }
 
 fn backup_dir(disk: &SimDisk, url: &str) -> BackupDir {

@@ -20,7 +20,7 @@ use std::time::Duration;
 use history::History;
 
 const STEPS: usize = 80;
-const HISTORIES: u64 = 4;
+const HISTORIES: u64 = 12;
 
 #[test]
 fn accepted_messages_are_delivered_on_a_disk() {
