@@ -39,6 +39,7 @@ use crate::{
         plugins::{of_topic::Plugins, wake::WakeRelay},
         retention::Needs,
         reused_offsets::Readers,
+        upgrade::LastRun,
         waiting::MAX_WAITING,
     },
     tasks::blocking,
@@ -127,10 +128,12 @@ impl Broker {
         // Check the plugins first, so that an invalid configuration leaves the directory untouched.
         let plugins = Plugins::new(registry, settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
-        let (store, meta) = {
-            let (runtime, data_dir) = (runtime.clone(), settings.storage.data_dir.clone());
-            blocking(move || open_files(&runtime, &data_dir, options)).await??
+        let (last_run, files) = {
+            let (runtime, dir) = (runtime.clone(), settings.storage.data_dir.clone());
+            blocking(move || (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options)))
+                .await?
         };
+        let (store, meta) = files?;
         let queues = Arc::new(Queues::new(&runtime, store.clone()));
         let signals = Arc::<fanout::Signals>::default();
         let wake = WakeRelay::new(
@@ -143,7 +146,7 @@ impl Broker {
         let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
         let catalog =
             Arc::new(Catalog::new(runtime.clone(), Arc::new(meta), store.clone(), plugins, readers));
-        catalog.recognize_unused_topics().await;
+        catalog.recognize_unused_topics(last_run).await;
         // The produce log commits as soon as it is open, and a first commit needs the groups.
         match catalog.meta().groups().await {
             Ok(found) => groups.load(found, &**runtime.clock()),

@@ -1,12 +1,18 @@
 //! Finds the topics whose messages a closed produce log has already dispatched. Changes no file.
 
-use std::{collections::HashSet, io, ops::ControlFlow, path::Path, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    io,
+    ops::ControlFlow,
+    path::Path,
+    sync::Arc,
+};
 
 use narad_core::{
     Error,
     disk::Disk,
     format::Offset,
-    identity::{Incarnation, LogIdentity},
+    identity::{Incarnation, LogIdentity, PartitionId},
     log::inspect::{Inspected, inspect},
     plugin::CodecSet,
 };
@@ -19,7 +25,7 @@ use crate::{
 /// What a produce log still knows of the messages before its checkpoint.
 #[derive(Debug)]
 pub struct Dispatched {
-    topics: HashSet<Incarnation>,
+    topics: HashMap<Incarnation, HashSet<PartitionId>>,
     /// No record that was committed after this time, in Unix milliseconds, is deleted or damaged.
     complete_after_ms: i64,
 }
@@ -36,7 +42,7 @@ impl Dispatched {
         };
         let mut codecs = CodecSet::new();
         codecs.insert(Arc::new(narad_codecs::None))?;
-        let mut found = Self { topics: HashSet::new(), complete_after_ms: i64::MIN };
+        let mut found = Self { topics: HashMap::new(), complete_after_ms: i64::MIN };
         let (mut next, mut routes) = (Offset::ZERO, Routes::default());
         inspect(disk, dir, &LogIdentity::named("ingress"), &codecs, &mut |item| {
             if let Inspected::Record { record, .. } = item
@@ -47,7 +53,7 @@ impl Dispatched {
                 }
                 next = record.offset.saturating_add(1);
                 if record.offset < checkpoint {
-                    found.topics.insert(route.id);
+                    found.topics.entry(route.id).or_default().insert(route.partition);
                 }
             }
             ControlFlow::Continue(())
@@ -60,6 +66,11 @@ impl Dispatched {
 
     /// Returns true if the log reaches back to the topic's creation, and has dispatched no message to it.
     pub fn nothing_to(&self, topic: Incarnation, created_at_ms: i64) -> bool {
-        created_at_ms > self.complete_after_ms && !self.topics.contains(&topic)
+        created_at_ms > self.complete_after_ms && !self.reached(topic, None)
+    }
+
+    /// Returns true if the log has dispatched a message to this partition of the topic, or with `None` to any.
+    pub fn reached(&self, topic: Incarnation, partition: Option<PartitionId>) -> bool {
+        self.topics.get(&topic).is_some_and(|known| partition.is_none_or(|one| known.contains(&one)))
     }
 }

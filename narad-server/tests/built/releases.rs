@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use reqwest::{Method, RequestBuilder};
@@ -47,6 +47,18 @@ impl Stored {
         assert!(tar.status().unwrap().success());
         let manifest = serde_json::from_slice(&fs::read(scratch.path().join(manifest)).unwrap()).unwrap();
         Self { dir: scratch.path().join(folder), scratch, manifest }
+    }
+
+    /// Moves a directory below `topics` out of the data directory.
+    fn lose(&self, path: &str) {
+        fs::rename(self.dir.join("topics").join(path), self.scratch.path().join(path.replace('/', "-")))
+            .unwrap();
+    }
+
+    /// Undoes `lose`.
+    fn find(&self, path: &str) {
+        fs::rename(self.scratch.path().join(path.replace('/', "-")), self.dir.join("topics").join(path))
+            .unwrap();
     }
 
     async fn serve(&self, data_dir: &Path) -> Served<'_> {
@@ -212,9 +224,8 @@ async fn a_bucket_of_a_release_is_served_whole_on_a_new_machine() {
 async fn sh_03_an_upgrade_tells_lost_directories_from_unused_topics() {
     let stored = Stored::unpack("4db3d01", "clean");
     // One got its messages from producers, and one from its parent. The disk of the third is not mounted.
-    for topic in ["zstd", "copies"] {
-        fs::rename(stored.dir.join("topics").join(topic), stored.scratch.path().join(topic)).unwrap();
-    }
+    stored.lose("zstd");
+    stored.lose("copies");
     fs::create_dir(stored.dir.join("topics/unused")).unwrap();
 
     for _start in 0..2 {
@@ -224,9 +235,8 @@ async fn sh_03_an_upgrade_tells_lost_directories_from_unused_topics() {
         assert_eq!(served.produce("zstd").await, 503);
         assert!(served.broker.terminate().await.success());
     }
-    for topic in ["zstd", "copies"] {
-        fs::rename(stored.scratch.path().join(topic), stored.dir.join("topics").join(topic)).unwrap();
-    }
+    stored.find("zstd");
+    stored.find("copies");
     fs::remove_dir(stored.dir.join("topics/unused")).unwrap();
     stored.serve(&stored.dir).await.assert_whole(false).await;
 }
@@ -243,4 +253,75 @@ async fn sh_03_without_the_produce_log_no_topic_of_an_upgrade_counts_as_unused()
         assert_eq!(served.degraded().await, ["later", "unused", "zstd"]);
         assert!(served.broker.terminate().await.success());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_an_upgrade_misses_a_partition_and_a_topic_that_the_last_start_had_opened() {
+    let stored = Stored::unpack("4db3d01", "clean");
+    let lost = ["aead/p00001", "unused-before-restart"];
+    for path in lost {
+        stored.lose(path);
+    }
+
+    for _start in 0..2 {
+        let served = stored.serve(&stored.dir).await;
+
+        assert_eq!(served.degraded().await, ["aead", "unused-before-restart"]);
+        assert!(served.broker.terminate().await.success());
+    }
+    for path in lost {
+        stored.find(path);
+    }
+    stored.serve(&stored.dir).await.assert_whole(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_new_times_of_a_copy_make_no_unused_topic_missing() {
+    let stored = Stored::unpack("4db3d01", "clean");
+    for name in ["ingress", "LOCK"] {
+        fs::File::open(stored.dir.join(name)).unwrap().set_modified(SystemTime::now()).unwrap();
+    }
+
+    stored.serve(&stored.dir).await.assert_whole(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_an_upgrade_misses_a_parent_whose_messages_skipped_the_produce_log() {
+    let stored = Stored::unpack("4db3d01-quiet", "parent");
+    stored.lose("quiet");
+
+    let served = stored.serve(&stored.dir).await;
+
+    assert_eq!(served.produce("quiet").await, 503);
+}
+
+/// Returns the content of each file below `dir`, and `None` for each directory.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let (mut found, mut paths) = (BTreeMap::new(), vec![dir.to_owned()]);
+    while let Some(path) = paths.pop() {
+        paths.extend(fs::read_dir(&path).into_iter().flatten().map(|entry| entry.unwrap().path()));
+        found.insert(path.strip_prefix(dir).unwrap().to_owned(), fs::read(&path).ok());
+    }
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_a_loss_that_left_no_trace_gets_a_warning_and_its_directory_can_come_back() {
+    let (unused, used) = (Stored::unpack("4db3d01-quiet", "unused"), Stored::unpack("4db3d01-quiet", "used"));
+    used.lose("quiet");
+    assert!(contents(&used.dir) == contents(&unused.dir), "no rule can tell the two apart");
+
+    let served = used.serve(&used.dir).await;
+
+    assert_eq!(served.degraded().await, [""; 0]);
+    let warns = |line: &str| line.contains("put its directory back") && line.contains("quiet");
+    let began = Instant::now();
+    while !served.broker.said().lines().any(warns) {
+        assert!(began.elapsed() < Duration::from_secs(30), "{}", served.broker.said());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(served.broker.terminate().await.success());
+    fs::remove_dir_all(used.dir.join("topics/quiet")).unwrap();
+    used.find("quiet");
+    used.serve(&used.dir).await.assert_delivers("quiet/consume?", &used.manifest.sent["quiet"], false).await;
 }

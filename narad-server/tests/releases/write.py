@@ -2,6 +2,8 @@
 
 The result is RELEASE.tar.gz beside this file. Each folder in it is one way to leave data behind. FOLDER.json says what was sent,
 and what the release answered. An archive is never written again: a new release gets one of its own.
+
+With the further argument `quiet`, the result is RELEASE-quiet.tar.gz: a topic before and after a message that skips the produce log.
 """
 
 import base64
@@ -195,14 +197,40 @@ def write(root: Path, way: str) -> None:
     (root / f"{way}.json").write_text(json.dumps(expected, indent=1))
 
 
+def write_quiet(root: Path) -> None:
+    """Keeps what a crash leaves of one run: before its only message, after it, and once the topic has a child."""
+    broker = Broker(root.parent / "quiet", {})
+
+    def keep(way: str) -> None:
+        time.sleep(2.5)
+        shutil.copytree(broker.data, root / way)
+        expected = {"sent": broker.sent, "acked": {}, "logins": broker.logins, "answers": {}, "variables": SECRETS}
+        (root / f"{way}.json").write_text(json.dumps(expected, indent=1))
+
+    try:
+        broker.create("quiet")
+        keep("unused")
+        # A consumer opens the partitions. A lone message then goes straight to its partition.
+        broker.call("GET", "/v1/topics/quiet/consume")
+        broker.send("quiet", 1)
+        keep("used")
+        broker.create("child", parent="quiet")
+        keep("parent")
+    finally:
+        broker.stop(crash=True)
+
+
 def main() -> None:
     """Writes the archive."""
     with tempfile.TemporaryDirectory() as scratch:
-        root = Path(scratch, RELEASE)
+        root = Path(scratch, "-".join([RELEASE, *sys.argv[3:]]))
         root.mkdir()
-        for way in ["clean", "crashed"] if IS_FIRST else ["clean", "crashed", "backup", "bucket"]:
-            write(root, way)
-        with tarfile.open(Path(__file__).with_name(f"{RELEASE}.tar.gz"), "x:gz") as archive:
+        if sys.argv[3:] == ["quiet"]:
+            write_quiet(root)
+        else:
+            for way in ["clean", "crashed"] if IS_FIRST else ["clean", "crashed", "backup", "bucket"]:
+                write(root, way)
+        with tarfile.open(Path(__file__).with_name(f"{root.name}.tar.gz"), "x:gz") as archive:
             for entry in sorted(root.iterdir()):
                 archive.add(entry, entry.name)
 

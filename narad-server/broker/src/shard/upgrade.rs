@@ -1,13 +1,16 @@
-//! Tells a topic that never had a message from one whose directory is lost, in data of release 4db3d01.
+//! Tells a topic that never had a message from one whose files are lost, in data of release 4db3d01.
 //!
 //! That release kept no history of partitions. It made a topic's directory at the first use or at the next start, so both
-//! kinds of topics lack one. A topic counts as unused only if the produce log, and the cursors of its parent, show that
-//! nothing reached it. In doubt it stays missing: see `loss.rs`.
+//! kinds of topics lack one. A topic counts as unused only if nothing shows that it had a directory: not the produce log,
+//! not its links, and not the time of the last start. In doubt it stays missing: see `loss.rs`.
+//!
+//! One loss leaves no trace at all: that of a topic from the last run whose messages all skipped the produce log. So a
+//! warning names each topic that counts as unused.
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
-use narad_core::{format::Offset, identity::PartitionId, store::PartitionHistory};
-use narad_meta::{Durability, Learned, Topic};
+use narad_core::{disk::Disk, format::Offset, identity::PartitionId, store::PartitionHistory};
+use narad_meta::{Learned, Topic};
 use narad_produce_log::Dispatched;
 
 use crate::{BrokerError, shard::catalog::Catalog, tasks::blocking};
@@ -15,80 +18,137 @@ use crate::{BrokerError, shard::catalog::Catalog, tasks::blocking};
 /// Topics that are read at a time.
 const PAGE: usize = 1000;
 
+/// What a data directory shows of its last run. The names of the files are those of the releases.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LastRun {
+    /// True if a release after 4db3d01 has used the directory.
+    is_later_release: bool,
+    /// When the first and the last run began, in Unix milliseconds, if the files still have their times.
+    starts_ms: Option<(i64, i64)>,
+}
+
+impl LastRun {
+    /// Call it before the store opens, because each start writes to `LOCK`. Blocking.
+    pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> Self {
+        let modified_ms =
+            |name: &str| disk.metadata(&data_dir.join(name)).ok().map(|entry| entry.modified_ms);
+        // A bucket does not keep the times of directories, and some archives give all files the same time.
+        let starts_ms = modified_ms("ingress").zip(modified_ms("LOCK"));
+        let starts_ms = starts_ms.filter(|(first, last)| first != last && disk.replica().is_none());
+        Self { is_later_release: modified_ms("ingress/produce/committed-boot").is_some(), starts_ms }
+    }
+
+    /// Returns true if a topic without a history must have had a directory.
+    fn had_directory(self, topic: &Topic) -> bool {
+        // In a copy with new times, the first start seems to be later than every topic.
+        let starts = self.starts_ms.filter(|&(first, _)| first <= topic.created_at_ms);
+        let by_time = starts.is_some_and(|(_, last)| {
+            // A later release gives each new topic a history, unless it adopts a directory. A start of 4db3d01 opened
+            // all partitions.
+            if self.is_later_release { topic.created_at_ms > last } else { topic.created_at_ms < last }
+        });
+        // Attaching a child opens all partitions of the parent.
+        by_time || !topic.children.is_empty()
+    }
+
+    /// Returns true if the topic may have been made from a directory, whose messages never were in the produce log.
+    fn may_have_adopted(self, topic: &Topic) -> bool {
+        // Release c0c0e65 did not mark such topics, but they keep their messages for ever by default. 4db3d01 knew no
+        // durability.
+        topic.is_adopted
+            || topic.settings.durability.is_some()
+            || (self.is_later_release && topic.settings.retention_ms == 0)
+    }
+}
+
 impl Catalog {
-    /// Gives unused topics without a history an empty one. Call it before the produce log opens and any topic is
-    /// looked up. After a failure, these topics count as missing until the next start.
-    pub(crate) async fn recognize_unused_topics(&self) {
-        if let Err(error) = self.try_to_recognize_unused_topics().await {
+    /// Gives topics without a history the one that the data directory proves. Call it before the produce log opens and any
+    /// topic is looked up. After a failure, topics without a directory count as missing until the next start.
+    pub(crate) async fn recognize_unused_topics(&self, last_run: LastRun) {
+        if let Err(error) = self.try_to_recognize_unused_topics(last_run).await {
             tracing::warn!(%error, "unused topics of an earlier release could not be recognized; the next start tries again");
         }
     }
 
-    async fn try_to_recognize_unused_topics(&self) -> Result<(), BrokerError> {
-        let topics = self.without_history_or_directory().await?;
-        if topics.is_empty() {
+    async fn try_to_recognize_unused_topics(&self, mut last_run: LastRun) -> Result<(), BrokerError> {
+        let (mut topics, has_histories) = self.without_history().await?;
+        last_run.is_later_release |= has_histories;
+        topics.retain(|topic| !last_run.may_have_adopted(topic));
+        let (absent, mut present) = self.by_directory(topics).await?;
+        if last_run.is_later_release {
+            // These were adopted, perhaps from a backup that lacks partitions which the produce log names.
+            present.clear();
+        }
+        // Record these losses now, because the next start has other times.
+        let (lost, absent): (Vec<_>, Vec<_>) =
+            absent.into_iter().partition(|topic| last_run.had_directory(topic));
+        self.start_histories(&lost, |_, _| true).await?;
+        if absent.is_empty() && present.is_empty() {
             return Ok(());
         }
         let (disk, dir) = (Arc::clone(self.runtime().disk()), self.store().produce_log_dir());
         let Some(dispatched) = blocking(move || Dispatched::read(&*disk, &dir)).await?? else {
             // The produce log is lost too. Record the loss now, because the next start finds an empty log.
-            let had_messages = PartitionHistory::default().reaching(Offset::ZERO);
-            return self.start_histories(&topics, had_messages).await;
+            return self.start_histories(&absent, |_, _| true).await;
         };
-        let (children, others): (Vec<_>, Vec<_>) = topics
-            .into_iter()
-            .filter(|topic| dispatched.nothing_to(topic.id, topic.created_at_ms))
-            .partition(|topic| topic.parent.is_some());
-        // Parents first: looking one up settles whether it is missing.
-        self.start_histories(&others, PartitionHistory::default()).await?;
+        // The directory of one partition can be lost too. The start adds the partitions that the log does not name.
+        present.retain(|topic| dispatched.reached(topic.id, None));
+        self.start_histories(&present, |topic, partition| dispatched.reached(topic.id, Some(partition)))
+            .await?;
         let mut unused = Vec::new();
-        for child in children {
-            if matches!(self.got_no_copy(&child).await, Ok(true)) {
-                unused.push(child);
+        for topic in absent.into_iter().filter(|topic| dispatched.nothing_to(topic.id, topic.created_at_ms)) {
+            if matches!(self.got_no_copy(&topic).await, Ok(true)) {
+                unused.push(topic);
             }
         }
-        self.start_histories(&unused, PartitionHistory::default()).await
+        self.start_histories(&unused, |_, _| false).await?;
+        for topic in unused {
+            tracing::warn!(
+                topic = %topic.name,
+                "this topic of an earlier release has no directory and no sign of a message, so it starts empty; if it had messages, stop the broker and put its directory back"
+            );
+        }
+        Ok(())
     }
 
-    async fn without_history_or_directory(&self) -> Result<Vec<Topic>, BrokerError> {
+    /// Returns the topics without a history, and true if there are others.
+    async fn without_history(&self) -> Result<(Vec<Topic>, bool), BrokerError> {
         let (mut topics, mut after, mut has_histories) = (Vec::new(), None::<Arc<str>>, false);
         loop {
             let page = self.meta().topics(after.as_deref(), PAGE).await?;
-            let Some(last) = page.last() else { break };
+            let Some(last) = page.last() else { return Ok((topics, has_histories)) };
             after = Some(Arc::clone(&last.name));
             has_histories |= page.iter().any(|topic| topic.history.is_some());
             topics.extend(page.into_iter().filter(|topic| topic.history.is_none()));
         }
-        // An adopted topic has no history either, and its messages never were in the produce log. Release c0c0e65 did not
-        // mark such topics, but they keep their messages for ever by default.
-        topics.retain(|topic| {
-            let may_be_adopted = topic.is_adopted || (has_histories && topic.settings.retention_ms == 0);
-            !may_be_adopted && topic.settings.durability != Some(Durability::Local)
-        });
+    }
+
+    /// Returns the topics without a directory, and those with files. An empty directory is in neither list: it can be the
+    /// mount point of a disk that is not mounted.
+    async fn by_directory(&self, topics: Vec<Topic>) -> Result<(Vec<Topic>, Vec<Topic>), BrokerError> {
         if topics.is_empty() {
-            return Ok(topics);
+            return Ok(Default::default());
         }
         let (disk, store) = (Arc::clone(self.runtime().disk()), self.store().clone());
         blocking(move || {
-            // An empty directory can be the mount point of a disk that is not mounted.
-            topics.retain(|topic| {
+            let (absent, mut others): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| {
                 let entry = disk.metadata(&store.topic_dir(&topic.name));
                 entry.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
             });
-            topics
+            others.retain(|topic| matches!(store.has_files(&topic.name), Ok(true)));
+            (absent, others)
         })
         .await
     }
 
-    /// Returns true if the parent's cursors show that it has copied nothing to `child`.
+    /// Returns true if the topic has no parent, or if the parent's cursors show that it has copied nothing to it.
     async fn got_no_copy(&self, child: &Topic) -> Result<bool, BrokerError> {
         let Some(link) = child.parent.clone() else { return Ok(true) };
-        let parent = self.topic(&link.name).await?;
-        let (spec, is_unused) = (Arc::clone(parent.spec()?), parent.history.all().is_empty());
+        let spec = Arc::clone(self.topic(&link.name).await?.spec()?);
         let (store, child) = (self.store().clone(), Arc::clone(&child.name));
         blocking(move || {
             if !store.has_files(&spec.name)? {
-                return Ok(is_unused);
+                return Ok(false);
             }
             for partition in 0..spec.partitions {
                 let first = link.offsets.get(partition as usize).copied().unwrap_or(Offset::ZERO);
@@ -102,18 +162,27 @@ impl Catalog {
         .await?
     }
 
-    /// Durably gives every partition of the topics this history.
-    async fn start_histories(&self, topics: &[Topic], history: PartitionHistory) -> Result<(), BrokerError> {
-        let learned = |topic: &Topic| Learned {
-            topic: Arc::clone(&topic.name),
-            id: topic.id,
-            partitions: (0..topic.settings.partitions)
-                .map(|partition| (PartitionId(partition), history))
-                .collect(),
-            is_complete: true,
-        };
-        if !topics.is_empty() {
-            self.meta().remember(topics.iter().map(learned).collect()).await?;
+    /// Durably gives the topics a history, in which the partitions that `had_messages` picks have had messages.
+    async fn start_histories(
+        &self,
+        topics: &[Topic],
+        had_messages: impl Fn(&Topic, PartitionId) -> bool,
+    ) -> Result<(), BrokerError> {
+        let used = PartitionHistory::default().reaching(Offset::ZERO);
+        let mut learned = Vec::new();
+        for topic in topics {
+            let partitions = (0..topic.settings.partitions).map(PartitionId);
+            let partitions =
+                partitions.filter(|&one| had_messages(topic, one)).map(|one| (one, used)).collect();
+            learned.push(Learned {
+                topic: Arc::clone(&topic.name),
+                id: topic.id,
+                partitions,
+                is_complete: true,
+            });
+        }
+        if !learned.is_empty() {
+            self.meta().remember(learned).await?;
         }
         Ok(())
     }
