@@ -75,6 +75,15 @@ fn check(url: &str, out: &mut Output) -> Result<Outcome, CliError> {
     Ok(Outcome::Complete)
 }
 
+/// Checks the URL and the variables of its store. Sends no request.
+pub(super) fn check_url(url: &str) -> Result<(), String> {
+    match narad_bucket::open(url) {
+        Ok(_) => Ok(()),
+        Err(object_store::Error::Generic { source, .. }) => Err(source.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 /// Opens the data directory in a bucket, or a part of it, for reading. File paths begin with `url`. Must be called in a
 /// tokio context that allows blocking.
 pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {

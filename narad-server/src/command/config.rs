@@ -8,7 +8,7 @@ use narad_cli::{CliError, Outcome, Output};
 use narad_core::plugin::Registry;
 use serde_json::json;
 
-use super::ServeArgs;
+use super::{ServeArgs, bucket};
 use crate::config::{self, ConfigErrors, Overrides, Settings};
 
 /// The subcommands of `narad config`.
@@ -51,7 +51,7 @@ fn read(overrides: &Overrides, registry: &Registry) -> Result<Settings, ConfigEr
 
 fn check(overrides: Overrides, registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {
     let (errors, strangers) = match read(&overrides, registry) {
-        Ok(settings) => (Vec::new(), settings.strangers),
+        Ok(settings) => (Vec::from_iter(unusable_bucket(&settings)), settings.strangers),
         Err(errors) => (errors.iter().map(ToString::to_string).collect(), Vec::new()),
     };
     if out.is_json() {
@@ -68,6 +68,13 @@ fn check(overrides: Overrides, registry: &Registry, out: &mut Output) -> Result<
         out.line("the settings can be used")?;
     }
     Ok(Outcome::of(errors.is_empty()))
+}
+
+/// Returns why `serve` would refuse the bucket before its first request.
+fn unusable_bucket(settings: &Settings) -> Option<String> {
+    let reason = bucket::check_url(settings.config.bucket.url.as_deref()?).err()?;
+    let setting = settings.in_force().into_iter().find(|setting| setting.key == "bucket.url")?;
+    Some(format!("bucket.url: {reason} ({})", setting.source))
 }
 
 fn schema(registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {

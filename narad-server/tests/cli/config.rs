@@ -58,6 +58,29 @@ fn check_says_everything_that_is_wrong() {
     assert_eq!(ran.status.code(), Some(1));
 }
 
+#[cfg(feature = "bucket")]
+#[test]
+fn check_refuses_a_bucket_that_serve_would_refuse() {
+    let check = |url, endpoint| {
+        let keys = [("AWS_ACCESS_KEY_ID", "any"), ("AWS_SECRET_ACCESS_KEY", "any")];
+        narad(&["config", "check", "--bucket", url], &[keys[0], keys[1], ("AWS_ENDPOINT_URL", endpoint)])
+    };
+
+    assert!(check("s3://bucket/narad", "http://127.0.0.1:1").status.success());
+    for (url, endpoint, cause) in [
+        ("bucket/narad", "http://127.0.0.1:1", "is not a URL such as s3://bucket/prefix"),
+        ("file:///bucket", "http://127.0.0.1:1", "is none of s3://"),
+        ("s3://bucket/../narad", "http://127.0.0.1:1", "must not contain `..`"),
+        ("s3://bucket/narad", "127.0.0.1:1", "AWS_ENDPOINT_URL must begin with http://"),
+    ] {
+        let ran = check(url, endpoint);
+        let said = text(&ran.stderr);
+
+        assert_eq!(ran.status.code(), Some(1), "{url}");
+        assert!(said.contains("bucket.url: ") && said.contains(cause) && said.contains("--bucket"), "{said}");
+    }
+}
+
 #[test]
 fn show_tells_where_a_value_comes_from_and_no_secret() {
     let dir = tempfile::tempdir().unwrap();
