@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod damage;
+mod default_bodies;
 mod every_call_fails;
 mod full_disk;
 mod links;
