@@ -3,7 +3,12 @@
 //!
 //! Needs strace and the permission to trace. Without them, the test says so and is skipped.
 
-use std::{ops::Range, path::Path, sync::Arc};
+use std::{
+    ops::Range,
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use serde_json::Value;
 use tokio::{sync::Semaphore, task::JoinSet};
@@ -36,6 +41,8 @@ const FAULTS: &[Fault] = &[
     ("pwrite64:error=ENOSPC", "LOCK", Start::Serves),
     ("flock:error=EIO", "LOCK", Start::Ends),
     ("fsync:error=EIO", "", Start::Ends),
+    // Some network file systems refuse the fsync of a directory.
+    ("fsync:error=EINVAL", "", Start::Ends),
     ("openat:error=EIO", "topics", Start::Ends),
     ("getdents64:error=EIO", "topics", Start::Ends),
     ("statx:error=EIO", "meta", Start::Ends),
@@ -202,4 +209,34 @@ async fn serve(client: &Client, ledger: &mut Ledger, expected: Start) {
         }
     }
     assert_eq!(client.get("/healthz").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_without_the_boot_id_warns_of_repeated_messages_and_keeps_no_commit_notes() {
+    if !can_trace() {
+        return;
+    }
+    let scratch = tempfile::tempdir().unwrap();
+    let (hidden, visible) = (scratch.path().join("hidden"), scratch.path().join("visible"));
+    let (boot_id, trace) = (["/proc/sys/kernel/random/boot_id".into()], scratch.path().join("trace"));
+    let without = under_strace(&hidden, &["openat:error=ENOENT"], &boot_id, &trace);
+
+    for (dir, command, has_id) in
+        [(&hidden, without, false), (&visible, crate::real_broker::serve(&visible), true)]
+    {
+        let broker = Broker::spawn(command).unwrap();
+        let began = Instant::now();
+        while !broker.said().contains("every partition was opened") {
+            assert!(began.elapsed() < Duration::from_secs(30), "{}", broker.said());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+
+        let said = broker.said();
+        assert_eq!(
+            said.contains("can store messages twice; under systemd, remove ProcSubset=pid"),
+            !has_id,
+            "{said}"
+        );
+        assert_eq!(dir.join("ingress/produce/committed-boot").exists(), has_id);
+    }
 }
