@@ -29,11 +29,12 @@ use tracing_subscriber::{
 
 const GUIDE: &str = include_str!("../../docs/plugin-errors.md");
 
-/// Asserts that the guide quotes this message in its own block.
+/// Asserts that the guide quotes this message in a block.
 #[track_caller]
 fn is_told(said: &str) {
-    let block = format!("```text\n{said}\n```\n");
-    assert!(GUIDE.contains(&block), "docs/plugin-errors.md does not have\n{block}");
+    let mut blocks = GUIDE.split("```").filter(|block| block.starts_with("text\n"));
+    let lines = format!("\n{said}\n");
+    assert!(blocks.any(|block| block.contains(&lines)), "docs/plugin-errors.md does not have{lines}");
 }
 
 /// The retention policy from the guide.

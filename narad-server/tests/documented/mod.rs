@@ -9,10 +9,11 @@
 //! ```
 //! ````
 //!
-//! A command begins with `$ `, and continues on the next line after a `\`. It requests headers (`-i`). Its answer is
-//! the status line, the relevant headers, an empty line and the body. JSON bodies are compared as JSON, with all
-//! fields. `<word>` matches any single value, quoted or not, and later commands can use it as `$word`. A body that is
-//! not JSON must contain each of the lines. `...` matches any body.
+//! A command begins with `$ `, and continues on the next line after a `\`. With `-i`, its answer is the status line, the
+//! relevant headers, an empty line and the body. Without `-i` the request must succeed, and the answer is only the body,
+//! which can be left out. JSON bodies are compared as JSON, with all fields unless an object ends in `,...}`. `<word>`
+//! matches any single value, quoted or not, and later commands can use it as `$word`. A body that is not JSON must
+//! contain each of the lines. `...` matches any body.
 #![allow(dead_code, unreachable_pub, reason = "each test uses its part")]
 
 use std::{collections::BTreeMap, path::Path, process::Command};
@@ -21,6 +22,9 @@ use serde_json::Value;
 
 /// The broker's address in the manual.
 pub const ADDRESS: &str = "127.0.0.1:7942";
+
+/// Stands for the fields that an example leaves out.
+const MORE: &str = "...";
 
 /// A command and its answer.
 #[derive(Debug, Clone)]
@@ -95,7 +99,9 @@ impl Example {
     /// in `known`, which become the command's environment variables.
     #[track_caller]
     pub fn check(&self, address: &str, dir: &Path, known: &mut BTreeMap<String, String>) {
+        let shows_head = self.command.starts_with("curl -i ");
         let command = self.command.replace(ADDRESS, address);
+        let command = if shows_head { command } else { command.replacen("curl ", "curl -i ", 1) };
         let mut shell = crate::clean_env::command("sh");
         shell.args(["-c", &command]).current_dir(dir).envs(&*known);
         let ran = shell.output().unwrap();
@@ -104,15 +110,22 @@ impl Example {
             panic!("line {}: {why}\n$ {command}\n{said}\n{complaints}\nexpected:\n{}", self.line, self.answer)
         };
         let (head, body) = halves(&said);
-        let (wanted_head, wanted_body) = halves(&self.answer);
+        let (wanted_head, wanted_body) = match (shows_head, self.answer.trim()) {
+            (true, _) => halves(&self.answer),
+            (false, "") => (String::new(), "...".to_owned()),
+            (false, body) => (String::new(), body.to_owned()),
+        };
         let headers: Vec<String> = head.lines().map(|line| line.trim().to_lowercase()).collect();
         for line in wanted_head.lines().map(|line| line.trim().to_lowercase()) {
             if !headers.contains(&line) {
                 fail(format!("no {line}"));
             }
         }
-        if !wanted_head.starts_with("HTTP/1.1 ") {
-            fail("the manual states no status; use curl -i".to_owned());
+        if shows_head && !wanted_head.starts_with("HTTP/1.1 ") {
+            fail("the manual states no status".to_owned());
+        }
+        if !shows_head && !head.starts_with("HTTP/1.1 2") {
+            fail("the request failed".to_owned());
         }
         if let Err(why) = same_body(wanted_body.trim(), body.trim(), known) {
             fail(why);
@@ -133,7 +146,7 @@ pub fn same_body(wanted: &str, found: &str, known: &mut BTreeMap<String, String>
         return Ok(());
     }
     let json = |text: &str| serde_json::from_str::<Value>(text).ok();
-    match (json(&quoted(wanted)), json(found)) {
+    match (json(&quoted(&wanted.replace(",...}", &format!(",\"{MORE}\":null}}")))), json(found)) {
         (Some(wanted), Some(found)) => same(&wanted, &found, "", known),
         _ if wanted.is_empty() != found.is_empty() => Err("one body is empty".to_owned()),
         _ => {
@@ -172,12 +185,15 @@ fn same(wanted: &Value, found: &Value, at: &str, known: &mut BTreeMap<String, St
             Ok(())
         }
         (None, Value::Object(wanted), Value::Object(found)) => {
-            if let Some(field) = found.keys().find(|field| !wanted.contains_key(*field)) {
+            let is_unknown = |field: &&String| !wanted.contains_key(*field) && !wanted.contains_key(MORE);
+            if let Some(field) = found.keys().find(is_unknown) {
                 return Err(format!("{at}/{field} is not in the manual"));
             }
-            wanted.iter().try_for_each(|(field, value)| match found.get(field) {
-                Some(other) => same(value, other, &format!("{at}/{field}"), known),
-                None => Err(format!("{at}/{field} is not in the answer")),
+            wanted.iter().filter(|(field, _)| *field != MORE).try_for_each(|(field, value)| {
+                match found.get(field) {
+                    Some(other) => same(value, other, &format!("{at}/{field}"), known),
+                    None => Err(format!("{at}/{field} is not in the answer")),
+                }
             })
         }
         (None, Value::Array(wanted), Value::Array(found)) if wanted.len() == found.len() => {

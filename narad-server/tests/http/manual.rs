@@ -95,6 +95,8 @@ fn an_answer_that_is_another_is_noticed() {
         assert!(same(other).is_err(), "{other}");
     }
     assert_eq!((known["id"].as_str(), known["seconds"].as_str()), ("x", "7"));
+    assert!(same_body(r#"{"a":1,...}"#, r#"{"a":1,"b":2}"#, &mut known).is_ok());
+    assert!(same_body(r#"{"a":1,...}"#, r#"{"a":2,"b":2}"#, &mut known).is_err());
     assert!(same_body("a 1\n...", "a 1\nb 2", &mut known).is_ok());
     assert!(same_body("a 2\n...", "a 1\nb 2", &mut known).is_err());
 }
