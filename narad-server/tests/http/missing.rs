@@ -1,7 +1,12 @@
 //! SH-03: a topic or partition whose directory is missing at the start answers 503, until it is back or its loss is
 //! accepted.
 
-use std::{fs, path::PathBuf, sync::Arc};
+use std::{
+    fs,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use narad_core::{
     disk::{Disk, OsDisk},
@@ -191,11 +196,15 @@ async fn sh_03_an_adopted_topic_without_its_directory_has_lost_it() {
 }
 
 /// Creates a metastore with a topic whose record is from before histories were kept.
-async fn with_an_old_record(dir: &tempfile::TempDir) {
+async fn with_an_old_record(dir: &tempfile::TempDir, created_at_ms: i64) {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let meta = RedbMetaStore::open(disk, &dir.path().join("meta")).unwrap();
-    let mut topic =
-        Topic::new(TopicName::new("orders").unwrap(), Incarnation::new(7), TopicSettings::default(), 0);
+    let mut topic = Topic::new(
+        TopicName::new("orders").unwrap(),
+        Incarnation::new(7),
+        TopicSettings::default(),
+        created_at_ms,
+    );
     topic.history = None;
     meta.create_topic(topic).await.unwrap();
     meta.close().await;
@@ -204,7 +213,7 @@ async fn with_an_old_record(dir: &tempfile::TempDir) {
 #[tokio::test(flavor = "multi_thread")]
 async fn sh_03_the_first_start_after_an_upgrade_learns_which_partitions_have_messages() {
     let dir = tempfile::tempdir().unwrap();
-    with_an_old_record(&dir).await;
+    with_an_old_record(&dir, 0).await;
     fs::create_dir_all(dir.path().join("topics/orders/p00000")).unwrap();
     let narad = Narad::start_in(dir, |_| ()).await;
     narad.ready().await;
@@ -221,7 +230,7 @@ async fn sh_03_the_first_start_after_an_upgrade_learns_which_partitions_have_mes
 #[tokio::test(flavor = "multi_thread")]
 async fn sh_03_a_topic_of_an_earlier_version_without_any_directory_has_lost_it() {
     let dir = tempfile::tempdir().unwrap();
-    with_an_old_record(&dir).await;
+    with_an_old_record(&dir, 0).await;
 
     let narad = Narad::start_in(dir, |_| ()).await;
     narad.ready().await;
@@ -232,4 +241,25 @@ async fn sh_03_a_topic_of_an_earlier_version_without_any_directory_has_lost_it()
     narad.send_to("orders", 0, "new").await.is(202);
     assert_eq!(narad.next("orders", 0).await["offset"], json!(SECOND_START));
     narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_03_a_record_without_a_history_from_the_last_run_of_a_later_release_was_adopted() {
+    // The last run began at 2 s. An older record is from 4db3d01.
+    for (created_at_ms, status) in [(1500, 202), (2500, 503)] {
+        let narad = Narad::start().await;
+        narad.create("with-a-history").await;
+        let dir = narad.stop().await;
+        with_an_old_record(&dir, created_at_ms).await;
+        for (name, second) in [("ingress", 1), ("LOCK", 2)] {
+            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+            fs::File::open(dir.path().join(name)).unwrap().set_modified(time).unwrap();
+        }
+
+        let narad = Narad::start_in(dir, |_| ()).await;
+        narad.ready().await;
+
+        narad.send_to("orders", 0, "new").await.is(status);
+        narad.stop().await;
+    }
 }
