@@ -119,6 +119,30 @@ async fn a_client_that_does_not_end_is_cut_off_at_the_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn clients_that_keep_coming_hold_up_no_shutdown() {
+    let stubborn = Echo { heeds_stop: false, ..Echo::on("127.0.0.1:0") };
+    let (narad, mut earlier) = start(stubborn, BOUND * 10).await;
+    let addr = earlier.peer_addr().unwrap();
+    let stopping = tokio::spawn(narad.stop());
+
+    // Each client leaves only when the next one is served, so there is always a connection.
+    let relay = async {
+        while let Ok(mut next) = TcpStream::connect(addr).await {
+            if next.write_all(b"x").await.is_err() || next.read_exact(&mut [0]).await.is_err() {
+                return;
+            }
+            earlier = next;
+        }
+    };
+    timeout(BOUND, relay).await.expect("new clients are refused");
+
+    earlier.write_all(b"x").await.unwrap();
+    earlier.read_exact(&mut [0]).await.expect("the last one is still served");
+    drop(earlier);
+    timeout(BOUND, stopping).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_address_that_cannot_be_used_is_named_and_nothing_is_opened() {
     let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let taken = other.local_addr().unwrap().to_string();

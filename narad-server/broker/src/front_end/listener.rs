@@ -6,7 +6,7 @@ use narad_core::error::is_out_of_descriptors;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
-    time::{Instant, sleep, sleep_until},
+    time::{sleep, timeout_at},
 };
 
 use super::Stop;
@@ -31,26 +31,40 @@ impl Listener {
 
     /// Runs `serve` in a task for each connection, passing the stream and the client's address.
     ///
-    /// When `stop` begins, `serve` should return as soon as no request is running: see [`Stop::begun`]. This function
-    /// waits for that until the deadline, and still accepts connections meanwhile. Then it closes the remaining ones.
+    /// When `stop` begins, `serve` should return as soon as no request is running: see [`Stop::begun`]. New clients are
+    /// accepted only until the earlier ones are done, or a steady stream of them would hold up the shutdown. Connections
+    /// that are still open at the deadline are closed.
     pub async fn serve<F>(self, stop: &Stop, mut serve: impl FnMut(TcpStream, SocketAddr) -> F + Send)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (mut open, mut deadline) = (JoinSet::new(), None);
+        let (mut open, mut late) = (JoinSet::new(), JoinSet::new());
         let mut begun = pin!(stop.begun());
-        while deadline.is_none() || !open.is_empty() {
+        let deadline = loop {
             tokio::select! {
-                at = &mut begun, if deadline.is_none() => deadline = Some(at),
-                () = passed(deadline) => break,
+                deadline = &mut begun => break deadline,
                 (stream, peer) = self.accept(), if open.len() < self.max_connections => {
                     open.spawn(serve(stream, peer));
                 }
                 // A panic in a task was reported by its hook, and ends only that connection.
                 Some(_) = open.join_next() => {}
             }
-        }
-        open.shutdown().await;
+        };
+        let finish = async {
+            while !open.is_empty() {
+                tokio::select! {
+                    (stream, peer) = self.accept(), if open.len() + late.len() < self.max_connections => {
+                        late.spawn(serve(stream, peer));
+                    }
+                    _ = open.join_next() => {}
+                    Some(_) = late.join_next() => {}
+                }
+            }
+            drop(self);
+            while late.join_next().await.is_some() {}
+        };
+        _ = timeout_at(deadline, finish).await;
+        tokio::join!(open.shutdown(), late.shutdown());
     }
 
     async fn accept(&self) -> (TcpStream, SocketAddr) {
@@ -74,13 +88,5 @@ impl Listener {
                 }
             }
         }
-    }
-}
-
-/// Waits for `deadline`, or forever if there is none.
-async fn passed(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }
