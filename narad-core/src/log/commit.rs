@@ -5,6 +5,7 @@ use std::{
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Duration,
 };
 
 use super::{
@@ -12,14 +13,14 @@ use super::{
     buffer::{Drained, Gate},
     commit_observer::CommitObserver,
     group_commit::{Leading, Next, Outcome, QueuedCommit, Turn},
-    group_delay::GroupDelay,
+    group_delay::{GroupDelay, TOO_LONG},
     observe::record_batch_size,
     writer::{Failure, Writer},
 };
 use crate::{
     error::{Error, Result},
     format::{Batch, Offset},
-    plugin::WakeReason,
+    plugin::{CommitWait, NextCommit, WakeReason},
     runtime::promise,
     segment::DecodedFrame,
     sync::{MutexGuard, atomic::Ordering, thread},
@@ -62,7 +63,8 @@ impl Inner {
             Turn::Done(outcome) => outcome,
             Turn::Lead => {
                 let lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
-                let cycle = self.run_cycle(self.group_commit.take());
+                let began = self.wait_for_others(&mut GroupDelay::default());
+                let cycle = self.run_cycle(self.group_commit.take(), began);
                 let advanced = cycle.advanced;
                 cycle.answer();
                 drop(lead);
@@ -102,16 +104,13 @@ impl Inner {
             if !log.group_commit.begin() {
                 return;
             }
-            let (clock, mut group_delay) = (log.runtime.clock(), GroupDelay::default());
+            let mut group_delay = GroupDelay::default();
             loop {
-                group_delay.wait_for_more(
-                    || log.group_commit.waiting(),
-                    || clock.monotonic(),
-                    thread::yield_now,
-                );
+                let began = log.wait_for_others(&mut group_delay);
                 let members = log.group_commit.take();
                 group_delay.record(members.len());
-                let cycle = catch_unwind(AssertUnwindSafe(|| log.run_cycle(members))).unwrap_or_default();
+                let cycle =
+                    catch_unwind(AssertUnwindSafe(|| log.run_cycle(members, began))).unwrap_or_default();
                 let drained = log.group_commit.is_drained();
                 if cycle.advanced {
                     // A panic, for example in a subscriber's waker, must not leave the lead taken.
@@ -126,22 +125,41 @@ impl Inner {
         });
     }
 
+    /// Waits for more batches as long as the sync policy says. Returns the time at which the wait ended.
+    fn wait_for_others(&self, group_delay: &mut GroupDelay) -> Duration {
+        let clock = self.runtime.clock();
+        let now = clock.monotonic();
+        match CommitWait::ask(&*self.options.sync, &NextCommit::new(now, group_delay.members)) {
+            CommitWait { time: Duration::ZERO, .. } => return now,
+            CommitWait { time, enough: Some(enough) } if time <= TOO_LONG => group_delay.wait_for_more(
+                || self.group_commit.waiting() >= enough,
+                || clock.monotonic().saturating_sub(now),
+                thread::yield_now,
+            ),
+            CommitWait { time, enough } => self.group_commit.gather(time, enough),
+        }
+        clock.monotonic()
+    }
+
     /// Runs one cycle. All its members share the outcome, whatever it is. The caller announces a moved high watermark
     /// after it has given up the lead, because a subscriber may commit in turn.
-    fn run_cycle(&self, mut members: Vec<QueuedCommit>) -> Cycle {
+    fn run_cycle(&self, mut members: Vec<QueuedCommit>, began: Duration) -> Cycle {
         if members.is_empty() {
             return Cycle::default();
         }
         let _span = self.commit_span(&members).entered();
         let mut batches: Vec<Batch> =
             members.iter_mut().map(|member| std::mem::take(&mut member.batch)).collect();
-        *self.cycle_since.lock() = Some(self.runtime.clock().monotonic());
+        *self.cycle_since.lock() = Some(began);
         let cycle = catch_unwind(AssertUnwindSafe(|| self.cycle(&mut batches, &members)));
         *self.cycle_since.lock() = None;
         let outcome =
             cycle.unwrap_or_else(|_| Err(self.poison(Error::Internal { what: "a commit panicked" })));
         match outcome {
             Ok(Committed { offsets, advanced }) => {
+                for (member, offsets) in members.iter().zip(&offsets) {
+                    member.observer.iter().for_each(|observer| observer.committed(offsets.clone()));
+                }
                 Cycle { outcomes: members.into_iter().zip(offsets.into_iter().map(Ok)).collect(), advanced }
             }
             Err(error) => {

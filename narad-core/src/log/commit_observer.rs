@@ -8,7 +8,7 @@ use crate::{
     format::{Batch, Offset},
 };
 
-/// Receives the offsets of a batch before the log writes it. Both methods run during the commit, so they must be quick.
+/// Receives the offsets of a batch before the log writes it. All methods run during the commit, so they must be quick.
 pub trait CommitObserver: Debug + Send + Sync {
     /// Called before the batch is written. Its records get the offsets from `start` on, unless
     /// [`failed`](Self::failed) is called.
@@ -17,6 +17,12 @@ pub trait CommitObserver: Debug + Send + Sync {
     /// Called if the commit failed, before the next one begins. Other records can then get these offsets.
     /// [`begins`](Self::begins) may not have been called.
     fn failed(&self);
+
+    /// Called when the records at `offsets` are durable and can be read, even if their caller has gone. The calls for
+    /// one log come in the order of the offsets, each before its caller gets the answer.
+    fn committed(&self, offsets: Range<Offset>) {
+        let _ = offsets;
+    }
 }
 
 impl Log {

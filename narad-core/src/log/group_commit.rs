@@ -3,7 +3,7 @@
 //!
 //! Knows nothing of disks: the caller passes in the work of a cycle.
 
-use std::{collections::VecDeque, ops::Range, sync::Arc};
+use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
 use tracing::Span;
 
@@ -22,12 +22,16 @@ pub(super) type Outcome = Result<Range<Offset>>;
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     queue: Mutex<Queue>,
+    /// Wakes a leader that waits for more batches.
+    gathered: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<QueuedCommit>,
     lead: Lead,
+    /// The number of batches that ends the leader's wait, while it waits for some.
+    enough: Option<usize>,
 }
 
 /// The leader state for the next cycle.
@@ -177,11 +181,8 @@ impl GroupCommit {
         let slot = Arc::new(CallerSlot::default());
         {
             let mut queue = self.queue.lock();
-            queue.waiting.push_back(QueuedCommit::new(
-                batch,
-                None,
-                Waiter::Thread(BlockedCaller(Some(Arc::clone(&slot)))),
-            ));
+            let waiter = Waiter::Thread(BlockedCaller(Some(Arc::clone(&slot))));
+            self.push(&mut queue, QueuedCommit::new(batch, None, waiter));
             if queue.lead != Lead::Taken {
                 queue.lead = Lead::Taken;
                 return (slot, Turn::Lead);
@@ -201,12 +202,29 @@ impl GroupCommit {
         deliver: Deliver<Outcome>,
     ) -> Next {
         let mut queue = self.queue.lock();
-        queue.waiting.push_back(QueuedCommit::new(batch, observer, Waiter::Future(deliver)));
+        self.push(&mut queue, QueuedCommit::new(batch, observer, Waiter::Future(deliver)));
         if queue.lead != Lead::Free {
             return Next::Settled;
         }
         queue.lead = Lead::Asked;
         Next::Worker
+    }
+
+    fn push(&self, queue: &mut Queue, member: QueuedCommit) {
+        queue.waiting.push_back(member);
+        if queue.enough == Some(queue.waiting.len()) {
+            self.gathered.notify_one();
+        }
+    }
+
+    /// Blocks for `time`, or until `enough` batches are queued. Only the leader calls it.
+    pub(super) fn gather(&self, time: Duration, enough: Option<usize>) {
+        let mut queue = self.queue.lock();
+        if enough.is_none_or(|enough| queue.waiting.len() < enough) {
+            queue.enough = enough;
+            self.gathered.wait_for(&mut queue, time);
+            queue.enough = None;
+        }
     }
 
     /// Called by a worker that was asked to lead. Returns true if it is still needed.
@@ -221,8 +239,9 @@ impl GroupCommit {
 
     /// Takes every queued batch, except those whose caller has gone. Only the leader calls it.
     pub(super) fn take(&self) -> Vec<QueuedCommit> {
-        let waiting = std::mem::take(&mut self.queue.lock().waiting);
-        waiting.into_iter().filter(|member| !member.is_abandoned()).collect()
+        let mut members = Vec::from(std::mem::take(&mut self.queue.lock().waiting));
+        members.retain(|member| !member.is_abandoned());
+        members
     }
 
     /// How many batches are queued.

@@ -1,24 +1,22 @@
-//! Group-commit delay: before the next fsync, the leader yields briefly so that callers it just answered can join.
+//! Spends the short waits of a leader by yielding, because a sleep would take longer than the wait.
 //!
-//! Knows nothing of logs: the caller passes in the queue length, the clock and the way to yield.
+//! Knows nothing of logs: the caller passes in the condition, the clock and the way to yield.
 
 use std::time::Duration;
 
-/// The leader waits for more callers only if the last cycle had at least this many members.
-const ENOUGH: usize = 4;
 /// The maximum number of yields per cycle.
 const STEPS: u32 = 100;
-/// If one yield takes longer than this, the CPUs are busy with unrelated work. The scheduler decides how long a yield
-/// takes.
-const TOO_LONG: Duration = Duration::from_micros(500);
+/// The longest wait that is spent by yielding. If the yields take that long, the CPUs are busy with unrelated work. The
+/// scheduler decides how long a yield takes.
+pub(super) const TOO_LONG: Duration = Duration::from_micros(500);
 /// How many cycles run without yielding after a yield took too long.
 const REST: u32 = 64;
 
-/// The group-commit delay's state from earlier cycles.
+/// What a leader remembers from its earlier cycles.
 #[derive(Debug, Default)]
 pub(super) struct GroupDelay {
     /// Members of the last cycle.
-    members: usize,
+    pub(super) members: usize,
     /// Cycles left in which the leader does not yield.
     rest: u32,
 }
@@ -29,27 +27,23 @@ impl GroupDelay {
         self.members = members;
     }
 
-    /// Yields while fewer than half as many callers as last time are `waiting`, up to a limit.
+    /// Yields until `is_enough`, up to a limit. `waited` returns the time since the wait began.
     pub(super) fn wait_for_more(
         &mut self,
-        waiting: impl Fn() -> usize,
-        now: impl Fn() -> Duration,
+        is_enough: impl Fn() -> bool,
+        waited: impl Fn() -> Duration,
         mut step_back: impl FnMut(),
     ) {
         if self.rest > 0 {
             self.rest -= 1;
             return;
         }
-        if self.members < ENOUGH {
-            return;
-        }
-        let since = now();
         for _ in 0..STEPS {
-            if waiting() >= self.members / 2 {
+            if is_enough() {
                 return;
             }
             step_back();
-            if now().saturating_sub(since) > TOO_LONG {
+            if waited() > TOO_LONG {
                 self.rest = REST;
                 return;
             }
@@ -62,12 +56,17 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+    use crate::plugin::{CommitWait, NextCommit};
+
+    /// The smallest crowd that a leader usually waits for.
+    const ENOUGH: usize = 4;
 
     /// Returns how often `group_delay` yields if each yield takes `takes` and brings `brings` more waiting callers.
     fn steps(group_delay: &mut GroupDelay, takes: Duration, brings: usize) -> u32 {
         let (waiting, now, steps) = (Cell::new(0), Cell::new(Duration::ZERO), Cell::new(0));
+        let wait = CommitWait::usual(&NextCommit::new(Duration::ZERO, group_delay.members));
         group_delay.wait_for_more(
-            || waiting.get(),
+            || waiting.get() >= wait.enough.unwrap_or(0),
             || now.get(),
             || {
                 waiting.set(waiting.get() + brings);

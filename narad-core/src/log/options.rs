@@ -24,7 +24,7 @@ pub struct LogOptions {
     pub codec: Arc<dyn Codec>,
     /// The codecs that existing frames may use; `codec` is always among them.
     pub readable: CodecSet,
-    /// When to sync records that are appended without a commit.
+    /// When to sync records that are appended without a commit, and how long a commit waits for others.
     pub sync: Arc<dyn SyncPolicy>,
     /// Decides which segments may be deleted.
     pub retention: Arc<dyn RetentionPolicy>,

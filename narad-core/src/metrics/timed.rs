@@ -9,8 +9,9 @@ use crate::{
     format::CodecNumber,
     identity::LogIdentity,
     plugin::{
-        Codec, CodecSet, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView,
-        Sample, SyncDecision, SyncPolicy, Synced, Unsynced, WakeNotifier, WakeReason,
+        Codec, CodecSet, CommitWait, FrameContext, NextCommit, PluginError, RetentionDecision,
+        RetentionPolicy, RetentionView, Sample, SyncDecision, SyncPolicy, Synced, Unsynced, WakeNotifier,
+        WakeReason,
     },
 };
 
@@ -140,6 +141,11 @@ impl SyncPolicy for TimedSync {
 
     fn synced(&self, synced: &Synced) {
         self.synced.time(|| self.inner.synced(synced));
+    }
+
+    /// Not timed: reading the clock would cost more than the answer.
+    fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+        self.inner.commit_wait(commit)
     }
 }
 

@@ -36,5 +36,5 @@ pub use pool::Pool;
 pub(crate) use registry::is_plugin_name;
 pub use registry::{NoConfig, PluginInfo, Registry};
 pub use retention::{RetentionDecision, RetentionPolicy, RetentionView, SegmentInfo};
-pub use sync::{BatchedSync, SyncDecision, SyncPolicy, Synced, Unsynced};
+pub use sync::{BatchedSync, CommitWait, NextCommit, SyncDecision, SyncPolicy, Synced, Unsynced};
 pub use wake::{SilentWake, WakeNotifier, WakeReason};

@@ -1,6 +1,10 @@
-//! `SyncPolicy`: decides when appended records are synced to disk.
+//! `SyncPolicy`: decides when appended records are synced to disk, and how long a commit waits for others.
 
-use std::{fmt::Debug, time::Duration};
+use std::{
+    fmt::Debug,
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
 
 /// The records that were written to the active segment and are not synced yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +55,74 @@ impl Synced {
     }
 }
 
-/// Decides when the engine syncs records that were appended but not committed. A commit always syncs and never asks.
+/// A commit that is ready to begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NextCommit {
+    /// The time of the monotonic clock. All logs of a runtime have the same clock.
+    pub now: Duration,
+    /// How many shared the commit before, if it was just now. Otherwise 0.
+    pub crowd: usize,
+    /// True if a broker gathers messages for their partition. They are durable in its produce log, so only consumers
+    /// wait. The partition's log asks again before it syncs.
+    pub is_copy: bool,
+}
+
+impl NextCommit {
+    /// Describes a commit of a log, which leads to one fsync.
+    pub fn new(now: Duration, crowd: usize) -> Self {
+        Self { now, crowd, is_copy: false }
+    }
+
+    /// Describes the copy of messages from a broker's produce log to their partition.
+    pub fn copy(now: Duration, crowd: usize) -> Self {
+        Self { now, crowd, is_copy: true }
+    }
+}
+
+/// How long a commit waits for others to join it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommitWait {
+    /// The longest wait. More than [`LONGEST`](Self::LONGEST) counts as that.
+    pub time: Duration,
+    /// The wait ends early when so many callers have come. A copy ends its wait when its batch is full.
+    pub enough: Option<usize>,
+}
+
+impl CommitWait {
+    /// No commit waits longer than this, whatever its policy says.
+    pub const LONGEST: Duration = Duration::from_secs(1);
+
+    /// Waits for `time`, however many callers come.
+    pub fn of(time: Duration) -> Self {
+        Self { time, enough: None }
+    }
+
+    /// Waits until `enough` callers have come, but at most for `time`.
+    pub fn until(enough: usize, time: Duration) -> Self {
+        Self { time, enough: Some(enough) }
+    }
+
+    /// Returns the wait of a policy that does not choose one. A commit without a crowd never waits. After a crowd of
+    /// four or more, a commit waits up to 0.5 ms for half of them to come back. A copy waits 5 ms after any crowd.
+    pub fn usual(commit: &NextCommit) -> Self {
+        match (commit.is_copy, commit.crowd) {
+            (true, 2..) => Self::of(Duration::from_millis(5)),
+            (false, 4..) => Self::until(commit.crowd / 2, Duration::from_micros(500)),
+            _ => Self::default(),
+        }
+    }
+
+    /// Asks `policy`, as the engine does: a panic counts as no wait, and the time is cut to the longest.
+    pub fn ask(policy: &dyn SyncPolicy, commit: &NextCommit) -> Self {
+        let wait = catch_unwind(AssertUnwindSafe(|| policy.commit_wait(commit))).unwrap_or_default();
+        Self { time: wait.time.min(Self::LONGEST), ..wait }
+    }
+}
+
+/// Decides when the engine syncs records that were appended but not committed, and how long a commit waits for others
+/// to share its fsync. A policy can delay the fsync of a commit, but never skip it.
 ///
 /// # Contract
 /// 1. The engine calls `decide` after each write of appended records, and when the time that the policy asked for has
@@ -62,6 +133,8 @@ impl Synced {
 /// 4. The engine catches panics. A panic in `decide` counts as [`SyncDecision::Now`].
 /// 5. The engine calls `synced` after each successful sync of records, also for commits, under the same lock. A
 ///    policy that serves several logs gets the syncs of all of them.
+/// 6. The engine calls `commit_wait` once before each commit, without a lock. The policy does not wait itself, and
+///    asks for at most [`CommitWait::LONGEST`] while no other commit waits. A panic counts as no wait.
 ///
 /// # Example
 ///
@@ -96,6 +169,11 @@ pub trait SyncPolicy: Debug + Send + Sync + 'static {
     /// Tells the policy what a sync has cost. Most policies ignore it.
     fn synced(&self, synced: &Synced) {
         let _ = synced;
+    }
+
+    /// Decides how long a commit waits for others to join it.
+    fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+        CommitWait::usual(commit)
     }
 }
 

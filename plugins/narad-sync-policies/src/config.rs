@@ -1,6 +1,6 @@
 //! The configuration types of the sync policies, and their registration.
 
-use std::sync::Arc;
+use std::{num::NonZeroU32, sync::Arc};
 
 use narad_core::{
     origin,
@@ -10,7 +10,7 @@ use narad_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{Adaptive, AdaptiveLimits, EveryWrite, Never};
+use crate::{Adaptive, AdaptiveLimits, Budget, EveryWrite, Never};
 
 /// The configuration of the policy `every-write`, which has no settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -23,6 +23,17 @@ pub struct EveryWriteConfig {}
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NeverConfig {}
+
+/// The smallest budget. With less, the commits of a broker would need a longer wait than the engine allows.
+const SMALLEST_BUDGET: u32 = 25;
+
+/// The configuration of the policy `budget`.
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct BudgetConfig {
+    /// How many fsyncs a second the disk allows: at least 25.
+    fsyncs_per_second: u32,
+}
 
 /// The configuration of the policy `adaptive`.
 #[derive(Debug, Clone, Copy, PartialEq, Deserialize, JsonSchema)]
@@ -62,7 +73,7 @@ impl From<AdaptiveConfig> for AdaptiveLimits {
     }
 }
 
-/// Registers `every-write`, `adaptive` and `never`.
+/// Registers `every-write`, `adaptive`, `budget` and `never`. All policies `budget` of one registry share their budget.
 ///
 /// # Errors
 /// `Duplicate` if one of the names is taken.
@@ -70,6 +81,14 @@ pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.sync(origin!(), "every-write", |EveryWriteConfig {}, _| Ok(Arc::new(EveryWrite)))?;
     registry.sync(origin!(), "adaptive", |config: AdaptiveConfig, _| {
         Ok(Arc::new(Adaptive::new(config.into())?))
+    })?;
+    let free_at = Arc::default();
+    registry.sync(origin!(), "budget", move |BudgetConfig { fsyncs_per_second }, _| {
+        let budget = NonZeroU32::new(fsyncs_per_second).filter(|budget| budget.get() >= SMALLEST_BUDGET);
+        let budget = budget.ok_or_else(|| {
+            format!("fsyncs_per_second is {fsyncs_per_second}; the least is {SMALLEST_BUDGET}")
+        })?;
+        Ok(Arc::new(Budget::sharing(Arc::clone(&free_at), budget)))
     })?;
     registry.sync(origin!(), "never", |NeverConfig {}, _| Ok(Arc::new(Never)))
 }

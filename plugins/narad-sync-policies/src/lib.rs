@@ -1,13 +1,14 @@
-//! Sync policies for narad logs. They decide when to sync records that were appended but not committed.
+//! Sync policies for narad logs. They decide when to sync records that were appended but not committed, and how long a
+//! commit waits for others.
 //!
-//! A commit always syncs, whatever the policy. A policy only limits the loss of records that were appended with
-//! [`Log::append`].
+//! A commit always syncs, whatever the policy. A crash can only lose records that were appended with [`Log::append`].
 //!
 //! | name | a crash of the process loses | a power loss, or a crash of the system, loses | configuration |
 //! | --- | --- | --- | --- |
 //! | `every-write` | unwritten records | unwritten records | |
 //! | `adaptive` | unwritten records | the records of up to `max_wait`, at most `max_unsynced`. The faster the disk, the fewer | `share`, `min_wait`, `max_wait`, `max_unsynced` |
 //! | `never` | unwritten records | everything since the last commit, new segment or close: up to 64 MiB by default | |
+//! | `budget` | unwritten records | as `batched`. Commits wait, so that the disk gets few fsyncs | `fsyncs_per_second` |
 //! | `batched` (in `narad-core`) | unwritten records | the records of one second, at most 8 MiB | |
 //!
 //! The engine writes appended records after 100 ms, 1,000 records or 1 MiB. Until then they are in the memory of the
@@ -28,11 +29,13 @@
 //! [`Log::append`]: https://docs.rs/narad-core/latest/narad_core/log/struct.Log.html#method.append
 
 mod adaptive;
+mod budget;
 mod config;
 mod every_write;
 mod never;
 
 pub use adaptive::{Adaptive, AdaptiveLimits, LimitsError};
+pub use budget::Budget;
 pub use config::{AdaptiveConfig, EveryWriteConfig, NeverConfig, register};
 pub use every_write::EveryWrite;
 pub use never::Never;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{SEED, at_once, calm, check, check_name};
-use crate::plugin::{SyncDecision, SyncPolicy, Unsynced};
+use crate::plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced};
 
 /// How often a policy may postpone the sync of the same records before the suite concludes that it never syncs.
 const PATIENCE: usize = 1_000;
@@ -32,11 +32,28 @@ pub fn sync_policy(make: impl Fn() -> Arc<dyn SyncPolicy>) {
     for extreme in extremes() {
         calm("4", || format!("{extreme:?}"), || make().decide(&extreme));
     }
+    lets_commits_begin(&*make(), &*make());
     at_once("3", move || {
         for unsynced in sequence() {
             policy.decide(&unsynced);
+            policy.commit_wait(&NextCommit::new(unsynced.age, 2));
         }
     });
+}
+
+/// Asks for the waits of one log, whose commits follow each other without a pause.
+fn lets_commits_begin(policy: &dyn SyncPolicy, other: &dyn SyncPolicy) {
+    let mut now = Duration::ZERO;
+    for crowd in [0, 1, 2, 4, 64, usize::MAX].into_iter().cycle().take(PATIENCE) {
+        for describe in [NextCommit::copy, NextCommit::new] {
+            let commit = describe(now, crowd);
+            let wait = calm("6", || format!("{commit:?}"), || policy.commit_wait(&commit));
+            check("6", wait.time <= CommitWait::LONGEST, || format!("{commit:?} is to wait {:?}", wait.time));
+            now += wait.time;
+        }
+    }
+    let last = NextCommit::new(Duration::MAX, usize::MAX);
+    calm("6", || format!("{last:?}"), || other.commit_wait(&last));
 }
 
 /// Calls the policy again whenever the delay that it asked for has passed.

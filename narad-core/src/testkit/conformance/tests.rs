@@ -13,8 +13,9 @@ use crate::{
     format::{Batch, CodecNumber, records},
     identity::LogIdentity,
     plugin::{
-        BatchedSync, Codec, FrameContext, MissingResource, PluginError, RetentionDecision, RetentionPolicy,
-        RetentionView, Sample, SilentWake, SyncDecision, SyncPolicy, Unsynced, WakeNotifier, WakeReason,
+        BatchedSync, Codec, CommitWait, FrameContext, MissingResource, NextCommit, PluginError,
+        RetentionDecision, RetentionPolicy, RetentionView, Sample, SilentWake, SyncDecision, SyncPolicy,
+        Unsynced, WakeNotifier, WakeReason,
     },
     testkit::conformance,
 };
@@ -341,6 +342,28 @@ impl<F: Fn(WakeReason) + Send + Sync + 'static> WakeNotifier for Named<F> {
 
 fn sync(decide: impl Fn(&Unsynced) -> SyncDecision + Clone + Send + Sync + 'static) -> String {
     broken_point(|| conformance::sync_policy(|| Arc::new(Named(decide.clone()))))
+}
+
+#[test]
+fn a_commit_wait_that_is_too_long_or_panics_is_found() {
+    #[derive(Debug)]
+    struct Waits(fn(&NextCommit) -> Duration);
+
+    impl SyncPolicy for Waits {
+        fn name(&self) -> &str {
+            "waits"
+        }
+        fn decide(&self, _: &Unsynced) -> SyncDecision {
+            SyncDecision::Now
+        }
+        fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+            CommitWait::of(self.0(commit))
+        }
+    }
+
+    let broken = |wait| broken_point(|| conformance::sync_policy(|| Arc::new(Waits(wait))));
+    assert_eq!(broken(|commit| Duration::from_millis(commit.crowd.min(2000) as u64)), "6");
+    assert_eq!(broken(|commit| Duration::from_millis(64 / commit.crowd as u64)), "6");
 }
 
 #[test]
