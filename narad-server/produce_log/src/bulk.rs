@@ -23,7 +23,7 @@ use tracing::Instrument;
 
 use crate::{
     Staged,
-    direct::{Commit, commit},
+    lanes::direct::{Commit, commit},
     partitions::Partitions,
 };
 

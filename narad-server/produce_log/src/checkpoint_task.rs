@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::{backlog::Backlog, checkpoint::CheckpointFile, commit_notes::CommitNotes};
+use crate::{backlog::Backlog, log::checkpoint::CheckpointFile, log::commit_notes::CommitNotes};
 
 /// The minimum interval between two writes while messages wait. After a kill, the messages dispatched since the last
 /// write are dispatched again.

@@ -23,11 +23,11 @@ use tokio::{
 
 use crate::{
     backlog::Backlog,
-    destination::{self, Route, Routes},
-    direct::Direct,
-    failing::{Failing, later, siblings},
     job::{self, Context, End, Report},
-    lane::{Lane, Pending},
+    lanes::direct::Direct,
+    lanes::failing::{Failing, later, siblings},
+    lanes::lane::{Lane, Pending},
+    log::destination::{self, Route, Routes},
     progress::Progress,
     reads::Reads,
 };

@@ -8,9 +8,9 @@ use narad_core::{Error, store::TopicSpec};
 
 use crate::{
     ProduceLogOptions,
-    destination::Route,
     job::{End, Report, lose, put_back},
-    lane::Pending,
+    lanes::lane::Pending,
+    log::destination::Route,
     partitions::{Lookup, Partitions},
 };
 

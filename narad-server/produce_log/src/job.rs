@@ -12,11 +12,10 @@ use narad_core::{
 use tracing::{Instrument, Span};
 
 use crate::{
-    ProduceLogOptions,
-    commit_notes::CommitNotes,
-    destination::{self, Route},
-    encryption,
-    lane::{Pending, Work},
+    ProduceLogOptions, encryption,
+    lanes::lane::{Pending, Work},
+    log::commit_notes::CommitNotes,
+    log::destination::{self, Route},
     partitions::{Lookup, Partitions, on_log},
     spans::{self, Operation},
     trace_contexts::TraceContexts,

@@ -20,35 +20,28 @@
 
 mod backlog;
 mod bulk;
-mod checkpoint;
 mod checkpoint_task;
-mod commit_notes;
-mod destination;
-mod direct;
-mod dispatched;
 mod dispatcher;
 mod encryption;
 mod error;
-mod failing;
 mod handle;
-mod heal;
 mod job;
-mod lane;
+mod lanes;
+mod log;
 mod options;
 pub mod partitioner;
 pub mod partitions;
 mod progress;
 mod reads;
-mod retention;
 pub mod spans;
 mod staged;
 mod trace_contexts;
 mod unfinished;
 
-#[doc(hidden)]
-pub use dispatched::Dispatched;
 pub use error::ProduceLogError;
-pub use failing::FailingPartition;
 pub use handle::ProduceLog;
+pub use lanes::failing::FailingPartition;
+#[doc(hidden)]
+pub use log::dispatched::Dispatched;
 pub use options::ProduceLogOptions;
 pub use staged::Staged;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use narad_core::format::{Headers, Offset, Record, RecordParts};
 use tokio::time::Instant;
 
-use crate::{ProduceLogOptions, destination::Address};
+use crate::{ProduceLogOptions, log::destination::Address};
 
 /// The estimated memory of a record besides its key, payload and headers, in bytes.
 const RECORD_OVERHEAD: usize = 144;

@@ -30,8 +30,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Staged,
-    destination::Route,
-    lane::Pending,
+    lanes::lane::Pending,
+    log::destination::Route,
     partitions::{Lookup, Partitions},
 };
 

@@ -18,8 +18,8 @@ use narad_core::{
 };
 
 use crate::{
-    checkpoint,
-    destination::{self, Routes},
+    log::checkpoint,
+    log::destination::{self, Routes},
 };
 
 /// What a produce log still knows of the messages before its checkpoint.

@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use narad_core::{Error, identity::PartitionId};
 use tokio::time::Instant;
 
-use crate::{ProduceLogOptions, destination::Route};
+use crate::{ProduceLogOptions, log::destination::Route};
 
 /// A partition that was not tried for this long is forgotten, so that deleted topics do not stay in the list.
 const FORGET: Duration = Duration::from_secs(60);

@@ -25,7 +25,7 @@ use tracing::Instrument;
 
 use crate::{
     Staged,
-    commit_notes::{CommitNotes, NotedCommit, Origin},
+    log::commit_notes::{CommitNotes, NotedCommit, Origin},
     partitions::Partitions,
     spans::{self, Operation},
 };
