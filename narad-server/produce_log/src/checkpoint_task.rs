@@ -1,29 +1,29 @@
 //! Writes the checkpoint to disk and deletes the produce log segments behind it.
 //!
-//! The file may lag behind the dispatcher but is never ahead of it. Segments are deleted only behind a durable
+//! The file may lag behind the lanes but is never ahead of them. Segments are deleted only behind a durable
 //! checkpoint, so a start always finds its checkpoint within the log.
 
 use std::{sync::Arc, time::Duration};
 
 use narad_core::{Error, format::Offset, log::Log, runtime::Runtime};
 use parking_lot::Mutex;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{backlog::Backlog, log::checkpoint::CheckpointFile, log::commit_notes::CommitNotes};
+use crate::{
+    lanes::Lanes,
+    log::{checkpoint::CheckpointFile, commit_notes::CommitNotes},
+};
 
 /// The minimum interval between two writes while messages wait. After a kill, the messages dispatched since the last
 /// write are dispatched again.
 const REST: Duration = Duration::from_millis(3);
 
-/// Writes the checkpoints that it receives on a channel to disk.
+/// Writes the checkpoint of the lanes to disk whenever it moves.
 #[derive(Debug)]
 pub(crate) struct CheckpointTask {
     pub(crate) runtime: Runtime,
     pub(crate) produce_log: Log,
-    pub(crate) backlog: Arc<Backlog>,
+    pub(crate) lanes: Arc<Lanes>,
     pub(crate) file: Arc<Mutex<CheckpointFile>>,
     pub(crate) commit_notes: Option<Arc<CommitNotes>>,
     /// How often the checkpoint is synced while it advances.
@@ -31,20 +31,15 @@ pub(crate) struct CheckpointTask {
 }
 
 impl CheckpointTask {
-    /// Runs until the sender is dropped, then writes and syncs the last value.
-    pub(crate) async fn run(self, mut advanced: watch::Receiver<Offset>) {
-        let mut written = *advanced.borrow_and_update();
+    /// Runs until the lanes stop, then writes and syncs the last value. The file has the checkpoint `written`.
+    pub(crate) async fn run(self, mut written: Offset) {
         // When to sync the last write, or to retry a failed one.
         let mut sync_at: Option<Instant> = None;
-        let (mut failing, mut rests_until) = (false, Instant::now());
+        let mut failing = false;
         loop {
-            let moved = self.moved(&mut advanced, rests_until);
-            let open = tokio::select! {
-                open = moved => open,
-                () = sleep_until(sync_at.unwrap_or_else(Instant::now)), if sync_at.is_some() => true,
-            };
-            let checkpoint = *advanced.borrow_and_update();
-            let due = !open || sync_at.is_some_and(|at| at <= Instant::now());
+            let (changed, is_last) = (self.lanes.changed(), self.lanes.has_stopped());
+            let checkpoint = self.lanes.checkpoint();
+            let due = is_last || sync_at.is_some_and(|at| at <= Instant::now());
             if checkpoint != written || due {
                 match self.write(checkpoint, due).await {
                     Ok(()) => (written, failing) = (checkpoint, false),
@@ -54,30 +49,23 @@ impl CheckpointTask {
                     }
                     Err(_) => {}
                 }
-                let now = Instant::now();
-                let later = now + self.interval;
-                rests_until = now + REST;
                 // A failed sync must be retried like a failed write.
-                let owed = !due || failing || written != checkpoint;
-                sync_at = owed.then(|| sync_at.filter(|_| !due).unwrap_or(later));
+                let owed = !due || failing;
+                sync_at = owed.then(|| sync_at.filter(|_| !due).unwrap_or(Instant::now() + self.interval));
             }
-            if !open {
+            if is_last {
                 return;
             }
-        }
-    }
-
-    /// Waits for the next checkpoint to write. While messages wait, it delays until `rests_until` and takes the latest
-    /// one. Returns false if this is the final checkpoint.
-    async fn moved(&self, advanced: &mut watch::Receiver<Offset>, rests_until: Instant) -> bool {
-        let mut open = advanced.changed().await.is_ok();
-        while open && self.backlog.len(self.produce_log.high_watermark()) > 0 {
-            open = tokio::select! {
-                changed = advanced.changed() => changed.is_ok(),
-                () = sleep_until(rests_until) => return true,
+            let rests_until = Instant::now() + REST;
+            let moved = async {
+                changed.await;
+                _ = timeout_at(rests_until, self.lanes.emptied()).await;
             };
+            tokio::select! {
+                () = moved => {}
+                () = sleep_until(sync_at.unwrap_or(rests_until)), if sync_at.is_some() => {}
+            }
         }
-        open
     }
 
     /// Writes the checkpoint. If `sync` is true, also makes it durable and deletes the segments behind it.

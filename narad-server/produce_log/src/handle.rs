@@ -9,44 +9,35 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use narad_core::{
     Error,
-    format::{Batch, Headers, Offset, RecordParts},
+    format::Offset,
     identity::Incarnation,
-    log::{CommitObserver, Log, LogOptions},
+    log::{Log, LogOptions},
     runtime::Runtime,
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{Semaphore, SemaphorePermit},
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
+use tracing::Instrument;
 
 use crate::{
     FailingPartition, ProduceLogError, ProduceLogOptions, Staged,
-    backlog::Backlog,
-    bulk::Bulk,
     checkpoint_task::CheckpointTask,
-    dispatcher::Dispatcher,
-    encryption,
-    job::Context,
-    lanes::direct::{Direct, Handover, Tried},
-    log::checkpoint::CheckpointFile,
-    log::commit_notes::CommitNotes,
-    log::destination,
-    log::heal::{Health, refuse},
-    log::retention::DoneSegments,
+    lanes::{Direct, Entry, Lanes, SlowCommit, Tried},
+    log::{
+        checkpoint::CheckpointFile,
+        commit_notes::{CommitNotes, NotedCommit},
+        destination,
+        heal::{Health, refuse},
+        retention::DoneSegments,
+    },
     partitions::Partitions,
     spans,
-    trace_contexts::TraceContexts,
-    unfinished::Unfinished,
 };
-
-/// One bulk commit may run for every four commits of the dispatcher, in addition to them. Together, they leave half of
-/// a topic's share of the workers free.
-const BULK_SHARE: usize = 4;
 
 /// The produce log of a server. Clones share it. Dropping the last one stops its tasks like a crash would; use
 /// [`close`](Self::close) for a clean stop.
@@ -60,17 +51,12 @@ struct Inner {
     produce_log: Log,
     options: Arc<ProduceLogOptions>,
     health: Arc<Health>,
-    backlog: Arc<Backlog>,
-    trace_contexts: Arc<TraceContexts>,
-    partitions: Arc<dyn Partitions>,
-    direct: Arc<Direct>,
-    bulk: Bulk,
-    unfinished: Unfinished,
+    lanes: Arc<Lanes>,
+    direct: Direct,
     /// One permit for each byte that may wait for an fsync.
     pending: Semaphore,
     closed: AtomicBool,
-    drain: watch::Sender<bool>,
-    tasks: Mutex<Option<Tasks>>,
+    checkpoint_task: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl std::fmt::Debug for Inner {
@@ -79,18 +65,10 @@ impl std::fmt::Debug for Inner {
     }
 }
 
-#[derive(Debug)]
-struct Tasks {
-    dispatcher: JoinHandle<()>,
-    checkpoint_task: JoinHandle<()>,
-}
-
 impl Drop for Inner {
     fn drop(&mut self) {
-        if let Some(tasks) = self.tasks.get_mut() {
-            tasks.dispatcher.abort();
-            tasks.checkpoint_task.abort();
-        }
+        self.checkpoint_task.get_mut().iter().for_each(JoinHandle::abort);
+        self.lanes.stop();
     }
 }
 
@@ -115,47 +93,26 @@ impl ProduceLog {
             commit_notes.check(&*partitions, runtime).await;
         }
 
-        let (advanced, advancing) = watch::channel(checkpoint);
-        let (drain, draining) = watch::channel(false);
-        let (backlog, trace_contexts) = (Arc::new(Backlog::default()), Arc::<TraceContexts>::default());
-        backlog.set(checkpoint, 0, checkpoint);
+        let (log, notes) = (produce_log.clone(), commit_notes.clone());
+        let lanes = Lanes::start(runtime.clone(), log, partitions, Arc::clone(&options), notes, checkpoint);
         let checkpoint_task = CheckpointTask {
             runtime: runtime.clone(),
             produce_log: produce_log.clone(),
-            backlog: Arc::clone(&backlog),
+            lanes: Arc::clone(&lanes),
             file: Arc::new(Mutex::new(file)),
-            commit_notes: commit_notes.clone(),
-            interval: options.checkpoint_sync,
-        };
-        let direct =
-            Arc::new(Direct::new(options.direct_patience, options.direct_rest, commit_notes.clone()));
-        let context = Context {
-            produce_log: produce_log.clone(),
-            partitions: Arc::clone(&partitions),
-            options: Arc::clone(&options),
-            trace_contexts: Arc::clone(&trace_contexts),
             commit_notes,
-        };
-        let dispatcher = Dispatcher::new(context, Arc::clone(&backlog), Arc::clone(&direct), advanced);
-        let tasks = Tasks {
-            dispatcher: tokio::spawn(dispatcher.run(draining)),
-            checkpoint_task: tokio::spawn(checkpoint_task.run(advancing)),
+            interval: options.checkpoint_sync,
         };
         let inner = Inner {
             runtime: runtime.clone(),
-            bulk: Bulk::new((options.parallel_commits / BULK_SHARE).max(1)),
-            unfinished: Unfinished::new(produce_log.high_watermark()),
             produce_log,
             pending: Semaphore::new(options.pending_bytes as usize),
             options,
             health: Arc::default(),
-            backlog,
-            trace_contexts,
-            partitions,
-            direct,
+            direct: Direct::new(Arc::clone(&lanes)),
+            lanes,
             closed: AtomicBool::new(false),
-            drain,
-            tasks: Mutex::new(Some(tasks)),
+            checkpoint_task: Mutex::new(Some(tokio::spawn(checkpoint_task.run(checkpoint)))),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -173,51 +130,59 @@ impl ProduceLog {
         if messages.is_empty() {
             return Ok(());
         }
-        let bytes: usize = messages.iter().map(destination::stored_len).sum();
-        let wait_until = Instant::now().checked_add(inner.options.produce_wait).unwrap_or_else(Instant::now);
-        let room =
-            timeout_at(wait_until, inner.room_for(bytes)).await.map_err(|_| ProduceLogError::Full)??;
-        let is_idle = || inner.is_idle_but_for(room.num_permits());
-        match inner.direct.try_commit(&messages, &*inner.partitions, is_idle).await {
-            Tried::Done => return Ok(()),
-            Tried::No => {}
-            Tried::Slow(handover) => {
-                let inner = Arc::clone(&self.inner);
-                let (messages, batch) = encode(messages, bytes).await?;
-                handover.begin();
-                // Runs to the end even if the producer disconnects, because the dispatcher waits for it.
-                let handed =
-                    tokio::spawn(async move { inner.take_as_well(&messages, batch, handover).await });
-                return handed.await.unwrap_or(Err(ProduceLogError::Closed));
+        let bytes = messages.iter().map(destination::stored_len).sum();
+        let room = inner.room_for(bytes).await?;
+        if let [lone] = &*messages
+            && inner.is_idle_but_for(&room)
+        {
+            match inner.direct.commit_lone(lone).await {
+                Tried::Done => return Ok(()),
+                Tried::No => {}
+                Tried::Slow(slow) => {
+                    // Runs to the end even if the producer disconnects, so that the message is not committed twice.
+                    let both = Arc::clone(&self.inner).log_as_well(messages, bytes, slow);
+                    return tokio::spawn(both.in_current_span())
+                        .await
+                        .unwrap_or(Err(ProduceLogError::Closed));
+                }
             }
         }
-        let is_clear = |one: &Staged| inner.is_clear_for(one);
-        if inner.bulk.try_commit(&messages, &*inner.partitions, is_clear).await {
+        if Direct::is_bulk(&messages) && inner.may_skip() && inner.direct.commit_bulk(&messages).await {
             return Ok(());
         }
-        let (mut messages, batch) = encode(messages, bytes).await?;
-        for message in &mut messages {
-            // While the batch waits, only the messages' destinations are needed.
-            (message.key, message.payload) = (Bytes::new(), Bytes::new());
-            message.headers = Headers::default();
-        }
-        inner.commit(&messages, batch, None).await.map(drop)
+        inner.log(messages, bytes, None).await.map(drop)
+    }
+
+    /// Commits messages to their common partition, all or none, and returns the offset of the first. The others follow
+    /// it without a gap. They go behind every message that was acknowledged before the call, and never to another
+    /// partition.
+    ///
+    /// If the future is dropped, the messages may or may not have been taken.
+    ///
+    /// # Errors
+    /// `Full` if the earlier messages are not in the partition within `produce_wait`. `Failed` if the partition fails
+    /// or was deleted, or the messages are not for one partition. None of the messages was kept.
+    pub async fn append(&self, messages: Vec<Staged>) -> Result<Offset, ProduceLogError> {
+        let inner = &*self.inner;
+        let deadline = after(inner.options.produce_wait);
+        let _room = inner.room_for(messages.iter().map(destination::stored_len).sum()).await?;
+        inner.direct.append(&messages, deadline).await
     }
 
     /// Returns the number of acknowledged messages that are not yet committed to their partitions.
     pub fn backlog(&self) -> u64 {
-        self.inner.backlog.len(self.inner.produce_log.high_watermark())
+        self.inner.lanes.backlog()
     }
 
     /// Returns true if no acknowledged message of the topic waits for its partition. May still return false briefly
     /// after the last one arrives.
     pub fn is_clear_of(&self, id: Incarnation) -> bool {
-        self.inner.unfinished.is_clear_of(id, self.inner.backlog.done())
+        self.inner.lanes.is_clear_of(id)
     }
 
     /// Returns the partitions that failed at their last commit, if that was tried recently.
     pub fn failing(&self) -> Vec<FailingPartition> {
-        self.inner.backlog.failing()
+        self.inner.lanes.failing()
     }
 
     /// Returns why the last commit to the produce log failed, or `None` if it has worked or was reopened since.
@@ -236,24 +201,20 @@ impl ProduceLog {
     /// is logged; no acknowledged message is lost. A second call does nothing.
     pub async fn close(&self, deadline: Duration) {
         let inner = &*self.inner;
-        let until = Instant::now().checked_add(deadline).unwrap_or_else(Instant::now);
+        let until = after(deadline);
         inner.closed.store(true, Ordering::SeqCst);
-        let Some(mut tasks) = inner.tasks.lock().take() else { return };
-        // Wake producers that wait for room, so that they see the close.
-        inner.backlog.fewer.notify_waiters();
+        let Some(checkpoint_task) = inner.checkpoint_task.lock().take() else { return };
+        // Producers that wait for room must see the close.
+        inner.lanes.announce();
         // Holding all permits means that no producer is in flight.
         if timeout_at(until, inner.pending.acquire_many(inner.options.pending_bytes)).await.is_err() {
             tracing::warn!("closing the produce log under running producers");
         }
-        inner.drain.send_replace(true);
-        if timeout_at(until, &mut tasks.dispatcher).await.is_err() {
+        if timeout_at(until, inner.lanes.drained()).await.is_err() {
             tracing::warn!(left = self.backlog(), "messages are left for the next start");
-            tasks.dispatcher.abort();
-            // When the dispatcher ends, it drops the checkpoint's sender. The checkpoint task then writes the last
-            // value.
-            _ = tasks.dispatcher.await;
         }
-        if let Err(error) = tasks.checkpoint_task.await {
+        inner.lanes.stop();
+        if let Err(error) = checkpoint_task.await {
             tracing::error!(%error, "the checkpoint was not written");
         }
         if let Err(error) = inner.produce_log.close_async().await {
@@ -263,28 +224,26 @@ impl ProduceLog {
 }
 
 impl Inner {
-    /// Commits a batch to the produce log and returns the offset of its first record. `messages` says where its records
-    /// go.
-    async fn commit(
+    /// Commits messages to the produce log, from where they enter their lanes. Returns the offset of the first.
+    async fn log(
         &self,
-        messages: &[Staged],
-        batch: Batch,
-        observer: Option<Arc<dyn CommitObserver>>,
+        messages: Vec<Staged>,
+        bytes: usize,
+        noted: Option<Arc<NotedCommit>>,
     ) -> Result<Offset, ProduceLogError> {
-        match self.produce_log.commit_observed_async(batch, observer).await {
+        let (messages, batch) =
+            destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
+        let entry = Entry { lanes: Arc::clone(&self.lanes), messages, trace: spans::current(), noted };
+        match self.produce_log.commit_observed_async(batch, Some(Arc::new(entry))).await {
             Ok(offsets) => {
-                let start = offsets.start;
-                self.unfinished.note(messages, offsets.end, self.backlog.done());
-                if let Some(trace) = spans::current() {
-                    self.trace_contexts.note(offsets, trace);
-                }
                 self.health.worked();
-                Ok(start)
+                Ok(offsets.start)
             }
             Err(error) => {
-                let refused_alone =
-                    matches!(error, Error::RecordTooLarge { .. } | Error::InvalidArgument { .. });
-                if !refused_alone && !matches!(error, Error::Closed) {
+                if !matches!(
+                    error,
+                    Error::RecordTooLarge { .. } | Error::InvalidArgument { .. } | Error::Closed
+                ) {
                     self.health.failed(&error, &self.produce_log, &self.runtime, &self.options);
                 }
                 Err(refuse(error))
@@ -292,67 +251,73 @@ impl Inner {
         }
     }
 
-    /// Commits a message to the produce log while its direct commit is still running, and hands that commit to the
-    /// dispatcher. If the produce log refuses the message, the direct commit decides. If that takes longer than
-    /// `produce_wait`, the producer gets an error, though the message may still arrive.
-    async fn take_as_well(
-        &self,
-        messages: &[Staged],
-        batch: Batch,
-        handover: Handover,
+    /// Commits a message to the produce log while its direct commit still runs. If the produce log refuses it, the
+    /// direct commit decides. If that takes longer than `produce_wait`, the producer gets an error, though the message
+    /// may still arrive.
+    async fn log_as_well(
+        self: Arc<Self>,
+        messages: Vec<Staged>,
+        bytes: usize,
+        mut slow: SlowCommit,
     ) -> Result<(), ProduceLogError> {
-        match self.commit(messages, batch, handover.observer()).await {
-            Ok(offset) => {
-                handover.hand_over(offset);
-                Ok(())
+        match self.log(messages, bytes, slow.noted.take()).await {
+            Ok(offset) => self.direct.attach(slow, offset),
+            Err(refused) => {
+                if !matches!(timeout(self.options.produce_wait, slow.commit).await, Ok(Ok(_))) {
+                    return Err(refused);
+                }
             }
-            Err(refused) => match timeout(self.options.produce_wait, handover.outcome()).await {
-                Ok(Ok(())) => Ok(()),
-                Ok(Err(_)) | Err(_) => Err(refused),
-            },
         }
+        Ok(())
     }
 
-    /// Returns true if the broker is idle apart from a producer that holds `held` permits: no other producer is in
-    /// flight, every record is dispatched, and the produce log and all partitions work.
-    fn is_idle_but_for(&self, held: usize) -> bool {
+    /// Returns true if the producer that holds `room` is the only one, and every message is in its partition.
+    fn is_idle_but_for(&self, room: &SemaphorePermit<'_>) -> bool {
         // Under load, the first test fails, and it takes no lock.
-        self.pending.available_permits() + held >= self.options.pending_bytes as usize
-            && self.is_sound()
+        self.pending.available_permits() + room.num_permits() >= self.options.pending_bytes as usize
+            && self.lanes.backlog() == 0
+            && self.may_skip()
             && self.produce_log.committing_for().is_none()
-            && self.backlog.len(self.produce_log.high_watermark()) == 0
     }
 
-    /// Returns true if the produce log and all partitions work. Only then may messages skip the produce log.
-    fn is_sound(&self) -> bool {
-        self.options.direct && self.health.failure().is_none() && self.backlog.failing().is_empty()
+    /// Returns true if messages may skip the produce log. While it fails, each request has to try it.
+    fn may_skip(&self) -> bool {
+        self.options.direct && self.health.failure().is_none()
     }
 
-    /// Returns true if no earlier acknowledged message can be waiting for the message's partition, and the produce log
-    /// and all partitions work.
-    fn is_clear_for(&self, message: &Staged) -> bool {
-        self.is_sound() && self.unfinished.is_clear(message.id, message.partition, self.backlog.done())
-    }
-
-    /// Waits until the produce log has room for `bytes` bytes.
-    async fn room_for(&self, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, ProduceLogError> {
+    /// Takes room for `bytes` bytes. Waits for it at most `produce_wait`.
+    async fn room_for(&self, bytes: usize) -> Result<SemaphorePermit<'_>, ProduceLogError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.options.pending_bytes);
-        let permit = self.pending.acquire_many(permits).await.map_err(|_| ProduceLogError::Closed)?;
-        loop {
-            // Subscribe before checking the backlog, so that no change is missed between checking and waiting.
-            let fewer = self.backlog.fewer.notified();
-            if self.closed.load(Ordering::SeqCst) {
-                return Err(ProduceLogError::Closed);
-            }
-            if let Some(refusal) = self.health.refusal() {
-                return Err(refusal);
-            }
-            if self.backlog.len(self.produce_log.high_watermark()) < self.options.backlog_records {
-                return Ok(permit);
-            }
-            fewer.await;
+        if let Ok(room) = self.pending.try_acquire_many(permits)
+            && self.takes_more()?
+        {
+            return Ok(room);
         }
+        let wait = async {
+            let room = self.pending.acquire_many(permits).await.map_err(|_| ProduceLogError::Closed)?;
+            loop {
+                let changed = self.lanes.changed();
+                if self.takes_more()? {
+                    return Ok(room);
+                }
+                changed.await;
+            }
+        };
+        Box::pin(timeout(self.options.produce_wait, wait)).await.map_err(|_| ProduceLogError::Full)?
     }
+
+    /// Returns false while too many messages wait for their partitions.
+    fn takes_more(&self) -> Result<bool, ProduceLogError> {
+        if self.closed.load(Ordering::SeqCst) {
+            return Err(ProduceLogError::Closed);
+        }
+        self.health.refusal().map_or(Ok(self.lanes.backlog() < self.options.backlog_records), Err)
+    }
+}
+
+/// Returns the time after `wait`, or now if that overflows.
+fn after(wait: Duration) -> Instant {
+    Instant::now().checked_add(wait).unwrap_or_else(Instant::now)
 }
 
 /// The files of a produce log.
@@ -369,6 +334,9 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
     log_options.retention = Arc::new(DoneSegments);
     log_options.segment_bytes = options.segment_bytes;
     log_options.prepare_segments = options.prepare_segments;
+    if let Some(sync) = &options.sync {
+        log_options.sync = Arc::clone(sync);
+    }
     let produce_log = Log::open(runtime, dir, log_options)?;
     let mut file = CheckpointFile::new(Arc::clone(runtime.disk()), dir);
     let checkpoint = file.load(produce_log.oldest_offset(), produce_log.high_watermark(), runtime.metrics());
@@ -385,30 +353,4 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
         None
     };
     Ok(Opened { produce_log, file, checkpoint, commit_notes })
-}
-
-/// Returns the messages, and the batch of their produce log records.
-async fn encode(messages: Vec<Staged>, bytes: usize) -> Result<(Vec<Staged>, Batch), ProduceLogError> {
-    let encrypts = messages.iter().any(|message| message.encrypt_for.is_some());
-    let work = move || encode_all(&messages, bytes).map(|batch| (messages, batch));
-    if encrypts { encryption::off_thread(work).await } else { work() }
-}
-
-fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, ProduceLogError> {
-    let mut batch = Batch::with_room(messages.len(), bytes);
-    let mut field = Vec::new();
-    for message in messages {
-        destination::encode(message, &mut field).ok_or_else(|| {
-            let reason = format!("{} bytes do not fit the produce log", message.topic.len());
-            ProduceLogError::Failed(Error::InvalidArgument { name: "topic", reason })
-        })?;
-        match &message.encrypt_for {
-            None => batch.push_parts(RecordParts { key: Some(&field), ..message.parts() }),
-            Some(topic) => {
-                let record = topic.encode_detached(message.parts());
-                batch.push(&field, &record.map_err(ProduceLogError::Failed)?);
-            }
-        }
-    }
-    Ok(batch)
 }

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use narad_core::plugin::SyncPolicy;
+
 /// The limits and intervals of the produce log. The defaults suit a broker.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -32,18 +34,20 @@ pub struct ProduceLogOptions {
     pub backlog_records: u64,
     /// How long a producer waits for room before it is refused.
     pub produce_wait: Duration,
-    /// Most bytes of messages in the dispatcher's memory before it stops reading ahead. Running commits are not
-    /// counted.
+    /// Most bytes of messages that the lanes hold in memory. Further messages are read from the produce log when there
+    /// is room. Running commits are not counted.
     pub memory_bytes: usize,
-    /// Most messages in the dispatcher's memory before it stops reading ahead.
+    /// Most messages that the lanes hold in memory.
     pub memory_records: usize,
-    /// Most commits to partitions that the dispatcher runs at one time. Bulk commits may add a quarter of this number.
+    /// Most commits to partitions that the lanes run at one time. Bulk commits may add a quarter of this number.
     pub parallel_commits: usize,
     /// Most messages in one commit to a partition.
     pub batch_records: usize,
     /// Most bytes in one commit to a partition. A larger message is committed alone.
     pub batch_bytes: usize,
-    /// How long a small batch waits for more messages while many arrive. A lone message never waits.
+    /// Decides how long a commit of the produce log, or of a lane, waits for more messages.
+    pub sync: Option<Arc<dyn SyncPolicy>>,
+    /// Without `sync`: how long a lane waits for more messages while many arrive. A lone message never waits.
     pub linger: Duration,
     /// How long to wait before a failed partition is retried.
     pub retry: Duration,
@@ -77,6 +81,7 @@ impl Default for ProduceLogOptions {
             parallel_commits: 16,
             batch_records: 4096,
             batch_bytes: 4 << 20,
+            sync: None,
             linger: Duration::from_millis(5),
             retry: Duration::from_secs(1),
             reroute_after: Duration::from_secs(3),

@@ -49,6 +49,11 @@ impl Staged {
         self.parts().size()
     }
 
+    /// Returns true if both messages are for the same partition.
+    pub(crate) fn goes_with(&self, other: &Self) -> bool {
+        self.partition == other.partition && self.id == other.id && self.topic == other.topic
+    }
+
     /// Returns the parts of the message's record.
     pub(crate) fn parts(&self) -> RecordParts<'_> {
         RecordParts {

@@ -1,13 +1,7 @@
-//! Direct commits: on an idle broker, a lone message is committed to its partition at once, without the produce log.
-//! One fsync instead of two makes it durable, acknowledged and visible.
+//! Commits that a producer makes itself, in the turn of a lane that has no earlier message. They skip the produce log:
+//! one fsync makes their messages durable, acknowledged and visible, and each byte is written once.
 //!
-//! Only one message at a time takes this path, and only while the produce log has no undispatched records. So no
-//! message overtakes an acknowledged one, and as soon as several producers are active, they share the produce log's
-//! group commit.
-//!
-//! A slow partition does not hold up the producer: the produce log takes the message as well, and the running commit is
-//! handed to the dispatcher. Until the dispatcher knows which produce log record the commit belongs to, it reads
-//! nothing, so that no message is committed twice.
+//! If such a commit fails, the produce log takes the messages, and the lane deals with the partition.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -18,241 +12,200 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::Notify,
-    time::{Instant, timeout},
+    sync::{OwnedRwLockReadGuard, Semaphore},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::Instrument;
 
+use super::Lanes;
 use crate::{
-    Staged,
-    log::commit_notes::{CommitNotes, NotedCommit, Origin},
-    partitions::Partitions,
+    ProduceLogError, Staged,
+    log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
+    partitions::{Lookup, on_log},
     spans::{self, Operation},
 };
 
-/// Larger messages use a bulk commit or the produce log, which bounds the memory of waiting messages.
-const MOST_BYTES: usize = 64 << 10;
+/// A lone message has at most this size, and a bulk commit at least. Below it, sharing an fsync saves more.
+const LARGE: usize = 64 << 10;
+/// Larger requests go through the produce log, and their lane splits them. As a single frame, they would use their full
+/// size in memory at every read.
+const LARGEST: usize = 2 << 20;
+/// One bulk commit may run for every four commits of the drivers, in addition to them. Together, they leave half of a
+/// topic's share of the workers free.
+const BULK_SHARE: usize = 4;
+/// How long a bulk request waits for a slot. Also how long its commit may take, besides the time to write its bytes.
+const PATIENCE: Duration = Duration::from_millis(50);
+/// Bytes per millisecond that a slow disk writes.
+const SLOW_DISK: u64 = 20_000;
 
-/// A running commit to a partition.
-pub(crate) type Commit = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
-/// Admits one direct commit at a time, and passes slow ones to the dispatcher.
+/// Decides which requests skip the produce log, and commits them.
 #[derive(Debug)]
 pub(crate) struct Direct {
-    state: Mutex<State>,
-    /// How long a producer waits for the partition before the produce log takes the message as well.
-    patience: Duration,
-    /// How long to stop direct commits after a slow one.
-    rest: Duration,
-    /// No direct commit starts before this time.
+    lanes: Arc<Lanes>,
+    /// After a slow commit, no lone message skips the produce log before this time.
     rests_until: Mutex<Option<Instant>>,
-    /// Wakes the dispatcher when it may read again.
-    changed: Notify,
-    commit_notes: Option<Arc<CommitNotes>>,
+    bulk_slots: Arc<Semaphore>,
+    /// Each bulk commit that is over its time holds a clone.
+    late: Arc<()>,
 }
 
-#[derive(Default)]
-enum State {
-    #[default]
-    Free,
-    /// A message is being committed to its partition only.
-    Claimed,
-    /// The produce log is taking the message as well. The dispatcher reads nothing.
-    Handing,
-    /// The message is the produce log record at `offset`, and its commit still runs.
-    Handed { offset: Offset, commit: Commit },
-}
-
-impl std::fmt::Debug for State {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Free => "Free",
-            Self::Claimed => "Claimed",
-            Self::Handing => "Handing",
-            Self::Handed { .. } => "Handed",
-        })
-    }
-}
-
-/// The result of a direct commit.
+/// The result of a lone message's commit.
 pub(crate) enum Tried {
     /// The message is durable and visible.
     Done,
     /// The message was not taken, and nothing of it was kept.
     No,
-    /// The commit is slow and still runs.
-    Slow(Handover),
+    /// The commit still runs. So that the producer need not wait, the produce log takes the message as well.
+    Slow(SlowCommit),
 }
 
-/// The right to make a direct commit. Dropping it admits the next message, unless it was passed to the dispatcher.
-#[derive(Debug)]
-struct Claim(Option<Arc<Direct>>);
-
-impl Claim {
-    /// Sets the state while the claim is held.
-    fn set(&self, state: State) {
-        if let Some(direct) = &self.0 {
-            *direct.state.lock() = state;
-        }
-    }
-
-    /// Passes the claim to the dispatcher. The dispatcher may release it, and another producer may take it, before this
-    /// returns.
-    fn pass_on(mut self, state: State) {
-        self.set(state);
-        if let Some(direct) = self.0.take() {
-            direct.changed.notify_one();
-        }
-    }
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        let Some(direct) = &self.0 else { return };
-        let before = std::mem::take(&mut *direct.state.lock());
-        if matches!(before, State::Handing) {
-            direct.changed.notify_one();
-        }
-    }
-}
-
-/// A slow commit on its way to the dispatcher. If it is dropped before that, the producer does not learn whether the
-/// message was taken.
-pub(crate) struct Handover {
-    claim: Claim,
-    commit: Commit,
-    noted: Option<Arc<NotedCommit>>,
-}
-
-impl Handover {
-    /// Announces that the produce log is about to take the message. The dispatcher waits until
-    /// [`hand_over`](Self::hand_over) is called or this is dropped.
-    pub(crate) fn begin(&self) {
-        self.claim.set(State::Handing);
-    }
-
-    /// Observes the commit of the message to the produce log.
-    pub(crate) fn observer(&self) -> Option<Arc<dyn CommitObserver>> {
-        self.noted.clone().map(|noted| Arc::new(Origin(noted)) as Arc<dyn CommitObserver>)
-    }
-
-    /// Hands the commit to the dispatcher. The message is the produce log's record at `offset`.
-    pub(crate) fn hand_over(self, offset: Offset) {
-        self.claim.pass_on(State::Handed { offset, commit: self.commit });
-    }
-
-    /// Waits for the commit after the produce log refused the message.
-    pub(crate) async fn outcome(self) -> Result<(), Error> {
-        let Self { claim, commit, noted: _ } = self;
-        drop(claim);
-        commit.await
-    }
+/// The running commit of a lone message. It keeps the turn of its lane.
+pub(crate) struct SlowCommit {
+    pub(crate) commit: Commit,
+    pub(crate) noted: Option<Arc<NotedCommit>>,
+    route: Route,
+    turn: OwnedRwLockReadGuard<()>,
 }
 
 impl Direct {
-    /// Creates the state with no commit running.
-    pub(crate) fn new(patience: Duration, rest: Duration, commit_notes: Option<Arc<CommitNotes>>) -> Self {
-        Self {
-            state: Mutex::default(),
-            patience,
-            rest,
-            rests_until: Mutex::default(),
-            changed: Notify::new(),
-            commit_notes,
-        }
+    pub(crate) fn new(lanes: Arc<Lanes>) -> Self {
+        let bulk_slots = Arc::new(Semaphore::new((lanes.options.parallel_commits / BULK_SHARE).max(1)));
+        Self { lanes, rests_until: Mutex::default(), bulk_slots, late: Arc::default() }
     }
 
-    fn claim(self: &Arc<Self>) -> Option<Claim> {
-        if self.rests_until.lock().is_some_and(|until| Instant::now() < until) {
-            return None;
-        }
-        let mut state = self.state.lock();
-        if !matches!(*state, State::Free) {
-            return None;
-        }
-        *state = State::Claimed;
-        Some(Claim(Some(Arc::clone(self))))
-    }
-
-    /// Commits a lone message to its partition if no other direct commit runs. `is_idle` is called again after other
-    /// direct commits are locked out.
-    pub(crate) async fn try_commit(
-        self: &Arc<Self>,
-        messages: &[Staged],
-        partitions: &dyn Partitions,
-        is_idle: impl Fn() -> bool,
-    ) -> Tried {
-        let [message] = messages else { return Tried::No };
-        if message.payload.len() + message.headers.size() > MOST_BYTES || !is_idle() {
+    /// Commits one small message. Call it only on an idle broker: several producers should share the produce log's
+    /// fsync.
+    pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
+        let rests = self.rests_until.lock().is_some_and(|until| Instant::now() < until);
+        if rests || size(message) > LARGE {
             return Tried::No;
         }
-        let Some(claim) = self.claim().filter(|_| is_idle()) else { return Tried::No };
-        let Some(log) = partitions.open_log(&message.topic, message.id, message.partition) else {
-            return Tried::No;
-        };
+        let (route, options) = (Route::of(message), &self.lanes.options);
+        let Some((log, turn)) = self.free_turn(&route) else { return Tried::No };
         if log.committing_for().is_some() {
             return Tried::No;
         }
-        let noted = self.commit_notes.as_ref().map(|commit_notes| commit_notes.of_message(message));
-        let mut commit = commit(&log, messages, noted.clone());
-        match timeout(self.patience, &mut commit).await {
-            Ok(Ok(())) => Tried::Done,
-            // On any error, the produce log takes the message and the dispatcher deals with the partition.
+        let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
+        let mut commit = commit(&log, std::slice::from_ref(message), noted.clone());
+        match timeout(options.direct_patience, &mut commit).await {
+            Ok(Ok(_)) => Tried::Done,
             Ok(Err(_)) => Tried::No,
             Err(_) => {
-                *self.rests_until.lock() = Instant::now().checked_add(self.rest);
-                Tried::Slow(Handover { claim, commit, noted })
+                *self.rests_until.lock() = Instant::now().checked_add(options.direct_rest);
+                Tried::Slow(SlowCommit { commit, noted, route, turn })
             }
         }
     }
 
-    /// Returns true if the dispatcher may process what it has read, because no message is being handed over.
-    pub(crate) fn is_settled(&self) -> bool {
-        !matches!(*self.state.lock(), State::Handing)
-    }
-
-    /// Waits until the dispatcher should check again.
-    pub(crate) async fn changed(&self) {
-        self.changed.notified().await;
-    }
-
-    /// Called when the dispatcher has passed every produce log record below `read_to`. If a handed-over record was
-    /// among them, it could not be read; its commit finishes by itself.
-    pub(crate) fn passed(&self, read_to: Offset) {
-        let mut state = self.state.lock();
-        if matches!(&*state, State::Handed { offset, .. } if *offset < read_to) {
-            *state = State::Free;
-        }
-    }
-
-    /// Returns the running commit of the produce log record at `offset`, if there is one. The dispatcher then owns it.
-    pub(crate) fn take(&self, offset: Offset) -> Option<Commit> {
-        let mut state = self.state.lock();
-        match std::mem::take(&mut *state) {
-            State::Handed { offset: handed, commit } if handed == offset => Some(commit),
-            other => {
-                *state = other;
-                None
+    /// Notes that a slow commit's message is also in the produce log, at `offset`. It waits in its lane, and leaves it
+    /// if the commit succeeds.
+    pub(crate) fn attach(&self, slow: SlowCommit, offset: Offset) {
+        let (lanes, SlowCommit { commit, route, turn, .. }) = (Arc::clone(&self.lanes), slow);
+        let see_through = async move {
+            if commit.await.is_ok() {
+                lanes.until(|state| (state.entered > offset).then_some(())).await;
+                let done = lanes.state.lock().with_lane(&route, |lane| lane.remove(|one| one == offset));
+                lanes.finish(done as u64);
             }
+            drop(turn);
+        };
+        self.lanes.spawn(&mut self.lanes.state.lock(), see_through);
+    }
+
+    /// Returns true if a request is for one partition, and of the size for [`commit_bulk`](Self::commit_bulk).
+    pub(crate) fn is_bulk(messages: &[Staged]) -> bool {
+        (LARGE..=LARGEST).contains(&messages.iter().map(size).sum()) && route_of(messages).is_some()
+    }
+
+    /// Commits a large request. Returns true if its messages are durable and visible; otherwise, none was kept. A slow
+    /// partition delays only the requests in flight: until they end, all others use the produce log.
+    pub(crate) async fn commit_bulk(&self, messages: &[Staged]) -> bool {
+        let none_is_late = || Arc::strong_count(&self.late) == 1;
+        let route = messages.first().map(Route::of).filter(|_| none_is_late());
+        let Some((log, turn)) = route.and_then(|route| self.free_turn(&route)) else { return false };
+        let Ok(Ok(slot)) = timeout(PATIENCE, Arc::clone(&self.bulk_slots).acquire_owned()).await else {
+            return false;
+        };
+        if !none_is_late() || log.committing_for().is_some_and(|time| time > PATIENCE) {
+            return false;
         }
+        let bytes: usize = messages.iter().map(size).sum();
+        let may_take = PATIENCE + Duration::from_millis(bytes as u64 / SLOW_DISK);
+        let (mut commit, late) = (commit(&log, messages, None), Arc::downgrade(&self.late));
+        // Runs to the end even if the producer disconnects: the commit keeps its slot while it occupies a worker.
+        let see_through = async move {
+            let _held = (slot, turn);
+            if let Ok(outcome) = timeout(may_take, &mut commit).await {
+                return outcome;
+            }
+            let _late = late.upgrade();
+            commit.await
+        };
+        matches!(tokio::spawn(see_through.in_current_span()).await, Ok(Ok(_)))
+    }
+
+    /// See [`ProduceLog::append`](crate::ProduceLog::append). Waits for the lane until `deadline`.
+    pub(crate) async fn append(
+        &self,
+        messages: &[Staged],
+        deadline: Instant,
+    ) -> Result<Offset, ProduceLogError> {
+        let invalid = |name, reason: &str| refuse(Error::InvalidArgument { name, reason: reason.to_owned() });
+        let route =
+            route_of(messages).ok_or_else(|| invalid("messages", "they must be for one partition"))?;
+        let (lanes, end) = (&self.lanes, self.lanes.state.lock().logged);
+        let turn = lanes.until(|state| {
+            if state.has_passed(&route, end) {
+                return Some(Ok(state.with_lane(&route, |lane| Arc::clone(&lane.turn))));
+            }
+            state.with_lane(&route, |lane| lane.wake.notify_waiters());
+            state.failing.of(&route).map(|failure| Err(failure.error.clone()))
+        });
+        let turn = timeout_at(deadline, async { Ok(turn.await?.read_owned().await) }).await;
+        let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
+        let Route { topic, id, partition } = &route;
+        match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, None)).await {
+            Lookup::Here(first) => Ok(first),
+            Lookup::Gone => Err(invalid("topic", "it was deleted")),
+            Lookup::Unavailable(Error::Closed) => Err(ProduceLogError::Failed(Error::Closed)),
+            Lookup::Unavailable(error) => Err(refuse(error)),
+        }
+    }
+
+    /// Returns a partition's log and its turn, if the log is open, its lane is empty, and no partition fails.
+    fn free_turn(&self, route: &Route) -> Option<(Log, OwnedRwLockReadGuard<()>)> {
+        let turn = {
+            let state = &mut *self.lanes.state.lock();
+            if !state.has_passed(route, state.logged) || state.failing.list().next().is_some() {
+                return None;
+            }
+            state.with_lane(route, |lane| Arc::clone(&lane.turn).try_read_owned().ok())?
+        };
+        Some((self.lanes.partitions.open_log(&route.topic, route.id, route.partition)?, turn))
     }
 }
 
+fn size(message: &Staged) -> usize {
+    message.payload.len() + message.headers.size()
+}
+
+/// Returns the partition of the messages, if they all have the same.
+fn route_of(messages: &[Staged]) -> Option<Route> {
+    messages.first().filter(|first| messages.iter().all(|one| one.goes_with(first))).map(Route::of)
+}
+
 /// Commits messages to their common partition, all or none, in this order.
-pub(crate) fn commit(log: &Log, messages: &[Staged], noted: Option<Arc<NotedCommit>>) -> Commit {
-    let topic = messages.first().map_or("", |message| &*message.topic);
-    let span = spans::messaging(Operation::Commit, topic);
+fn commit(log: &Log, messages: &[Staged], noted: Option<Arc<NotedCommit>>) -> Commit {
+    let span = spans::messaging(Operation::Commit, messages.first().map_or("", |message| &*message.topic));
     spans::messages(&span, messages.iter().map(|one| (one.partition.0, one.payload.len())));
-    let bytes = messages.iter().map(|one| one.parts().size()).sum();
-    let mut batch = Batch::with_room(messages.len(), bytes);
-    for message in messages {
-        batch.push_parts(message.parts());
-    }
+    let mut batch = Batch::with_room(messages.len(), messages.iter().map(Staged::size).sum());
+    messages.iter().for_each(|message| batch.push_parts(message.parts()));
     let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
     let committed = span.in_scope(|| log.commit_observed_async(batch, observer));
     let of_commit = span.clone();
-    Box::pin(
-        async move { committed.await.map(|offsets| spans::offset(&of_commit, offsets.start)) }
-            .instrument(span),
-    )
+    let first =
+        async move { committed.await.map(|all| all.start).inspect(|&at| spans::offset(&of_commit, at)) };
+    Box::pin(first.instrument(span))
 }

@@ -1,9 +1,8 @@
 //! Tracks which partitions fail, since when, and when to retry each.
-//!
-//! The dispatcher decides what to do about them.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
+use foldhash::HashMap;
 use narad_core::{Error, identity::PartitionId};
 use tokio::time::Instant;
 
@@ -26,77 +25,76 @@ pub struct FailingPartition {
     pub error: Error,
 }
 
+/// The failures of a partition since its last success.
 #[derive(Debug)]
-struct Failure {
-    error: Error,
-    /// The first failure since the last success.
-    since: Instant,
+pub(super) struct Failure {
+    pub(super) error: Error,
     /// When to retry. The last failure was one `retry` interval earlier.
-    probe_at: Instant,
+    pub(super) probe_at: Instant,
+    since: Instant,
+    may_reroute: bool,
     /// True once the rerouting of its messages has been logged.
     said: bool,
 }
 
+impl Failure {
+    /// Returns when the partition's messages may start to go elsewhere; `None` if that would not help.
+    pub(super) fn reroute_at(&self, options: &ProduceLogOptions) -> Option<Instant> {
+        self.may_reroute.then(|| later(self.since, options.reroute_after))
+    }
+}
+
 /// The partitions whose last commit failed.
 #[derive(Debug, Default)]
-pub(crate) struct Failing(HashMap<Arc<Route>, Failure>);
+pub(super) struct Failing(HashMap<Route, Failure>);
 
 impl Failing {
     /// Notes that a commit to the partition failed. Returns true if it worked before.
-    pub(crate) fn failed(
+    pub(super) fn failed(
         &mut self,
-        route: &Arc<Route>,
+        route: &Route,
         error: Error,
+        may_reroute: bool,
         options: &ProduceLogOptions,
         now: Instant,
     ) -> bool {
         let probe_at = later(now, options.retry);
         if let Some(failure) = self.0.get_mut(route) {
-            (failure.probe_at, failure.error) = (probe_at, error);
+            (failure.probe_at, failure.error, failure.may_reroute) = (probe_at, error, may_reroute);
             return false;
         }
         self.0.retain(|_, failure| later(failure.probe_at, FORGET) > now);
-        self.0.insert(Arc::clone(route), Failure { error, since: now, probe_at, said: false });
+        self.0.insert(route.clone(), Failure { error, probe_at, since: now, may_reroute, said: false });
         true
     }
 
     /// Notes that the partition works or was deleted. Returns true if it failed before.
-    pub(crate) fn remove(&mut self, route: &Route) -> bool {
+    pub(super) fn remove(&mut self, route: &Route) -> bool {
         self.0.remove(route).is_some()
     }
 
-    pub(crate) fn contains(&self, route: &Route) -> bool {
-        self.0.contains_key(route)
+    pub(super) fn of(&self, route: &Route) -> Option<&Failure> {
+        self.0.get(route)
     }
 
-    /// Returns all failing partitions, each with the time until which it is reported.
-    pub(crate) fn list(&self) -> Vec<(Instant, FailingPartition)> {
-        let entry = |(route, failure): (&Arc<Route>, &Failure)| {
-            let (topic, partition) = (Arc::clone(&route.topic), route.partition);
-            let failing = FailingPartition { topic, partition, error: failure.error.clone() };
-            (later(failure.probe_at, TELL), failing)
-        };
-        self.0.iter().map(entry).collect()
-    }
-
-    /// Returns when to retry a partition; `None` if it does not fail.
-    pub(crate) fn probe_at(&self, route: &Route) -> Option<Instant> {
-        self.0.get(route).map(|failure| failure.probe_at)
-    }
-
-    /// Returns when the partition's messages may start to be rerouted; `None` if it is not failing.
-    pub(crate) fn reroute_at(&self, route: &Route, options: &ProduceLogOptions) -> Option<Instant> {
-        self.0.get(route).map(|failure| later(failure.since, options.reroute_after))
+    /// Returns the partitions that have failed recently.
+    pub(super) fn list(&self) -> impl Iterator<Item = FailingPartition> {
+        let recent = self.0.iter().filter(|(_, failure)| later(failure.probe_at, TELL) > Instant::now());
+        recent.map(|(route, failure)| FailingPartition {
+            topic: Arc::clone(&route.topic),
+            partition: route.partition,
+            error: failure.error.clone(),
+        })
     }
 
     /// Notes that the partition's messages go elsewhere. Returns true the first time.
-    pub(crate) fn rerouted(&mut self, route: &Route) -> bool {
+    pub(super) fn rerouted(&mut self, route: &Route) -> bool {
         self.0.get_mut(route).is_some_and(|failure| !std::mem::replace(&mut failure.said, true))
     }
 }
 
 /// Returns the topic's other partitions, in the order in which they substitute for `home`.
-pub(crate) fn siblings(home: &Route, count: u32) -> impl Iterator<Item = Route> {
+pub(super) fn siblings(home: &Route, count: u32) -> impl Iterator<Item = Route> {
     (1..count).filter_map(move |n| {
         let partition = home.partition.0.checked_add(n)?.checked_rem(count)?;
         Some(Route { partition: PartitionId(partition), ..home.clone() })
@@ -104,7 +102,7 @@ pub(crate) fn siblings(home: &Route, count: u32) -> impl Iterator<Item = Route> 
 }
 
 /// Returns the time `wait` after `now`, or `now` if that overflows.
-pub(crate) fn later(now: Instant, wait: Duration) -> Instant {
+fn later(now: Instant, wait: Duration) -> Instant {
     now.checked_add(wait).unwrap_or(now)
 }
 
@@ -114,9 +112,9 @@ mod tests {
 
     use super::*;
 
-    fn route(partition: u32) -> Arc<Route> {
+    fn route(partition: u32) -> Route {
         let partition = PartitionId(partition);
-        Arc::new(Route { topic: "t".into(), id: Incarnation::new(1), partition })
+        Route { topic: "t".into(), id: Incarnation::new(1), partition }
     }
 
     #[test]
@@ -130,26 +128,29 @@ mod tests {
     #[test]
     fn the_time_runs_from_the_first_failure_and_ends_with_a_success() {
         let (options, now, mut failing) = (ProduceLogOptions::default(), Instant::now(), Failing::default());
-        assert!(failing.failed(&route(0), Error::Closed, &options, now));
+        assert!(failing.failed(&route(0), Error::Closed, true, &options, now));
         let next = now + options.retry;
-        assert_eq!(failing.probe_at(&route(0)), Some(next));
-        assert!(!failing.failed(&route(0), Error::Closed, &options, next));
-        assert_eq!(failing.probe_at(&route(0)), Some(next + options.retry));
-        assert_eq!(failing.reroute_at(&route(0), &options), Some(now + options.reroute_after));
+        assert_eq!(failing.of(&route(0)).map(|failure| failure.probe_at), Some(next));
+        assert!(!failing.failed(&route(0), Error::Closed, true, &options, next));
+        assert_eq!(failing.of(&route(0)).map(|failure| failure.probe_at), Some(next + options.retry));
+        assert_eq!(
+            failing.of(&route(0)).and_then(|failure| failure.reroute_at(&options)),
+            Some(now + options.reroute_after)
+        );
         assert!(failing.rerouted(&route(0)) && !failing.rerouted(&route(0)), "said once");
         assert!(failing.remove(&route(0)) && !failing.remove(&route(0)));
-        assert_eq!(failing.reroute_at(&route(0), &options), None);
+        assert_eq!(failing.of(&route(0)).and_then(|failure| failure.reroute_at(&options)), None);
     }
 
     #[test]
     fn a_partition_that_is_not_tried_again_is_forgotten() {
         let (options, now, mut failing) = (ProduceLogOptions::default(), Instant::now(), Failing::default());
-        failing.failed(&route(0), Error::Closed, &options, now);
-        failing.failed(&route(1), Error::Closed, &options, now + FORGET);
-        assert!(failing.contains(&route(0)));
-        failing.failed(&route(2), Error::Closed, &options, now + FORGET + options.retry);
-        assert!(!failing.contains(&route(0)) && failing.contains(&route(1)));
-        let mut known: Vec<_> = failing.list().iter().map(|(_, one)| one.partition.0).collect();
+        failing.failed(&route(0), Error::Closed, true, &options, now);
+        failing.failed(&route(1), Error::Closed, true, &options, now + FORGET);
+        assert!(failing.of(&route(0)).is_some());
+        failing.failed(&route(2), Error::Closed, true, &options, now + FORGET + options.retry);
+        assert!(failing.of(&route(0)).is_none() && failing.of(&route(1)).is_some());
+        let mut known: Vec<_> = failing.list().map(|one| one.partition.0).collect();
         known.sort_unstable();
         assert_eq!(known, [1, 2]);
     }

@@ -1,429 +1,283 @@
-//! The queue of one partition inside the dispatcher, in produce log order.
+//! The messages that wait for one partition, in the order of the produce log.
 //!
-//! Records wait with their content while there is room. Beyond that, only their offsets wait, and the records are read
-//! from the produce log again. So a failing partition does not fill the memory that others need. Offsets wait in two
-//! lines, so that messages that may go to another partition are found without a search.
+//! While there is room, a lane copies its messages into the batches that it will commit. Beyond that it spills: only
+//! offsets wait, and the messages are read from the produce log again. So a failing partition does not fill the memory
+//! that others need.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc};
 
-use bytes::Bytes;
-use narad_core::format::{Headers, Offset, Record, RecordParts};
-use tokio::time::Instant;
+use narad_core::format::{Batch, Offset, RecordParts};
+use opentelemetry::trace::SpanContext;
+use tokio::sync::{Notify, RwLock};
 
-use crate::{ProduceLogOptions, log::destination::Address};
+use crate::ProduceLogOptions;
 
-/// The estimated memory of a record besides its key, payload and headers, in bytes.
-const RECORD_OVERHEAD: usize = 144;
+/// Most traces that one commit links to.
+const LINKS: usize = 64;
 
-/// Messages of at least this size are copied out of the frame they were read with.
-const LARGE: usize = 64 << 10;
-
-/// A message that waits for its partition.
-#[derive(Debug, Clone)]
-pub(crate) struct Pending {
-    /// The message's offset in the produce log.
-    pub(crate) offset: Offset,
-    /// True if the producer chose the partition.
-    pub(crate) pinned: bool,
-    /// True if `payload` is encrypted and contains all of the message.
-    pub(crate) encrypted: bool,
-    pub(crate) key: Bytes,
-    pub(crate) payload: Bytes,
-    headers: Headers,
-    created_at_ms: Option<i64>,
-    null_key: bool,
-    null_payload: bool,
-}
-
-impl Pending {
-    /// Creates a pending message from a produce log record with this address. A large message is copied, or it would
-    /// keep its whole frame in memory. The frame may be many times as large, and is read again for each part of it.
-    pub(crate) fn new(address: Address, record: Record) -> Self {
-        let Address { pinned, encrypted, key, null_key, .. } = address;
-        let mut pending = Self {
-            offset: record.offset,
-            pinned,
-            encrypted,
-            key,
-            payload: record.payload,
-            headers: record.headers,
-            created_at_ms: record.created_at_ms,
-            null_key,
-            null_payload: record.null_payload,
-        };
-        if pending.payload.len() + pending.headers.size() >= LARGE {
-            pending.key = Bytes::copy_from_slice(&pending.key);
-            pending.payload = Bytes::copy_from_slice(&pending.payload);
-            pending.headers = pending.headers.copied();
-        }
-        pending
-    }
-
-    /// Replaces the encrypted message by the decoded one.
-    pub(crate) fn set_message(&mut self, clear: Record) {
-        (self.key, self.payload, self.headers) = (clear.key, clear.payload, clear.headers);
-        self.created_at_ms = clear.created_at_ms;
-        (self.null_key, self.null_payload) = (clear.null_key, clear.null_payload);
-    }
-
-    /// Returns the parts of the message's record.
-    pub(crate) fn parts(&self) -> RecordParts<'_> {
-        RecordParts {
-            key: (!self.null_key).then_some(&*self.key),
-            payload: (!self.null_payload).then_some(&*self.payload),
-            created_at_ms: self.created_at_ms,
-            headers: self.headers.view(),
-        }
-    }
-
-    /// Returns the bytes that count towards the memory limits.
-    pub(crate) fn cost(&self) -> usize {
-        self.parts().size() + RECORD_OVERHEAD
-    }
-}
-
-/// The records of one commit.
-#[derive(Debug)]
-pub(crate) enum Work {
-    /// Records that are in memory.
-    Loaded(Vec<Pending>),
-    /// Records to read from the produce log again.
-    Reread(Vec<Offset>),
-}
-
-/// Offsets without content, each line in ascending order.
-#[derive(Debug, Default)]
-struct Offsets {
-    /// Messages that may go to another partition.
-    free: VecDeque<Offset>,
-    /// Messages whose producer chose this partition.
-    pinned: VecDeque<Offset>,
-}
-
-impl Offsets {
-    fn is_empty(&self) -> bool {
-        self.free.is_empty() && self.pinned.is_empty()
-    }
-
-    fn len(&self) -> usize {
-        self.free.len() + self.pinned.len()
-    }
-
-    fn push(&mut self, Place { offset, pinned }: Place) {
-        if pinned { self.pinned.push_back(offset) } else { self.free.push_back(offset) }
-    }
-
-    fn pop(&mut self) -> Option<Place> {
-        let pinned = match (self.free.front(), self.pinned.front()) {
-            (Some(free), Some(pinned)) => pinned < free,
-            (free, _) => free.is_none(),
-        };
-        let offset = if pinned { self.pinned.pop_front() } else { self.free.pop_front() }?;
-        Some(Place { offset, pinned })
-    }
-
-    fn append(&mut self, mut later: Self) {
-        self.free.append(&mut later.free);
-        self.pinned.append(&mut later.pinned);
-    }
-}
-
-/// A record without its content.
+/// Where a message is in the produce log.
 #[derive(Debug, Clone, Copy)]
-struct Place {
-    offset: Offset,
-    pinned: bool,
+pub(super) struct Place {
+    pub(super) offset: Offset,
+    /// True if the producer chose the partition.
+    pub(super) pinned: bool,
 }
 
-impl From<&Pending> for Place {
-    fn from(record: &Pending) -> Self {
-        Self { offset: record.offset, pinned: record.pinned }
+/// The messages of one commit.
+#[derive(Debug, Default)]
+pub(super) struct Load {
+    /// Ascending.
+    pub(super) places: Vec<Place>,
+    /// The content of the first places. Empty if they were spilled.
+    pub(super) batch: Batch,
+    pub(super) payload_bytes: usize,
+    /// The traces of the requests that brought the messages.
+    pub(super) traces: Vec<SpanContext>,
+}
+
+impl Load {
+    pub(super) fn spilled(places: Vec<Place>) -> Self {
+        Self { places, ..Self::default() }
+    }
+
+    /// Adds the content of the next place.
+    pub(super) fn fill(&mut self, message: RecordParts<'_>) {
+        self.batch.push_parts(message);
+        self.payload_bytes += message.payload.map_or(0, <[u8]>::len);
+    }
+
+    fn has_room(&self, bytes: usize, options: &ProduceLogOptions) -> bool {
+        self.batch.len() < options.batch_records && self.batch.size() + bytes <= options.batch_bytes
     }
 }
 
-/// The records that wait for one partition. All of `loaded` come before all of `offsets`.
+/// An amount of messages in memory.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Held {
+    pub(super) records: usize,
+    pub(super) bytes: usize,
+}
+
+impl Held {
+    /// Returns true if this is at least one `share` of the memory of all lanes.
+    pub(super) fn fills(self, share: usize, options: &ProduceLogOptions) -> bool {
+        self.records >= options.memory_records / share || self.bytes >= options.memory_bytes / share
+    }
+}
+
+/// One partition's lane. All of `loads` come before all that is spilled.
 #[derive(Debug, Default)]
-pub(crate) struct Lane {
-    loaded: VecDeque<Pending>,
-    /// The memory cost of `loaded`.
-    loaded_cost: usize,
-    offsets: Offsets,
-    /// When the oldest waiting record arrived, for the linger.
-    waiting_since: Option<Instant>,
-    /// The records of the running commit; empty if none runs.
-    in_flight: Vec<Place>,
-    /// After a failed read of the produce log: when to try again.
-    read_at: Option<Instant>,
-    /// True if the first message cannot be decoded because its codec lacks something.
-    locked: bool,
+pub(super) struct Lane {
+    loads: VecDeque<Load>,
+    held: Held,
+    /// Spilled messages wait in two lines, so that those that may go to another partition are found without a search.
+    free: VecDeque<Offset>,
+    pinned: VecDeque<Offset>,
+    /// The first message that the driver has taken out.
+    taken: Option<Offset>,
+    pub(super) has_driver: bool,
+    /// Ends a wait of the driver.
+    pub(super) wake: Arc<Notify>,
+    /// Held by every commit to the partition: by a driver alone, or by producers together.
+    pub(super) turn: Arc<RwLock<()>>,
 }
 
 impl Lane {
-    /// Appends a record. It keeps its content only if `keep` is true and all records before it have theirs.
-    pub(crate) fn push(&mut self, record: Pending, keep: bool, now: Instant) {
-        self.waiting_since.get_or_insert(now);
-        if keep && self.offsets.is_empty() {
-            self.loaded_cost += record.cost();
-            self.loaded.push_back(record);
-        } else {
-            self.offsets.push((&record).into());
-        }
-    }
-
-    /// Returns the records and bytes in memory, without those of the running commit.
-    pub(crate) fn held(&self) -> (usize, usize) {
-        (self.loaded.len(), self.loaded_cost)
-    }
-
-    /// Returns true if no record waits and no commit runs.
-    pub(crate) fn is_idle(&self) -> bool {
-        !self.is_waiting() && !self.is_busy()
-    }
-
-    /// Returns true if records wait.
-    pub(crate) fn is_waiting(&self) -> bool {
-        !self.loaded.is_empty() || !self.offsets.is_empty()
-    }
-
-    /// Returns true if a commit runs.
-    pub(crate) fn is_busy(&self) -> bool {
-        !self.in_flight.is_empty()
-    }
-
-    /// Returns true if a waiting message may be rerouted while this partition fails. Returns false if the first message
-    /// cannot be decoded, because rerouting would not help.
-    pub(crate) fn may_go_elsewhere(&self) -> bool {
-        !self.locked && !self.offsets.free.is_empty()
-    }
-
-    /// Sets whether the first message cannot be decoded because its codec lacks something.
-    pub(crate) fn set_locked(&mut self, locked: bool) {
-        self.locked = locked;
-    }
-
-    /// Returns when to read from the produce log again, if the last read failed.
-    pub(crate) fn read_at(&self) -> Option<Instant> {
-        self.read_at
-    }
-
-    /// Sets when to read from the produce log again; `None` if the last read worked.
-    pub(crate) fn set_read_at(&mut self, at: Option<Instant>) {
-        self.read_at = at;
-    }
-
-    /// Returns the earliest start time for a lane whose partition works; `None` if it can start now. Small batches
-    /// linger while `is_busy` is true.
-    pub(crate) fn not_before(
-        &self,
-        is_busy: bool,
+    /// Appends a message. Without `content`, or behind a spilled message, it is spilled.
+    pub(super) fn push(
+        &mut self,
+        place: Place,
+        content: Option<RecordParts<'_>>,
+        trace: Option<&SpanContext>,
         options: &ProduceLogOptions,
-        now: Instant,
-    ) -> Option<Instant> {
-        let small = self.offsets.is_empty()
-            && self.loaded.len() < options.batch_records
-            && self.loaded_cost < options.batch_bytes;
-        let lingers = is_busy && small && options.linger > Duration::ZERO;
-        self.waiting_since.filter(|_| lingers)?.checked_add(options.linger).filter(|&at| at > now)
-    }
-
-    /// Takes out the next batch, for a commit to the lane's own partition.
-    pub(crate) fn start(&mut self, options: &ProduceLogOptions, now: Instant) -> Work {
-        if self.loaded.is_empty() {
-            let count = self.offsets.len().min(options.batch_records.max(1));
-            let places = std::iter::from_fn(|| self.offsets.pop()).take(count).collect();
-            return self.reread(places, now);
+    ) {
+        let Some(content) = content.filter(|_| !self.has_spilled()) else {
+            return self.line(place.pinned).push_back(place.offset);
+        };
+        let load = match self.loads.back_mut().filter(|load| load.has_room(content.size(), options)) {
+            Some(load) => load,
+            None => self.loads.push_back_mut(Load::default()),
+        };
+        let before = load.batch.size();
+        load.places.push(place);
+        load.fill(content);
+        if trace.is_some() && load.traces.last() != trace && load.traces.len() < LINKS {
+            load.traces.extend(trace.cloned());
         }
-        let (mut records, mut bytes) = (Vec::new(), 0usize);
-        while let Some(record) = self.loaded.pop_front() {
-            let cost = record.cost();
-            let full = bytes.saturating_add(cost) > options.batch_bytes;
-            if !records.is_empty() && (full || records.len() >= options.batch_records) {
-                self.loaded.push_front(record);
-                break;
-            }
-            bytes += cost;
-            self.loaded_cost -= cost;
-            records.push(record);
+        self.held.records += 1;
+        self.held.bytes += load.batch.size() - before;
+    }
+
+    /// Returns what waits in memory.
+    pub(super) fn held(&self) -> Held {
+        self.held
+    }
+
+    /// Returns the first message that is not in a partition yet.
+    pub(super) fn oldest(&self) -> Option<Offset> {
+        let loaded = self.loads.front().and_then(|load| load.places.first()).map(|place| place.offset);
+        [self.taken, loaded, self.free.front().copied(), self.pinned.front().copied()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Returns true if no message waits and no commit runs.
+    pub(super) fn is_unused(&self) -> bool {
+        !self.has_driver && self.oldest().is_none() && Arc::strong_count(&self.turn) == 1
+    }
+
+    /// Returns true while the driver commits.
+    pub(super) fn is_committing(&self) -> bool {
+        self.taken.is_some()
+    }
+
+    /// Returns true if more messages would not make the next commit larger.
+    pub(super) fn has_full_load(&self, options: &ProduceLogOptions) -> bool {
+        self.has_spilled() || self.loads.len() > 1 || self.loads.iter().any(|load| !load.has_room(1, options))
+    }
+
+    /// Returns true if a spilled message may go to another partition.
+    pub(super) fn has_free(&self) -> bool {
+        !self.free.is_empty()
+    }
+
+    /// Takes out the messages of the next commit. A commit to another partition gets only those that may go there.
+    /// Call [`put_back`](Self::put_back) when the commit has ended.
+    pub(super) fn take(&mut self, elsewhere: bool, options: &ProduceLogOptions) -> Load {
+        let load = if elsewhere { None } else { self.loads.pop_front() }.unwrap_or_else(|| {
+            let places = std::iter::from_fn(|| self.pop_spilled(elsewhere));
+            Load::spilled(places.take(options.batch_records.max(1)).collect())
+        });
+        self.held.records -= load.batch.len();
+        self.held.bytes -= load.batch.size();
+        self.taken = load.places.first().map(|place| place.offset);
+        load
+    }
+
+    /// Ends a commit that has left over the messages `rest`. They go first again.
+    pub(super) fn put_back(&mut self, rest: Vec<Place>) {
+        self.taken = None;
+        if !rest.is_empty() {
+            self.loads.push_front(Load::spilled(rest));
+            self.spill();
         }
-        self.in_flight = records.iter().map(Place::from).collect();
-        self.waiting_since = self.is_waiting().then_some(now);
-        Work::Loaded(records)
     }
 
-    /// Takes out the next batch, for a commit to another partition.
-    pub(crate) fn start_elsewhere(&mut self, options: &ProduceLogOptions, now: Instant) -> Work {
-        let count = self.offsets.free.len().min(options.batch_records.max(1));
-        let places = self.offsets.free.drain(..count).map(|offset| Place { offset, pinned: false }).collect();
-        self.reread(places, now)
-    }
-
-    fn reread(&mut self, places: Vec<Place>, now: Instant) -> Work {
-        self.in_flight = places;
-        self.waiting_since = self.is_waiting().then_some(now);
-        Work::Reread(self.in_flight())
-    }
-
-    /// Called when the running commit has ended. `back` lists the records still to be done, in ascending order. If
-    /// there are any, or if the partition `fails`, the lane drops all content from memory and keeps the offsets.
-    pub(crate) fn end(&mut self, back: &[Offset], fails: bool, now: Instant) {
-        debug_assert!(back.is_sorted(), "what comes back is ascending");
-        let in_flight = std::mem::take(&mut self.in_flight);
-        if fails || !back.is_empty() {
-            let later = std::mem::take(&mut self.offsets);
-            for place in in_flight.into_iter().filter(|place| back.binary_search(&place.offset).is_ok()) {
-                self.offsets.push(place);
-            }
-            self.let_go();
-            self.offsets.append(later);
+    /// Frees the memory of all messages, and keeps their offsets.
+    pub(super) fn spill(&mut self) {
+        for place in std::mem::take(&mut self.loads).into_iter().flat_map(|load| load.places).rev() {
+            self.line(place.pinned).push_front(place.offset);
         }
-        self.waiting_since = self.is_waiting().then_some(now);
+        self.held = Held::default();
     }
 
-    /// Puts back an earlier record in its place. The lane drops all content from memory and keeps the offsets.
-    pub(crate) fn put_back(&mut self, record: &Pending, now: Instant) {
-        self.waiting_since.get_or_insert(now);
-        let later = std::mem::take(&mut self.offsets);
-        self.let_go();
-        self.offsets.append(later);
-        let line = if record.pinned { &mut self.offsets.pinned } else { &mut self.offsets.free };
-        line.insert(line.partition_point(|&offset| offset < record.offset), record.offset);
+    /// Removes the messages that `is_done`, and returns their number.
+    pub(super) fn remove(&mut self, is_done: impl Fn(Offset) -> bool) -> usize {
+        self.spill();
+        let before = self.free.len() + self.pinned.len();
+        self.free.retain(|&offset| !is_done(offset));
+        self.pinned.retain(|&offset| !is_done(offset));
+        before - self.free.len() - self.pinned.len()
     }
 
-    /// Replaces the loaded records by their offsets, behind the offsets already there.
-    fn let_go(&mut self) {
-        for record in std::mem::take(&mut self.loaded) {
-            self.offsets.push((&record).into());
-        }
-        self.loaded_cost = 0;
+    fn has_spilled(&self) -> bool {
+        !self.free.is_empty() || !self.pinned.is_empty()
     }
 
-    /// Returns the offsets of the running commit's records.
-    pub(crate) fn in_flight(&self) -> Vec<Offset> {
-        self.in_flight.iter().map(|place| place.offset).collect()
+    fn line(&mut self, pinned: bool) -> &mut VecDeque<Offset> {
+        if pinned { &mut self.pinned } else { &mut self.free }
     }
 
-    /// Empties the lane because its partition no longer exists. Returns the offsets that waited.
-    pub(crate) fn discard(&mut self) -> Vec<Offset> {
-        let later = std::mem::take(&mut self.offsets);
-        self.let_go();
-        self.offsets.append(later);
-        self.waiting_since = None;
-        std::iter::from_fn(|| self.offsets.pop().map(|place| place.offset)).collect()
+    fn pop_spilled(&mut self, only_free: bool) -> Option<Place> {
+        let is_first = |pinned| self.free.front().is_none_or(|free| pinned < free);
+        let pinned = !only_free && self.pinned.front().is_some_and(is_first);
+        Some(Place { offset: self.line(pinned).pop_front()?, pinned })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use narad_core::format::Record;
+
     use super::*;
 
-    fn record(offset: u32) -> Pending {
-        let address = Address {
-            route: Bytes::new(),
-            pinned: false,
-            encrypted: false,
-            key: Bytes::new(),
-            null_key: false,
-        };
-        Pending::new(address, Record::new(offset.into(), 0, "", "x"))
+    fn of(batch_records: usize) -> (Lane, ProduceLogOptions) {
+        (Lane::default(), ProduceLogOptions { batch_records, ..Default::default() })
     }
 
-    fn offsets(work: &Work) -> Vec<u64> {
-        match work {
-            Work::Loaded(records) => records.iter().map(|record| record.offset.get()).collect(),
-            Work::Reread(offsets) => offsets.iter().map(|offset| offset.get()).collect(),
+    fn push(lane: &mut Lane, offset: u32, pinned: bool, keep: bool, options: &ProduceLogOptions) {
+        let record = Record::new(offset.into(), 0, "", "x");
+        lane.push(Place { offset: record.offset, pinned }, keep.then(|| record.parts()), None, options);
+    }
+
+    fn offsets(load: &Load) -> Vec<u64> {
+        load.places.iter().map(|place| place.offset.get()).collect()
+    }
+
+    /// Commits all that waits, which must be spilled.
+    fn drain(lane: &mut Lane, options: &ProduceLogOptions) -> Vec<u64> {
+        let mut seen = Vec::new();
+        while lane.oldest().is_some() {
+            let load = lane.take(false, options);
+            assert!(load.batch.is_empty());
+            seen.extend(offsets(&load));
+            lane.put_back(Vec::new());
         }
-    }
-
-    #[test]
-    fn a_large_payload_keeps_nothing_of_what_it_was_read_with() {
-        let frame = Bytes::from(vec![7; 4 * LARGE]);
-        let view_of = |len: usize| {
-            let (route, key) = (Bytes::new(), frame.slice(..9));
-            let address = Address { route, pinned: false, encrypted: false, key, null_key: false };
-            let pending = Pending::new(address, Record::new(Offset::ZERO, 0, "", frame.slice(..len)));
-            assert_eq!((&pending.key[..], &pending.payload[..]), (&frame[..9], &frame[..len]));
-            let within = frame.as_ptr_range();
-            [pending.key, pending.payload].map(|part| within.contains(&part.as_ptr()))
-        };
-        assert_eq!(view_of(LARGE - 1), [true, true]);
-        assert_eq!(view_of(LARGE), [false, false]);
+        seen
     }
 
     #[test]
     fn a_failed_batch_comes_again_first_and_whole_and_content_is_let_go() {
-        let (options, now) = (ProduceLogOptions { batch_records: 2, ..Default::default() }, Instant::now());
-        let mut lane = Lane::default();
-        (0..5).for_each(|n| lane.push(record(n), true, now));
-        let work = lane.start(&options, now);
-        assert!(matches!(work, Work::Loaded(_)) && lane.is_busy());
-        assert_eq!(offsets(&work), [0, 1]);
-        lane.push(record(5), true, now);
-        lane.end(&lane.in_flight(), true, now);
-        assert_eq!(lane.held(), (0, 0));
-        lane.push(record(6), true, now);
-        let mut seen = Vec::new();
-        while lane.is_waiting() {
-            let work = lane.start(&options, now);
-            assert!(matches!(work, Work::Reread(_)));
-            seen.extend(offsets(&work));
-            lane.end(&[], false, now);
-        }
-        assert_eq!(seen, [0, 1, 2, 3, 4, 5, 6]);
-        assert!(lane.is_idle());
+        let (mut lane, options) = of(2);
+        (0..5).for_each(|n| push(&mut lane, n, false, true, &options));
+        let load = lane.take(false, &options);
+        assert_eq!((offsets(&load), load.batch.len()), (vec![0, 1], 2));
+        assert_eq!(lane.oldest(), Some(Offset::ZERO), "a running commit holds the checkpoint back");
+        push(&mut lane, 5, false, true, &options);
+        lane.put_back(load.places);
+        assert_eq!(lane.held(), Held::default());
+        push(&mut lane, 6, false, true, &options);
+        assert_eq!(drain(&mut lane, &options), [0, 1, 2, 3, 4, 5, 6]);
+        assert!(lane.is_unused());
     }
 
     #[test]
     fn a_batch_is_bounded_by_bytes_and_always_holds_a_record() {
-        let (options, now) = (ProduceLogOptions { batch_bytes: 10, ..Default::default() }, Instant::now());
-        let mut lane = Lane::default();
-        (0..2).for_each(|n| lane.push(record(n), true, now));
-        assert_eq!(offsets(&lane.start(&options, now)), [0]);
-        assert_eq!(lane.held().0, 1);
+        let (mut lane, options) =
+            (Lane::default(), ProduceLogOptions { batch_bytes: 10, ..Default::default() });
+        (0..2).for_each(|n| push(&mut lane, n, false, true, &options));
+        assert_eq!(offsets(&lane.take(false, &options)), [0]);
+        assert_eq!(lane.held().records, 1);
     }
 
     #[test]
     fn what_is_pinned_stays_in_its_place_while_the_rest_goes_elsewhere() {
-        let (options, now) = (ProduceLogOptions { batch_records: 2, ..Default::default() }, Instant::now());
-        let mut lane = Lane::default();
-        (0..6).for_each(|n| lane.push(Pending { pinned: n % 3 == 0, ..record(n) }, false, now));
-        let first = lane.start(&options, now);
+        let (mut lane, options) = of(2);
+        (0..6).for_each(|n| push(&mut lane, n, n % 3 == 0, false, &options));
+        let first = lane.take(false, &options);
         assert_eq!(offsets(&first), [0, 1], "its own partition gets them in order");
-        lane.end(&lane.in_flight(), true, now);
-        let elsewhere = lane.start_elsewhere(&options, now);
+        lane.put_back(first.places);
+        let mut elsewhere = lane.take(true, &options);
         assert_eq!(offsets(&elsewhere), [1, 2]);
-        lane.end(&[2u32.into()], true, now);
-        assert!(lane.may_go_elsewhere());
-        lane.push(Pending { pinned: true, ..record(6) }, true, now);
-        lane.push(record(7), true, now);
-        let mut rest = Vec::new();
-        while lane.is_waiting() {
-            rest.extend(offsets(&lane.start(&options, now)));
-            lane.end(&[], false, now);
-        }
-        assert_eq!(rest, [0, 2, 3, 4, 5, 6, 7]);
-    }
-
-    #[test]
-    fn a_small_batch_lingers_only_while_the_dispatcher_is_busy() {
-        let (options, now) = (ProduceLogOptions { batch_records: 3, ..Default::default() }, Instant::now());
-        let mut lane = Lane::default();
-        lane.push(record(0), true, now);
-        assert_eq!(lane.not_before(false, &options, now), None);
-        assert_eq!(lane.not_before(true, &options, now), Some(now + options.linger));
-        assert_eq!(lane.not_before(true, &options, now + options.linger), None);
-        (1..3).for_each(|n| lane.push(record(n), true, now));
-        assert_eq!(lane.not_before(true, &options, now), None, "a full batch does not wait");
+        assert_eq!(lane.oldest(), Some(Offset::ZERO));
+        lane.put_back(elsewhere.places.split_off(1));
+        assert!(lane.has_free());
+        push(&mut lane, 6, true, true, &options);
+        push(&mut lane, 7, false, true, &options);
+        assert_eq!(drain(&mut lane, &options), [0, 2, 3, 4, 5, 6, 7]);
     }
 
     #[test]
     fn once_content_is_missing_what_follows_waits_as_offsets_too() {
-        let now = Instant::now();
-        let mut lane = Lane::default();
-        lane.push(record(0), true, now);
-        lane.push(record(1), false, now);
-        lane.push(record(2), true, now);
-        assert_eq!(lane.held().0, 1);
-        assert_eq!(lane.discard(), [0u32, 1, 2].map(Offset::from));
-        assert!(lane.is_idle());
+        let (mut lane, options) = of(9);
+        push(&mut lane, 0, false, true, &options);
+        assert!(!lane.has_full_load(&options));
+        push(&mut lane, 1, false, false, &options);
+        push(&mut lane, 2, false, true, &options);
+        assert_eq!(lane.held().records, 1);
+        assert!(lane.has_full_load(&options));
+        assert_eq!(lane.remove(|_| true), 3);
+        assert!(lane.is_unused());
     }
 }

@@ -1,5 +1,20 @@
-//! The lanes: one for each partition that has messages on their way.
+//! The lanes. A partition's lane holds the messages that wait for it, in the order of the produce log, and owns every
+//! commit to it.
+//!
+//! Messages come in through `entry.rs`, wait in `lane.rs`, and leave through `driver.rs` and `commit.rs`. `direct.rs`
+//! lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read the produce log.
 
-pub(crate) mod direct;
-pub(crate) mod failing;
-pub(crate) mod lane;
+mod catch_up;
+mod commit;
+mod direct;
+mod driver;
+mod entry;
+mod failing;
+mod lane;
+mod reload;
+mod table;
+
+pub(crate) use direct::{Direct, SlowCommit, Tried};
+pub(crate) use entry::Entry;
+pub use failing::FailingPartition;
+pub(crate) use table::Lanes;

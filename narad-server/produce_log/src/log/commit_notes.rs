@@ -28,12 +28,8 @@ use narad_core::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{
-    Staged,
-    lanes::lane::Pending,
-    log::destination::Route,
-    partitions::{Lookup, Partitions},
-};
+use super::destination::Route;
+use crate::partitions::{Lookup, Partitions};
 
 const FILES: [&str; 2] = ["committed-0", "committed-1"];
 const BOOT: &str = "committed-boot";
@@ -215,22 +211,20 @@ impl CommitNotes {
         pages.empty_spoiled();
     }
 
-    /// Returns an observer that notes where these records are committed in the partition `route`.
-    pub(crate) fn of_records(self: &Arc<Self>, route: &Route, records: &[Pending]) -> Arc<NotedCommit> {
-        let Route { topic, id, partition } = route;
-        let mut note =
-            Note { topic: Arc::clone(topic), id: *id, partition: *partition, at: 0, from: Vec::new() };
-        records.iter().for_each(|record| note.add(record.offset));
+    /// Returns an observer that notes where the messages at these offsets of the produce log are committed in the
+    /// partition `route`. Without offsets, it notes nothing before [`NotedCommit::set_origin`].
+    pub(crate) fn of(
+        self: &Arc<Self>,
+        route: &Route,
+        offsets: impl IntoIterator<Item = Offset>,
+    ) -> Arc<NotedCommit> {
+        let Route { topic, id, partition } = route.clone();
+        let mut note = Note { topic, id, partition, at: 0, from: Vec::new() };
+        offsets.into_iter().for_each(|offset| note.add(offset));
         Arc::new(NotedCommit {
             commit_notes: Arc::clone(self),
             state: Mutex::new(State { note, has_begun: false, line: None }),
         })
-    }
-
-    /// Returns an observer that notes where a message is committed, if it also goes to the produce log: see [`Origin`].
-    pub(crate) fn of_message(self: &Arc<Self>, message: &Staged) -> Arc<NotedCommit> {
-        let route = Route { topic: Arc::clone(&message.topic), id: message.id, partition: message.partition };
-        self.of_records(&route, &[])
     }
 }
 
@@ -280,25 +274,15 @@ struct State {
     line: Option<Line>,
 }
 
-/// Observes the same message's commit to the produce log, and adds its produce log offset to the note.
-#[derive(Debug)]
-pub(crate) struct Origin(pub(crate) Arc<NotedCommit>);
-
-impl CommitObserver for Origin {
-    fn begins(&self, start: Offset) {
-        let mut state = self.0.state.lock();
-        state.note.add(start);
-        self.0.write(&mut state);
-    }
-
-    fn failed(&self) {
-        let mut state = self.0.state.lock();
-        state.note.from.clear();
-        self.0.remove(&mut state);
-    }
-}
-
 impl NotedCommit {
+    /// Sets the offset that the produce log is giving to the same message, or `None` if that has failed.
+    pub(crate) fn set_origin(&self, offset: Option<Offset>) {
+        let mut state = self.state.lock();
+        self.remove(&mut state);
+        state.note.from = offset.into_iter().map(|offset| (offset.get(), 1)).collect();
+        self.write(&mut state);
+    }
+
     fn write(&self, state: &mut State) {
         if state.has_begun && !state.note.from.is_empty() {
             state.line = self.commit_notes.pages.lock().write(&state.note);

@@ -1,4 +1,4 @@
-//! Encodes and decodes the key field of a produce log record: the message's destination, then its own key.
+//! The records of the produce log. The key field holds the message's destination, then its own key.
 //!
 //! The record's payload, headers and create time are those of the message. If the topic encrypts, the payload field
 //! holds the whole message as a detached record of the topic (`narad-core/src/store/detached.rs`), and the key field
@@ -15,11 +15,14 @@
 //!
 //! The CRC of the frame protects these bytes.
 
-use std::sync::Arc;
+use std::{panic::resume_unwind, sync::Arc};
 
 use bytes::Bytes;
-use foldhash::HashMap;
-use narad_core::identity::{Incarnation, PartitionId};
+use narad_core::{
+    Error,
+    format::{Batch, RecordParts},
+    identity::{Incarnation, PartitionId},
+};
 
 use crate::Staged;
 
@@ -36,12 +39,8 @@ const NULL_KEY_MOVABLE: u8 = 5;
 /// Like `PINNED`, for a message whose key is null.
 const NULL_KEY_PINNED: u8 = 6;
 const INCARNATION_LEN: usize = 16;
-/// Bytes between the version and the length of the topic's name.
-const BEFORE_LEN: usize = INCARNATION_LEN + 4;
 /// Bytes before the topic's name.
-const FIXED_LEN: usize = 1 + BEFORE_LEN + 2;
-/// The most routes to remember.
-const MAX_CACHED_ROUTES: usize = 4096;
+const FIXED_LEN: usize = 1 + INCARNATION_LEN + 4 + 2;
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -51,11 +50,16 @@ pub(crate) struct Route {
     pub(crate) partition: PartitionId,
 }
 
+impl Route {
+    pub(crate) fn of(message: &Staged) -> Self {
+        Self { topic: Arc::clone(&message.topic), id: message.id, partition: message.partition }
+    }
+}
+
 /// The decoded key field of a produce log record.
 #[derive(Debug)]
 pub(crate) struct Address {
-    /// The encoded destination.
-    pub(crate) route: Bytes,
+    pub(crate) route: Route,
     /// True if the producer chose the partition.
     pub(crate) pinned: bool,
     /// True if the payload field is encrypted and contains the key.
@@ -66,23 +70,36 @@ pub(crate) struct Address {
     pub(crate) null_key: bool,
 }
 
-/// The routes of recent messages, so that each is decoded once and not for every message.
-#[derive(Debug, Default)]
-pub(crate) struct Routes(HashMap<Bytes, Arc<Route>>);
+/// Returns the messages, and the batch of their records. `bytes` is the sum of their [`stored_len`].
+pub(crate) async fn records_of(messages: Vec<Staged>, bytes: usize) -> Result<(Vec<Staged>, Batch), Error> {
+    let encrypts = messages.iter().any(|message| message.encrypt_for.is_some());
+    let work = move || encode_all(&messages, bytes).map(|batch| (messages, batch));
+    if encrypts { off_thread(work).await } else { work() }
+}
 
-impl Routes {
-    /// Returns the message's destination.
-    pub(crate) fn of(&mut self, address: &Address) -> Option<Arc<Route>> {
-        if let Some(known) = self.0.get(&address.route) {
-            return Some(Arc::clone(known));
+fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
+    let mut batch = Batch::with_room(messages.len(), bytes);
+    let mut field = Vec::new();
+    for message in messages {
+        encode(message, &mut field).ok_or_else(|| {
+            let reason = format!("{} bytes do not fit the produce log", message.topic.len());
+            Error::InvalidArgument { name: "topic", reason }
+        })?;
+        match &message.encrypt_for {
+            None => batch.push_parts(RecordParts { key: Some(&field), ..message.parts() }),
+            Some(topic) => batch.push(&field, &topic.encode_detached(message.parts())?),
         }
-        let route = Arc::new(address.route()?);
-        if self.0.len() >= MAX_CACHED_ROUTES {
-            self.0.clear();
-        }
-        // Copy the bytes. Otherwise the map would keep the whole read buffer in memory.
-        self.0.insert(Bytes::copy_from_slice(&address.route), Arc::clone(&route));
-        Some(route)
+    }
+    Ok(batch)
+}
+
+/// Runs a codec on a thread where it holds up no other task. A panic continues in the caller.
+pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(done) => done,
+        Err(Ok(panic)) => resume_unwind(panic),
+        // The tokio runtime shuts down, and drops this task too.
+        Err(Err(_)) => std::future::pending().await,
     }
 }
 
@@ -101,7 +118,7 @@ fn hexadecimal(id: Incarnation) -> [u8; INCARNATION_LEN] {
 
 /// Writes the key field of the message's produce log record into `out`, which is cleared first. Returns `None` if the
 /// topic's name does not fit.
-pub(crate) fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
+fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
     let topic_len = u16::try_from(message.topic.len()).ok().filter(|&len| len > 0)?;
     out.clear();
     out.reserve(FIXED_LEN + message.topic.len() + message.key.len());
@@ -123,7 +140,7 @@ pub(crate) fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// Decodes the key field of a produce log record, without copying. Returns `None` if this version did not write it.
+/// Decodes the key field of a produce log record. Returns `None` if this version did not write it.
 pub(crate) fn decode(field: &Bytes) -> Option<Address> {
     let (&version, rest) = field.split_first()?;
     let (encrypted, null_key, pinned) = match version {
@@ -135,26 +152,16 @@ pub(crate) fn decode(field: &Bytes) -> Option<Address> {
         NULL_KEY_PINNED => (false, true, true),
         _ => return None,
     };
-    let topic_len = u16::from_be_bytes(*rest.get(BEFORE_LEN..)?.first_chunk()?);
-    if topic_len == 0 {
-        return None;
-    }
-    let (route, key) = rest.split_at_checked(BEFORE_LEN + 2 + usize::from(topic_len))?;
-    Some(Address { route: field.slice_ref(route), pinned, encrypted, key: field.slice_ref(key), null_key })
-}
-
-impl Address {
-    /// Decodes the destination. Returns `None` if this version did not write it.
-    fn route(&self) -> Option<Route> {
-        let (incarnation, rest) = self.route.split_first_chunk::<INCARNATION_LEN>()?;
-        let (partition, rest) = rest.split_first_chunk::<4>()?;
-        let (_, topic) = rest.split_first_chunk::<2>()?;
-        Some(Route {
-            topic: std::str::from_utf8(topic).ok()?.into(),
-            id: std::str::from_utf8(incarnation).ok()?.parse().ok()?,
-            partition: PartitionId(u32::from_be_bytes(*partition)),
-        })
-    }
+    let (incarnation, rest) = rest.split_first_chunk::<INCARNATION_LEN>()?;
+    let (partition, rest) = rest.split_first_chunk()?;
+    let (topic_len, rest) = rest.split_first_chunk()?;
+    let (topic, key) = rest.split_at_checked(u16::from_be_bytes(*topic_len).into())?;
+    let route = Route {
+        topic: std::str::from_utf8(topic).ok().filter(|topic| !topic.is_empty())?.into(),
+        id: std::str::from_utf8(incarnation).ok()?.parse().ok()?,
+        partition: PartitionId(u32::from_be_bytes(*partition)),
+    };
+    Some(Address { route, pinned, encrypted, key: field.slice_ref(key), null_key })
 }
 
 #[cfg(test)]
@@ -186,13 +193,11 @@ mod tests {
         assert_eq!(field, b"\x0100000000000000ab\0\0\0\x07\0\x06ordersk1");
         assert_eq!(stored_len(&message("orders", b"k1")), field.len() + 7);
         let address = decode(&Bytes::from(field)).unwrap();
-        let (mut routes, Address { pinned, key, .. }) = (Routes::default(), &address);
-        let route = routes.of(&address).unwrap();
+        let Address { route, pinned, key, .. } = &address;
         assert_eq!(
             (&*route.topic, route.id, route.partition),
             ("orders", Incarnation::new(0xAB), PartitionId(7))
         );
-        assert!(Arc::ptr_eq(&route, &routes.of(&address).unwrap()));
         assert_eq!((*pinned, &**key), (false, &b"k1"[..]));
         let mut field = Vec::new();
         encode(&Staged { pinned: true, ..message("orders", b"k1") }, &mut field).unwrap();
@@ -240,8 +245,7 @@ mod tests {
         for (at, byte) in [(1, b'x'), (FIXED_LEN, 0xFF)] {
             let mut field = field.clone();
             field[at] = byte;
-            let address = decode(&Bytes::from(field)).unwrap();
-            assert!(Routes::default().of(&address).is_none(), "neither an incarnation nor a name");
+            assert!(decode(&Bytes::from(field)).is_none(), "neither an incarnation nor a name");
         }
         for version in [0, 7] {
             field[0] = version;

@@ -17,10 +17,7 @@ use narad_core::{
     plugin::CodecSet,
 };
 
-use crate::{
-    log::checkpoint,
-    log::destination::{self, Routes},
-};
+use super::{checkpoint, destination};
 
 /// What a produce log still knows of the messages before its checkpoint.
 #[derive(Debug)]
@@ -43,10 +40,10 @@ impl Dispatched {
         let mut codecs = CodecSet::new();
         codecs.insert(Arc::new(narad_codecs::None))?;
         let mut found = Self { topics: HashMap::new(), complete_after_ms: i64::MIN };
-        let (mut next, mut routes) = (Offset::ZERO, Routes::default());
+        let mut next = Offset::ZERO;
         inspect(disk, dir, &LogIdentity::named("ingress"), &codecs, &mut |item| {
             if let Inspected::Record { record, .. } = item
-                && let Some(route) = destination::decode(&record.key).and_then(|address| routes.of(&address))
+                && let Some(route) = destination::decode(&record.key).map(|address| address.route)
             {
                 if record.offset != next {
                     found.complete_after_ms = record.committed_at_ms;

@@ -1,0 +1,135 @@
+//! Puts messages into their lanes, in the thread that has committed them to the produce log. So they enter in the order
+//! of their offsets, before their producer gets its answer, and also if it has gone.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use narad_core::{
+    format::{Offset, RecordParts},
+    log::CommitObserver,
+};
+use opentelemetry::trace::SpanContext;
+use tokio::time::Instant;
+
+use super::{Lanes, lane::Place, table::State};
+use crate::{
+    Staged,
+    log::{commit_notes::NotedCommit, destination::Route},
+};
+
+/// One partition may use only an eighth of the memory, so that a slow partition leaves room for others.
+const LANE_SHARE: usize = 8;
+/// Commits of the produce log with so many messages, so soon after each other, are a crowd.
+const MANY: usize = 8;
+const SOON: Duration = Duration::from_millis(5);
+
+/// The messages of one request, while the produce log commits them.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) lanes: Arc<Lanes>,
+    pub(crate) messages: Vec<Staged>,
+    pub(crate) trace: Option<SpanContext>,
+    /// The note of a slow direct commit of the same message.
+    pub(crate) noted: Option<Arc<NotedCommit>>,
+}
+
+impl CommitObserver for Entry {
+    fn begins(&self, start: Offset) {
+        self.noted.iter().for_each(|noted| noted.set_origin(Some(start)));
+    }
+
+    fn failed(&self) {
+        self.noted.iter().for_each(|noted| noted.set_origin(None));
+    }
+
+    fn committed(&self, offsets: Range<Offset>) {
+        let lanes = &self.lanes;
+        let state = &mut *lanes.state.lock();
+        state.arrivals.note(offsets.start..lanes.produce_log.high_watermark());
+        if state.entered != offsets.start || state.held.fills(1, &lanes.options) {
+            return lanes.catch_up_to(state, offsets.end);
+        }
+        lanes.log_up_to(state, offsets.end);
+        for run in self.messages.chunk_by(Staged::goes_with) {
+            let Some(route) = run.first().map(Route::of) else { continue };
+            let first = state.entered;
+            let places = (0..).map(|n| first.saturating_add(n)).zip(run);
+            let messages =
+                places.map(|(offset, one)| (Place { offset, pinned: one.pinned }, Some(one.parts())));
+            lanes.enter(state, route, messages, self.trace.as_ref());
+            state.entered = first.saturating_add(run.len() as u64);
+        }
+    }
+}
+
+impl Lanes {
+    /// Appends messages to a lane, and sees to it that the lane has a driver.
+    pub(super) fn enter<'a>(
+        self: &Arc<Self>,
+        state: &mut State,
+        route: Route,
+        messages: impl IntoIterator<Item = (Place, Option<RecordParts<'a>>)>,
+        trace: Option<&SpanContext>,
+    ) {
+        let (options, fails) = (&*self.options, state.failing.of(&route).is_some());
+        let needs_driver = state.with_lane(&route, |lane| {
+            for (place, content) in messages {
+                let has_room = !fails && !lane.held().fills(LANE_SHARE, options);
+                lane.push(place, content.filter(|_| has_room), trace, options);
+            }
+            if lane.has_full_load(options) {
+                lane.wake.notify_waiters();
+            }
+            (!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake))
+        });
+        if let Some(wake) = needs_driver {
+            self.spawn(state, Arc::clone(self).drive(route, wake));
+        }
+    }
+}
+
+/// The last commit of the produce log.
+#[derive(Debug, Default)]
+pub(super) struct Arrivals {
+    offsets: Range<Offset>,
+    at: Option<Instant>,
+    /// True if it came soon after the one before.
+    follows: bool,
+}
+
+impl Arrivals {
+    /// Notes a commit. It is given again, in part, for each of its requests.
+    fn note(&mut self, offsets: Range<Offset>) {
+        if offsets.end != self.offsets.end {
+            let now = Instant::now();
+            *self = Self { offsets, at: Some(now), follows: self.at.is_some_and(|at| now - at <= SOON) };
+        }
+    }
+
+    /// Returns the number of its messages if more are likely to come, and otherwise 0. While `others` commits run, any
+    /// number counts.
+    pub(super) fn crowd(&self, others: bool) -> usize {
+        let count = usize::try_from(self.offsets.end.since(self.offsets.start)).unwrap_or(usize::MAX);
+        if others || (self.follows && count >= MANY) { count } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_that_comes_alone_is_no_crowd_and_one_that_follows_is() {
+        let (mut arrivals, at) = (Arrivals::default(), Offset::from);
+        arrivals.note(at(0u32)..at(100));
+        arrivals.note(at(50)..at(100));
+        assert_eq!((arrivals.crowd(false), arrivals.crowd(true)), (0, 100));
+        tokio::time::advance(SOON).await;
+        arrivals.note(at(100)..at(108));
+        assert_eq!(arrivals.crowd(false), 8);
+        arrivals.note(at(108)..at(115));
+        assert_eq!(arrivals.crowd(false), 0);
+        tokio::time::advance(SOON * 2).await;
+        arrivals.note(at(115)..at(215));
+        assert_eq!(arrivals.crowd(false), 0, "it comes alone again");
+    }
+}

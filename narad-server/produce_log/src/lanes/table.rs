@@ -1,0 +1,218 @@
+//! The lanes of all partitions, and what they share: the memory, the backlog and the checkpoint.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use foldhash::HashMap;
+use narad_core::{format::Offset, identity::Incarnation, log::Log, runtime::Runtime};
+use parking_lot::Mutex;
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, Semaphore, futures::Notified},
+    task::JoinSet,
+};
+
+use super::{
+    FailingPartition,
+    entry::Arrivals,
+    failing::Failing,
+    lane::{Held, Lane},
+};
+use crate::{
+    ProduceLogOptions,
+    log::{commit_notes::CommitNotes, destination::Route},
+    partitions::Partitions,
+};
+
+/// The lanes of one produce log.
+pub(crate) struct Lanes {
+    pub(super) runtime: Runtime,
+    pub(super) produce_log: Log,
+    pub(super) partitions: Arc<dyn Partitions>,
+    pub(super) options: Arc<ProduceLogOptions>,
+    pub(super) commit_notes: Option<Arc<CommitNotes>>,
+    /// One permit for each commit that a driver may run.
+    pub(super) slots: Semaphore,
+    pub(super) state: Mutex<State>,
+    /// The number of messages that the produce log has and their partitions have not.
+    backlog: AtomicU64,
+    changed: Notify,
+    tokio: Handle,
+}
+
+/// What the lock of the lanes protects.
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) lanes: HashMap<Route, Lane>,
+    /// The end of the produce log.
+    pub(super) logged: Offset,
+    /// Every message below this offset has entered its lane. While it is below `logged`, `catch_up.rs` runs.
+    pub(super) entered: Offset,
+    /// True while `catch_up.rs` cannot read the produce log.
+    pub(super) is_unreadable: bool,
+    /// What all lanes hold in memory.
+    pub(super) held: Held,
+    pub(super) failing: Failing,
+    pub(super) arrivals: Arrivals,
+    /// `None` once the lanes have stopped.
+    tasks: Option<JoinSet<()>>,
+}
+
+impl std::fmt::Debug for Lanes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Lanes").field("backlog", &self.backlog).finish_non_exhaustive()
+    }
+}
+
+impl State {
+    /// Runs `change` on a lane, which is created if needed, and counts the memory that it takes or frees.
+    pub(super) fn with_lane<T>(&mut self, route: &Route, change: impl FnOnce(&mut Lane) -> T) -> T {
+        let lane = match self.lanes.get_mut(route) {
+            Some(lane) => lane,
+            None => {
+                if self.lanes.len() == self.lanes.capacity() {
+                    self.lanes.retain(|_, lane| !lane.is_unused());
+                    self.lanes.reserve(self.lanes.len());
+                }
+                self.lanes.entry(route.clone()).or_default()
+            }
+        };
+        let (before, outcome, after) = (lane.held(), change(lane), lane.held());
+        self.held.records = self.held.records + after.records - before.records;
+        self.held.bytes = self.held.bytes + after.bytes - before.bytes;
+        outcome
+    }
+
+    /// Returns true if the partition has all its messages that lie below `end` in the produce log.
+    pub(super) fn has_passed(&self, route: &Route, end: Offset) -> bool {
+        self.entered >= end && self.lanes.get(route).and_then(Lane::oldest).is_none_or(|oldest| oldest >= end)
+    }
+}
+
+impl Lanes {
+    /// Creates the lanes, which begin with the records from `checkpoint` on. Must be called within a tokio runtime.
+    pub(crate) fn start(
+        runtime: Runtime,
+        produce_log: Log,
+        partitions: Arc<dyn Partitions>,
+        options: Arc<ProduceLogOptions>,
+        commit_notes: Option<Arc<CommitNotes>>,
+        checkpoint: Offset,
+    ) -> Arc<Self> {
+        let state = State {
+            logged: checkpoint,
+            entered: checkpoint,
+            tasks: Some(JoinSet::new()),
+            ..State::default()
+        };
+        let lanes = Arc::new(Self {
+            slots: Semaphore::new(options.parallel_commits.min(Semaphore::MAX_PERMITS)),
+            runtime,
+            produce_log,
+            partitions,
+            options,
+            commit_notes,
+            state: Mutex::new(state),
+            backlog: AtomicU64::new(0),
+            changed: Notify::new(),
+            tokio: Handle::current(),
+        });
+        lanes.catch_up_to(&mut lanes.state.lock(), lanes.produce_log.high_watermark());
+        lanes
+    }
+
+    /// Returns the number of messages that the produce log has and their partitions have not.
+    pub(crate) fn backlog(&self) -> u64 {
+        self.backlog.load(Ordering::Acquire)
+    }
+
+    /// Returns the first message of the produce log that is not in its partition. Also forgets the unused lanes.
+    pub(crate) fn checkpoint(&self) -> Offset {
+        let mut state = self.state.lock();
+        state.lanes.retain(|_, lane| !lane.is_unused());
+        state.lanes.values().filter_map(Lane::oldest).min().unwrap_or(state.entered)
+    }
+
+    /// Returns true if no message of the topic waits.
+    pub(crate) fn is_clear_of(&self, id: Incarnation) -> bool {
+        let state = self.state.lock();
+        state.entered == state.logged
+            && state.lanes.iter().all(|(route, lane)| route.id != id || lane.oldest().is_none())
+    }
+
+    /// Returns the partitions that failed at their last commit, if that was tried recently.
+    pub(crate) fn failing(&self) -> Vec<FailingPartition> {
+        self.state.lock().failing.list().collect()
+    }
+
+    /// Returns a future that ends when messages next leave a lane, a commit fails, or the lanes stop.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// Wakes all who wait for a change.
+    pub(crate) fn announce(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Waits until no message is left.
+    pub(crate) async fn emptied(&self) {
+        self.until(|_| (self.backlog() == 0).then_some(())).await;
+    }
+
+    /// Waits until the only messages left are those that fail.
+    pub(crate) async fn drained(&self) {
+        self.until(|state| {
+            let rests = |(route, lane): (&Route, &Lane)| {
+                lane.oldest().is_none() || (!lane.is_committing() && state.failing.of(route).is_some())
+            };
+            ((state.entered == state.logged || state.is_unreadable) && state.lanes.iter().all(rests))
+                .then_some(())
+        })
+        .await;
+    }
+
+    /// Stops all tasks. The messages stay in the produce log.
+    pub(crate) fn stop(&self) {
+        let tasks = self.state.lock().tasks.take();
+        drop(tasks);
+        self.announce();
+    }
+
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.state.lock().tasks.is_none()
+    }
+
+    /// Waits until `look` finds something.
+    pub(super) async fn until<T>(&self, look: impl Fn(&mut State) -> Option<T>) -> T {
+        loop {
+            let changed = self.changed();
+            if let Some(found) = look(&mut self.state.lock()) {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// Notes that the produce log now ends at `end`.
+    pub(super) fn log_up_to(&self, state: &mut State, end: Offset) {
+        self.backlog.fetch_add(end.since(state.logged), Ordering::AcqRel);
+        state.logged = end;
+    }
+
+    /// Notes that so many messages have reached their partition, or were dropped for good.
+    pub(super) fn finish(&self, messages: u64) {
+        self.backlog.fetch_sub(messages, Ordering::AcqRel);
+        self.announce();
+    }
+
+    /// Runs a task until the lanes stop. Works on any thread.
+    pub(super) fn spawn(&self, state: &mut State, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(tasks) = &mut state.tasks {
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn_on(task, &self.tokio);
+        }
+    }
+}
