@@ -15,13 +15,16 @@ use std::{
     },
     task::{Context, Wake, Waker},
     thread,
+    time::Duration,
 };
 
 use narad_core::{
     Error,
+    clock::{Clock, SystemClock},
     disk::Disk,
     format::Batch,
     log::Log,
+    plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
 };
 use threads::{bounded, runtime, wait};
@@ -329,4 +332,60 @@ fn cm_04_a_caller_whose_waker_panics_affects_no_other() {
         log.commit(Batch::of(b"", b"next")).unwrap();
         assert_eq!(wait(rude).unwrap(), offset(0)..offset(1));
     });
+}
+
+/// Gives every commit the same wait, or panics.
+#[derive(Debug)]
+struct Waits(Option<CommitWait>);
+
+impl SyncPolicy for Waits {
+    fn name(&self) -> &str {
+        "waits"
+    }
+
+    fn decide(&self, _: &Unsynced) -> SyncDecision {
+        SyncDecision::NotYet
+    }
+
+    fn commit_wait(&self, _: &NextCommit) -> CommitWait {
+        self.0.expect("a policy that panics on purpose")
+    }
+}
+
+fn log_that_waits(disk: &SimDisk, wait: Option<CommitWait>) -> Log {
+    let mut options = options();
+    options.sync = Arc::new(Waits(wait));
+    Log::open(&runtime(Arc::new(disk.clone()), 2), Path::new(DIR), options).unwrap()
+}
+
+#[test]
+fn cm_04_a_commit_waits_for_as_many_others_as_its_policy_says() {
+    let disk = SimDisk::new(1);
+    let log = log_that_waits(&disk, Some(CommitWait::until(3, CommitWait::LONGEST)));
+    let began = SystemClock::new();
+
+    for _ in 0..40 {
+        let first = log.commit_async(record("a"));
+        thread::yield_now();
+        let second = log.commit_async(record("b"));
+        log.commit(record("c")).unwrap();
+        wait(first).and(wait(second)).unwrap();
+    }
+
+    assert_eq!(disk.count_on(CallKind::SyncData, "*.log"), 40);
+    assert!(began.monotonic() < threads::PATIENCE, "the third commit ends the wait");
+}
+
+#[test]
+fn cm_04_a_policy_can_delay_an_fsync_and_never_skip_it() {
+    for (wait, least) in [(Some(CommitWait::of(Duration::MAX)), CommitWait::LONGEST), (None, Duration::ZERO)]
+    {
+        let disk = SimDisk::new(1);
+        let (log, began) = (log_that_waits(&disk, wait), SystemClock::new());
+
+        bounded(move || log.commit(record("a")).unwrap());
+
+        assert!(began.monotonic() >= least);
+        assert_eq!(disk.count_on(CallKind::SyncData, "*.log"), 1);
+    }
 }

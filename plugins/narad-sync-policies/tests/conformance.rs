@@ -7,11 +7,18 @@ use narad_core::{
     plugin::{SyncPolicy, Synced, Unsynced},
     testkit::conformance,
 };
-use narad_sync_policies::{Adaptive, AdaptiveLimits, EveryWrite, Never};
+use narad_sync_policies::{Adaptive, AdaptiveLimits, Budget, EveryWrite, Never};
 
 #[test]
 fn every_write() {
     conformance::sync_policy(|| Arc::new(EveryWrite));
+}
+
+#[test]
+fn budget() {
+    for fsyncs in [1, 200, u32::MAX] {
+        conformance::sync_policy(|| Arc::new(Budget::new(fsyncs.try_into().unwrap())));
+    }
 }
 
 #[test]

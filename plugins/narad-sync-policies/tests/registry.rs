@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     identity::LogIdentity,
-    plugin::{PluginContext, Registry, RegistryError, SyncDecision, SyncPolicy, Unsynced},
+    plugin::{NextCommit, PluginContext, Registry, RegistryError, SyncDecision, SyncPolicy, Unsynced},
 };
 use serde_json::{Value, json};
 
@@ -20,6 +20,32 @@ fn a_name_is_enough() {
     for name in ["every-write", "adaptive", "never"] {
         assert_eq!(build(json!(name)).unwrap().name(), name);
     }
+}
+
+#[test]
+fn the_logs_of_one_registry_take_turns_within_one_budget() {
+    let mut registry = Registry::new();
+    narad_sync_policies::register(&mut registry).unwrap();
+    let spec = json!({ "name": "budget", "fsyncs_per_second": 200 });
+    let logs = ["a", "b"]
+        .map(|log| registry.build_sync(&spec, &PluginContext::new(LogIdentity::named(log))).unwrap());
+    let wait = |log: usize, commit| logs.get(log % 2).unwrap().commit_wait(&commit).time;
+
+    let waits: Vec<_> = (0..100).map(|log| wait(log, NextCommit::new(Duration::ZERO, 0))).collect();
+
+    assert_eq!(waits.first(), Some(&Duration::ZERO), "an idle disk");
+    assert!(waits.is_sorted_by(|one, next| *next >= *one + Duration::from_millis(5)), "{waits:?}");
+    let later = Duration::from_secs(1);
+    assert_eq!(wait(0, NextCommit::copy(later, 1)), Duration::ZERO, "a lone message");
+    assert!(wait(0, NextCommit::copy(later, 64)) > Duration::from_millis(50));
+    assert_eq!(wait(1, NextCommit::new(later, 64)), Duration::ZERO, "a copy takes no slot");
+}
+
+#[test]
+fn a_budget_needs_a_number_that_a_broker_can_keep() {
+    let refusal = |spec| build(spec).unwrap_err().to_string();
+    assert!(refusal(json!("budget")).contains("fsyncs_per_second"));
+    assert!(refusal(json!({ "name": "budget", "fsyncs_per_second": 24 })).contains("the least is 25"));
 }
 
 #[test]
