@@ -128,6 +128,7 @@ impl Broker {
         // Check the plugins first, so that an invalid configuration leaves the directory untouched.
         let plugins = Plugins::new(registry, settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
+        let sync = plugins.produce_log_sync()?;
         let (last_run, files) = {
             let (runtime, dir) = (runtime.clone(), settings.storage.data_dir.clone());
             blocking(move || (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options)))
@@ -158,6 +159,7 @@ impl Broker {
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
         let mut options = ProduceLogOptions::default();
         options.prepare_segments = settings.storage.prepare_segments;
+        options.sync = Some(sync);
         options.direct = settings.storage.direct_produce;
         let produce_logs = match ProduceLogs::open(&runtime, &store, &partitions, options).await {
             Ok(produce_logs) => produce_logs,

@@ -47,7 +47,7 @@ pub struct Storage {
     pub codec: Value,
     /// Which segments may be deleted. `age` uses the `retention_ms` of each topic.
     pub retention: Value,
-    /// When to sync records that were appended but not committed.
+    /// How long a commit waits for others to share its fsync.
     pub sync: Value,
     /// What to notify, besides the broker itself, when a log has new messages.
     pub wake: Value,

@@ -24,6 +24,7 @@ mod disk_full;
 mod few_descriptors;
 mod field_descriptors;
 #[cfg(target_os = "linux")]
+mod fsync_budget;
 mod hung_fsync;
 #[cfg(feature = "bucket")]
 mod local_topics;

@@ -26,6 +26,7 @@ fn plugins_are_listed_with_number_crate_and_keys() {
         "all",
         "every-write",
         "adaptive",
+        "budget",
         "never",
         "http",
     ] {

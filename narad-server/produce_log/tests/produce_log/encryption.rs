@@ -14,7 +14,7 @@ use narad_core::{
 };
 use narad_produce_log::Staged;
 
-use crate::support::{BOUND, ID, message, open, quick, texts, until};
+use crate::support::{BOUND, Fake, ID, message, open, open_with, quick, runtime, texts, until};
 
 /// "Encrypts" with a one-byte key.
 #[derive(Debug)]
@@ -139,6 +139,25 @@ async fn encrypted_messages_go_to_another_partition_if_theirs_fails_and_damaged_
     assert_eq!(texts(&fake.wait_for("orders", ID, 1, 2).await), ["a", "b"]);
     until("an empty backlog", || produce_log.backlog() == 0).await;
     produce_log.close(BOUND).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_are_decoded_after_a_start_are_committed_a_few_at_a_time() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    options.batch_bytes = 100_000;
+    let (produce_log, fake) = open(&disk, options.clone()).await;
+    let (topic, long) = (orders(Arc::new(narad_codecs::Zstd::default())), "0".repeat(60_000));
+    fake.set_topic(&topic);
+    fake.set_unavailable(0, true);
+    produce_log.produce((0..10).map(|_| encrypted(&topic, 0, &long)).collect()).await.unwrap();
+    produce_log.close(BOUND).await;
+
+    let runtime = runtime(&disk);
+    let fake = Fake::new(&runtime);
+    fake.set_topic(&topic);
+    open_with(&runtime, &fake, options).await.close(BOUND).await;
+
+    assert_eq!((fake.payloads("orders", ID, 0).len(), fake.lookups(0)), (10, 5));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
-//! Tests of the produce log, the dispatcher, and direct and bulk commits.
+//! Tests of the produce log, its lanes, and direct and bulk commits.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod append;
 mod bulk;
 mod checkpoint;
 mod commit_notes;
@@ -8,6 +9,7 @@ mod crash;
 mod direct;
 mod encryption;
 mod failures;
+mod lanes;
 mod partitions;
 mod produce;
 mod reroute;

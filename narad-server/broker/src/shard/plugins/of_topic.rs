@@ -13,7 +13,7 @@ use narad_core::{
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{
         Codec, CodecSet, PluginContext, PluginKind, Registry, RegistryError, RetentionPolicy, SilentWake,
-        WakeNotifier,
+        SyncPolicy, WakeNotifier,
     },
     store::{Store, TopicSpec},
 };
@@ -70,6 +70,14 @@ impl Plugins {
     pub(crate) fn configured_wake(&self, node_id: &str) -> Result<Arc<dyn WakeNotifier>, RegistryError> {
         let context = PluginContext::new(LogIdentity::named(node_id));
         self.registry.build_wake(&self.settings.wake, &context)
+    }
+
+    /// Builds the sync policy of the produce logs.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub(crate) fn produce_log_sync(&self) -> Result<Arc<dyn SyncPolicy>, RegistryError> {
+        self.registry.build_sync(&self.settings.sync, &PluginContext::new(LogIdentity::named("ingress")))
     }
 
     /// Builds the store's description of `topic`. `before` is an earlier state of a topic of that name. Its plugins are

@@ -1,0 +1,144 @@
+//! How messages get into their lanes, and how long they stay there.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use narad_core::{
+    plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
+    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+};
+use narad_produce_log::Staged;
+use parking_lot::Mutex;
+
+use crate::support::{BOUND, ID, PRODUCE_LOG, SEGMENT, message, open, quick, spawn, texts, until};
+
+const LOG_SEGMENT: &str = "produce/*.log";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_produce_log_is_not_read_while_there_is_room() {
+    let disk = SimDisk::new(seed());
+    let (produce_log, fake) = open(&disk, quick()).await;
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    for n in 0..20 {
+        produce_log.produce(vec![message(0, n.to_string())]).await.unwrap();
+    }
+
+    disk.inject(Fault::fail(CallKind::Read, Failure::Io).named(LOG_SEGMENT).onwards());
+    gate.open();
+
+    assert_eq!(fake.wait_for("orders", ID, 0, 20).await.len(), 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_message_keeps_nothing_of_its_request() {
+    let disk = SimDisk::new(seed());
+    let (produce_log, _fake) = open(&disk, quick()).await;
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    let body = Bytes::from(vec![b'x'; 1 << 20]);
+
+    produce_log.produce(vec![Staged { payload: body.slice(..10), ..message(0, "") }]).await.unwrap();
+
+    until("the end of the body", || body.is_unique()).await;
+    assert_eq!(produce_log.backlog(), 1);
+    gate.open();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_enters_its_lane_although_its_producer_has_gone() {
+    let disk = SimDisk::new(seed());
+    let (produce_log, fake) = open(&disk, quick()).await;
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(LOG_SEGMENT).at(1));
+    let producer = spawn(&produce_log, vec![message(0, "gone")]);
+    until("the held fsync", || gate.arrived() == 1).await;
+
+    producer.abort();
+    assert!(producer.await.unwrap_err().is_cancelled());
+    gate.open();
+
+    assert_eq!(texts(&fake.wait_for("orders", ID, 0, 1).await), ["gone"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_comes_while_all_memory_is_full_follows_in_order_and_nothing_overtakes_it() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    (options.memory_records, options.parallel_commits) = (16, 1);
+    let (produce_log, fake) = open(&disk, options).await;
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    produce_log.produce(vec![message(0, "holds the only slot")]).await.unwrap();
+    until("the held fsync", || gate.arrived() == 1).await;
+    for n in 0..10 {
+        produce_log
+            .produce((1..=20).map(|partition| message(partition, n.to_string())).collect())
+            .await
+            .unwrap();
+    }
+    // This partition's lane is still empty.
+    produce_log.produce(vec![message(21, "first")]).await.unwrap();
+    fake.answers_at_once();
+    produce_log.produce(vec![message(21, "x".repeat(100_000))]).await.unwrap();
+    assert_eq!(produce_log.backlog(), 203);
+    assert!(!produce_log.is_clear_of(ID));
+
+    gate.open();
+    produce_log.close(BOUND).await;
+
+    for partition in 1..=20 {
+        assert_eq!(fake.payloads("orders", ID, partition).concat(), "0123456789");
+    }
+    assert_eq!(fake.payloads("orders", ID, 21)[0], "first");
+    assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 203u64.to_be_bytes());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_produce_log_that_cannot_be_read_loses_nothing() {
+    let disk = SimDisk::new(seed());
+    let (produce_log, fake) = open(&disk, quick()).await;
+    fake.set_unavailable(0, true);
+    // The first read checks the commit.
+    let unreadable = disk.inject(Fault::fail(CallKind::Read, Failure::Io).named(LOG_SEGMENT).at(2).onwards());
+    produce_log.produce(vec![message(0, "spilled")]).await.unwrap();
+    until("the failure", || !produce_log.failing().is_empty()).await;
+    fake.set_unavailable(0, false);
+    until("a few tries", || disk.fired(unreadable) > 2).await;
+
+    disk.remove_fault(unreadable);
+
+    assert_eq!(texts(&fake.wait_for("orders", ID, 0, 1).await), ["spilled"]);
+}
+
+/// Makes every copy wait as long as it can.
+#[derive(Debug, Default)]
+struct Patient(Mutex<Vec<bool>>);
+
+impl SyncPolicy for Patient {
+    fn name(&self) -> &str {
+        "patient"
+    }
+
+    fn decide(&self, _: &Unsynced) -> SyncDecision {
+        SyncDecision::Now
+    }
+
+    fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+        self.0.lock().push(commit.is_copy);
+        CommitWait::of(if commit.is_copy { Duration::MAX } else { Duration::ZERO })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sync_policy_delays_a_copy_and_cannot_prevent_it() {
+    let (policy, mut options) = (Arc::new(Patient::default()), quick());
+    options.sync = Some(policy.clone());
+    let (produce_log, fake) = open(&SimDisk::new(seed()), options).await;
+    let began = tokio::time::Instant::now();
+
+    produce_log.produce(vec![message(0, "late")]).await.unwrap();
+
+    fake.wait_for("orders", ID, 0, 1).await;
+    assert!(began.elapsed() >= CommitWait::LONGEST);
+    assert_eq!(*policy.0.lock(), [false, true], "asked for the produce log, then for the lane");
+}
