@@ -1,6 +1,7 @@
 //! Runs the built binary with a budget of fsyncs.
 
 use std::{
+    collections::HashSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -8,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::real_broker::{Broker, Client, Ledger, serve};
+use crate::real_broker::{Broker, Client, serve};
 
 const BUDGET: f64 = 200.0;
 const PRODUCERS: usize = 64;
@@ -28,24 +29,24 @@ async fn many_producers_stay_within_the_budget_and_a_kill_loses_nothing() {
     command.env("NARAD_STORAGE_SYNC", format!(r#"{{"name":"budget","fsyncs_per_second":{BUDGET}}}"#));
     let mut broker = Broker::spawn(command).unwrap();
     broker.ready().await;
-    let (ledger, began) = (Arc::new(Mutex::new(Ledger::default())), Instant::now());
+    let (accepted, began) = (Arc::new(Mutex::new(Vec::new())), Instant::now());
     // Each topic has a policy of its own, and they share one budget.
     for topic in ["a", "b"] {
         broker.create_topic(topic).await;
     }
     let mut producers = JoinSet::new();
     for producer in 0..PRODUCERS {
-        let (client, ledger) = (broker.client(["a", "b"][producer % 2]), Arc::clone(&ledger));
+        let (client, accepted) = (broker.client(["a", "b"][producer % 2]), Arc::clone(&accepted));
         producers.spawn(async move {
             for payload in (0..).map(|n| format!("p{producer}.{n}")) {
                 let Some(status) = client.try_produce("", &payload).await else { return };
                 assert_eq!(status, 202);
-                ledger.lock().answered(&payload, true);
+                accepted.lock().push(payload);
             }
         });
     }
 
-    while began.elapsed() < Duration::from_secs(3) || ledger.lock().accepted().count() < 1000 {
+    while began.elapsed() < Duration::from_secs(3) || accepted.lock().len() < 1000 {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let (count, seconds) = (fsyncs(&broker.client("a")).await, began.elapsed().as_secs_f64());
@@ -55,7 +56,11 @@ async fn many_producers_stay_within_the_budget_and_a_kill_loses_nothing() {
     assert!(count > 0.0 && count <= BUDGET * seconds, "{count} fsyncs in {seconds} s");
     let broker = Broker::start(dir.path()).await;
     broker.client("a").settled().await;
-    let mut copies = Ledger::default().count(&broker.client("a"), 3).await;
-    copies.extend(Ledger::default().count(&broker.client("b"), 3).await);
-    ledger.lock().check(&copies, 1, 0);
+    let mut stored = HashSet::new();
+    for (topic, partition) in ["a", "b"].into_iter().flat_map(|topic| (0..3).map(move |n| (topic, n))) {
+        for (_, payload) in broker.client(topic).replay(partition, 0).await {
+            stored.insert(payload.unwrap());
+        }
+    }
+    assert_eq!(accepted.lock().iter().find(|payload| !stored.contains(*payload)), None, "lost");
 }
