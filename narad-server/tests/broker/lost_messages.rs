@@ -87,6 +87,7 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
             }
         }
         narad.consumer("t", "").create_group("late", GroupStart::Latest).await.unwrap();
+        narad.session.attach(&parent, &narad.create("late", json!({})).await, 0).await.unwrap();
         until(async || narad.end("child").await == 4).await;
         let (disk, clock) = narad.stop().await;
         let is_of_log =
@@ -111,7 +112,7 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
                 leased.iter().take(3).map(|one| format!("{} {}", text(one), one.deliveries)).collect();
             assert_eq!(got, ["a 1", "b 1", "c 1"], "group {group:?}, crashes: {crashes}");
         }
-        until(async || narad.end("child").await >= 7).await;
+        until(async || narad.end("child").await >= 7 && narad.end("late").await >= 3).await;
         narad.stop().await;
     }
 }

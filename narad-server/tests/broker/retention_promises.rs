@@ -113,6 +113,29 @@ async fn retention_keeps_a_message_until_a_child_with_a_delay_has_its_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_is_set_forward_takes_no_message_from_a_child_with_a_delay() {
+    let narad = Simulated::start().await;
+    let parent = narad.create("t", json!({"retention_ms": 7_200_000})).await;
+    narad.session.attach(&parent, &narad.create("child", json!({})).await, 3_600_000).await.unwrap();
+    narad.put("t", message("first")).await;
+    narad.clock.advance(HOUR / 2);
+    narad.put("t", message("second")).await;
+    narad.clock.advance(HOUR / 2);
+    until(async || narad.end("child").await == 1).await;
+
+    narad.step_clock(5);
+
+    narad.pass(SECOND).await;
+    assert_eq!(narad.drain("child", "").await, ["first"]);
+    narad.clock.advance(HOUR);
+    assert_eq!(
+        narad.take_within("child", "", PATIENCE).await.iter().map(text).collect::<Vec<_>>(),
+        ["second"]
+    );
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn consumed_waits_for_the_default_group_only_if_it_was_ever_used() {
     let narad = Simulated::start().await;
     for topic in ["unread", "named", "polled"] {

@@ -74,7 +74,7 @@ impl Followers for Needs {
             unread.frontier = None;
         }
         let not_due = may_have_headers.then(|| catalog.readers.queues.hold(&unread)).flatten();
-        for_children.into_iter().chain(not_due).min()
+        for_children.into_iter().chain(self.children.hold(expired)).chain(not_due).min()
     }
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {

@@ -5,14 +5,8 @@
 
 use std::sync::Arc;
 
-use narad_core::{
-    Error,
-    format::FanoutCursor,
-    identity::PartitionId,
-    log::Log,
-    store::{Store, TopicSpec},
-};
-use narad_queue::leases::Queues;
+use narad_core::{identity::PartitionId, log::Log, store::TopicSpec};
+use narad_queue::{fanout, leases::Queues};
 
 use crate::shard::{
     catalog::{Catalog, TopicEntry},
@@ -43,11 +37,12 @@ impl Catalog {
             let groups = self.readers.groups.of(entry.topic.id);
             let groups: Vec<_> = groups.iter().map(|group| group.queue().clone()).collect();
             let (store, queues) = (self.store().clone(), Arc::clone(&self.readers.queues));
-            let (cut, log) = (Arc::clone(&entry), log.clone());
+            let (cut, log, children) = (Arc::clone(&entry), log.clone(), self.links_of(&entry).await);
             let work = move || {
                 let Ok(spec) = cut.spec() else { return Ok(()) };
-                let groups = queues.cut(spec, partition, log.high_watermark(), &groups);
-                groups.and(cut_children(&store, &cut, spec, partition, &log))
+                let end = log.high_watermark();
+                let children = children.iter().map(|link| link.cut(&store, spec, partition, end));
+                children.fold(queues.cut(spec, partition, end, &groups), Result::and)
             };
             // Files of consumers that cannot be read must not stop the producers.
             if let Err(error) = self.runtime().run_blocking(&spec.name, work).await {
@@ -56,22 +51,23 @@ impl Catalog {
         };
         counters.readers_cut.get_or_init(cut).await;
     }
-}
 
-fn cut_children(
-    store: &Store,
-    parent: &TopicEntry,
-    spec: &TopicSpec,
-    partition: PartitionId,
-    log: &Log,
-) -> Result<(), Error> {
-    let next = log.high_watermark();
-    for child in &parent.topic.children {
-        if let Some(cursor) = store.fanout_cursor(spec, partition, &child.name)?
-            && cursor.next > next
-        {
-            store.record_fanout_cursor(spec, partition, &child.name, FanoutCursor { next, ..cursor })?;
+    /// Returns the links to the children of a topic. Only a child's record has the offsets at which it was attached.
+    async fn links_of(&self, parent: &TopicEntry) -> Vec<fanout::Link> {
+        let (topic, mut links) = (&parent.topic, Vec::new());
+        for child in &topic.children {
+            let link = self.meta().topic(&child.name).await.ok().flatten().and_then(|child| child.parent);
+            links.push(fanout::Link {
+                parent: Arc::clone(&topic.name),
+                parent_id: topic.id,
+                parent_partitions: topic.settings.partitions,
+                child: Arc::clone(&child.name),
+                child_id: child.id,
+                epoch: child.epoch,
+                delay_ms: child.delay_ms,
+                starts: link.map(|link| link.offsets).unwrap_or_default(),
+            });
         }
+        links
     }
-    Ok(())
 }

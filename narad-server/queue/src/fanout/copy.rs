@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::join_all;
 use narad_core::{
     Error,
-    format::{Batch, FanoutCursor, Offset, Record},
+    format::{Batch, Offset, Record},
     identity::{Incarnation, PartitionId},
     log::{Log, ReadBatch},
     store::TopicSpec,
@@ -22,12 +22,12 @@ use narad_produce_log::{
 };
 
 use super::{
-    cursor::{Partial, Progress},
+    cursor::{Cursor, Partial, Progress},
     link::ActiveLink,
     linked::Link,
     shared::Shared,
 };
-use crate::headers;
+use crate::{headers, leases::due::Now};
 
 /// The result of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub(super) enum Pass {
     Idle,
     /// There is more to copy.
     More,
-    /// The next record is due at this wall-clock time, in Unix milliseconds.
+    /// The next record is due at this time, in milliseconds of the monotonic clock.
     Due(i64),
     /// Something failed; try again later.
     Failed,
@@ -54,11 +54,12 @@ enum Stop {
 pub(super) async fn pass(
     shared: &Shared,
     active: &ActiveLink,
+    cursor: &Cursor,
     partition: PartitionId,
     progress: &mut Progress,
 ) -> Pass {
     let link = active.link();
-    let pass = Copy { shared, active, link: &link, partition };
+    let pass = Copy { shared, active, cursor, link: &link, partition };
     match pass.run(progress).await {
         Ok(pass) => {
             if std::mem::take(&mut progress.failing) {
@@ -86,6 +87,7 @@ pub(super) async fn pass(
 struct Copy<'a> {
     shared: &'a Shared,
     active: &'a ActiveLink,
+    cursor: &'a Cursor,
     link: &'a Link,
     partition: PartitionId,
 }
@@ -93,6 +95,9 @@ struct Copy<'a> {
 impl Copy<'_> {
     async fn run(&self, progress: &mut Progress) -> Result<Pass, Stop> {
         let parent = self.topic(&self.link.parent, self.link.parent_id).await?;
+        if self.link.delay_ms > 0 {
+            self.cursor.parent.get_or_init(|| Arc::clone(&parent));
+        }
         let Some(next) = self.position(&parent, progress).await? else { return Ok(Pass::Idle) };
         let (log, batch) = self.read(&parent, next, progress).await?;
         let Some(next) = progress.next.filter(|&next| batch.next > next) else {
@@ -100,8 +105,13 @@ impl Copy<'_> {
             self.save(&parent, progress).await?;
             return Ok(Pass::Idle);
         };
-        let now_ms = self.shared.runtime.clock().unix_ms();
-        let (records, gate, due) = self.split_at_gate(batch.records, batch.next, now_ms);
+        let (end, now) = (log.high_watermark(), self.shared.now());
+        if self.link.delay_ms > 0 {
+            let mut ages = self.cursor.ages.lock();
+            ages.see(end, now, self.active.delay_ms);
+            ages.forget_below(next);
+        }
+        let (records, gate, due) = self.split_at_gate(batch.records, batch.next, now);
         let reached = progress.partial.as_ref().map_or(gate, |partial| gate.min(partial.end));
         // More may be due behind an older batch that had to be finished first.
         let due = due.filter(|_| reached == gate);
@@ -115,7 +125,7 @@ impl Copy<'_> {
             record.offset < reached && headers::own(&record.headers, headers::GROUP).is_none()
         };
         let records: Vec<Record> = records.into_iter().filter(is_for_child).collect();
-        progress.head_due_ms = records.first().map(|record| self.due_ms(record));
+        progress.head_due_ms = records.first().map(|record| self.due_ms(record, now));
         let Some(_committing) = self.active.may_commit().await else { return Err(Stop::Ended) };
         if !records.is_empty() {
             self.commit(&records, reached, progress).await?;
@@ -160,23 +170,47 @@ impl Copy<'_> {
         parent: &Arc<TopicSpec>,
         progress: &mut Progress,
     ) -> Result<Option<Offset>, Stop> {
-        if let Some(next) = progress.next {
-            return Ok(Some(next));
+        if progress.is_checked {
+            return Ok(progress.next);
         }
         let (store, spec, partition) = (self.shared.store.clone(), Arc::clone(parent), self.partition);
         if partition.0 >= spec.partitions {
             return Ok(None);
         }
-        let (link, start) = (self.link.clone(), ActiveLink::start(self.link, partition));
+        let link = self.link.clone();
         let look = move || {
-            let cursor = store.fanout_cursor(&spec, partition, &link.child)?;
-            Ok((cursor_of(cursor, &link, start), store.stats(&spec, partition)?.high_watermark))
+            // The end comes first. A commit that moves it follows a cut of the cursor, so one of the two shows a loss.
+            let stats = store.stats(&spec, partition)?;
+            Ok((stats, link.position(&store, &spec, partition)?))
         };
-        let looked: Result<_, Error> = self.shared.runtime.run_blocking(&parent.name, look).await;
-        let (next, end) = looked.map_err(failed("cursor"))?;
+        let looked: Result<_, Error> = self.shared.runtime.run_blocking(&parent.name, look.clone()).await;
+        let (mut stats, mut next) = looked.map_err(failed("cursor"))?;
         progress.next = Some(next);
-        // A closed log with nothing to copy stays closed.
-        Ok(Some(next).filter(|&next| end != Some(next)))
+        if !stats.open {
+            // A closed log with nothing to copy stays closed. Its files may state more than an open will find.
+            if stats.high_watermark == Some(next) {
+                return Ok(None);
+            }
+            if next > Offset::ZERO {
+                self.shared.store.log_async(parent, partition).await.map_err(failed("open"))?;
+                (stats, next) =
+                    self.shared.runtime.run_blocking(&parent.name, look).await.map_err(failed("cursor"))?;
+            }
+        }
+        (progress.next, progress.is_checked) = (Some(next), true);
+        if let Some(end) = stats.high_watermark.filter(|&end| end < next) {
+            self.clamp(next, end, progress);
+        }
+        Ok(progress.next)
+    }
+
+    fn clamp(&self, next: Offset, end: Offset, progress: &mut Progress) {
+        tracing::warn!(
+            parent = %self.link.parent, child = %self.link.child, partition = %self.partition,
+            cursor = %next, %end, "a child's cursor lies beyond the end of the log; it goes on there"
+        );
+        self.shared.runtime.metrics().error("fanout", "cursor_clamped");
+        (progress.next, progress.partial, progress.unsaved) = (Some(end), None, true);
     }
 
     /// Clamps the cursor to the log's bounds and reads from there.
@@ -205,12 +239,7 @@ impl Copy<'_> {
             match with_open_log(open, read).await.map_err(failed("open"))? {
                 Ok((log, end, batch)) => {
                     if next > end {
-                        tracing::warn!(
-                            parent = %self.link.parent, child = %self.link.child, partition = %self.partition,
-                            cursor = %next, %end, "a child's cursor lies beyond the end of the log; it goes on there"
-                        );
-                        self.shared.runtime.metrics().error("fanout", "cursor_clamped");
-                        (progress.next, progress.partial, progress.unsaved) = (Some(end), None, true);
+                        self.clamp(next, end, progress);
                     }
                     return Ok((log, batch));
                 }
@@ -233,22 +262,22 @@ impl Copy<'_> {
         &self,
         mut records: Vec<Record>,
         end: Offset,
-        now_ms: i64,
+        now: Now,
     ) -> (Vec<Record>, Offset, Option<i64>) {
-        // Without a delay there is no gate: a clock that was set back must not hold anything up.
         if self.link.delay_ms == 0 {
             return (records, end, None);
         }
-        let due = records.iter().take_while(|record| self.due_ms(record) <= now_ms).count();
+        let due = records.iter().take_while(|record| self.due_ms(record, now) <= now.steady).count();
         let Some(head) = records.get(due) else { return (records, end, None) };
-        let (reached, head_due) = (head.offset, self.due_ms(head));
+        let (reached, head_due) = (head.offset, self.due_ms(head, now));
         records.truncate(due);
         (records, reached, Some(head_due))
     }
 
-    fn due_ms(&self, record: &Record) -> i64 {
-        let delay = i64::try_from(self.link.delay_ms).unwrap_or(i64::MAX);
-        record.committed_at_ms.saturating_add(delay)
+    /// Returns when a record is due, on the monotonic clock.
+    fn due_ms(&self, record: &Record, now: Now) -> i64 {
+        let age = self.cursor.ages.lock().of(record, now);
+        now.steady.saturating_sub(age).saturating_add(self.active.delay_ms)
     }
 
     /// Commits records to the child's partitions. Skips partitions that got their part in an earlier attempt.
@@ -306,7 +335,7 @@ impl Copy<'_> {
     async fn save(&self, parent: &Arc<TopicSpec>, progress: &mut Progress) -> Result<(), Stop> {
         let Some(next) = progress.next.filter(|_| progress.unsaved) else { return Ok(()) };
         let (store, spec, partition) = (self.shared.store.clone(), Arc::clone(parent), self.partition);
-        let (child, cursor) = (Arc::clone(&self.link.child), FanoutCursor { epoch: self.active.epoch, next });
+        let (child, cursor) = (Arc::clone(&self.link.child), self.link.cursor(partition, next));
         let write = move || store.record_fanout_cursor(&spec, partition, &child, cursor);
         let written = self.shared.runtime.run_blocking(&parent.name, write).await;
         progress.unsaved = written.is_err();
@@ -321,13 +350,6 @@ impl Copy<'_> {
             self.active.dropped.fetch_add(messages, Ordering::Relaxed);
         }
     }
-}
-
-/// Returns where a link's copying resumes according to its cursor file. Ignores the file if it belongs to another
-/// attachment or lies before `start`.
-pub(super) fn cursor_of(cursor: Option<FanoutCursor>, link: &Link, start: Offset) -> Offset {
-    let ours = cursor.filter(|cursor| cursor.epoch == link.epoch && cursor.next >= start);
-    ours.map_or(start, |cursor| cursor.next)
 }
 
 fn failed(what: &'static str) -> impl Fn(Error) -> Stop {

@@ -1,15 +1,25 @@
 //! The in-memory cursor of a child in one partition of its parent, and whether a pass or a timer is active for it.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
-use narad_core::{format::Offset, identity::PartitionId};
+use narad_core::{format::Offset, identity::PartitionId, store::TopicSpec};
 use parking_lot::Mutex;
 
+use super::ages::Ages;
+use crate::leases::due::Now;
+
 /// How far a child has copied one partition, and what happens next.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Cursor {
     phase: Mutex<Phase>,
     progress: Mutex<Progress>,
+    /// Used only if the child has a delay.
+    pub(super) ages: Mutex<Ages>,
+    /// The parent, from the first pass on, if the child has a delay.
+    pub(super) parent: OnceLock<Arc<TopicSpec>>,
 }
 
 /// What is active for a cursor: nothing, one timer, or one pass.
@@ -29,11 +39,13 @@ enum Phase {
 pub(super) struct Progress {
     /// Everything below this was copied; `None` until it is read from disk.
     pub(super) next: Option<Offset>,
+    /// True once `next` was compared with the end of the open log.
+    pub(super) is_checked: bool,
     /// A batch that only some partitions of the child have received.
     pub(super) partial: Option<Partial>,
     /// True if `next` is not in the file yet.
     pub(super) unsaved: bool,
-    /// When the record at `next` is due, in Unix milliseconds, if a pass has seen it.
+    /// When the record at `next` is due, in milliseconds of the monotonic clock, if a pass has seen it.
     pub(super) head_due_ms: Option<i64>,
     /// True if the last pass failed. The failure is logged once.
     pub(super) failing: bool,
@@ -50,6 +62,12 @@ pub(super) struct Partial {
 }
 
 impl Cursor {
+    /// Creates a cursor for a link that became active at `since`.
+    pub(super) fn new(since: Now) -> Self {
+        let (phase, progress, parent) = Default::default();
+        Self { phase, progress, ages: Mutex::new(Ages::new(since)), parent }
+    }
+
     /// Notes that messages were announced. Returns true if the caller must set a timer.
     pub(super) fn announce(&self) -> bool {
         let mut phase = self.phase.lock();

@@ -105,7 +105,7 @@ impl Fanout {
                     }
                     continue;
                 }
-                let active = Arc::new(ActiveLink::new(link, shared.options.parallel_per_child));
+                let active = Arc::new(ActiveLink::new(link, shared.options.parallel_per_child, shared.now()));
                 to_look_at.push(Arc::clone(&active));
                 known.add(active);
             }

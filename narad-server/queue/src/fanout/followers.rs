@@ -9,9 +9,11 @@ use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
     store::{Expired, Followed, Followers},
+    units::duration::millis,
 };
 
 use super::shared::Shared;
+use crate::leases::KEPT_AFTER_DUE;
 
 /// A placeholder that reports all positions as unknown and holds all records, used until the fan-out has started.
 #[derive(Debug, Clone, Copy)]
@@ -50,5 +52,15 @@ impl Followers for Children {
             lowest = Some(lowest.map_or(next, |lowest| lowest.min(next)));
         }
         lowest.map_or(Followed::ByNobody, Followed::Below)
+    }
+
+    /// Holds what waits for its copy to a child with a delay. A wall clock that was set forward makes it look expired.
+    fn hold(&self, expired: &Expired<'_>) -> Option<Offset> {
+        let shared = self.0.upgrade()?;
+        let since = shared.now().steady.saturating_sub(millis(KEPT_AFTER_DUE));
+        let delayed = shared.children_of(expired.incarnation).into_iter().filter(|link| link.delay_ms > 0);
+        let cursors = delayed.filter_map(|link| link.known_cursor(expired.partition));
+        let waiting = cursors.map(|cursor| cursor.progress());
+        waiting.filter(|one| one.head_due_ms.is_some_and(|due| due > since)).filter_map(|one| one.next).min()
     }
 }

@@ -9,10 +9,7 @@ use narad_core::{
 };
 use narad_produce_log::partitions::Lookup;
 
-use super::{
-    Lag, LinkStats, PartitionLag, copy::cursor_of, cursor::Progress, link::ActiveLink, linked::Link,
-    shared::Shared,
-};
+use super::{Lag, LinkStats, PartitionLag, cursor::Progress, link::ActiveLink, linked::Link, shared::Shared};
 
 /// Returns the lag of one link over all partitions.
 pub(super) async fn lag(shared: &Shared, active: &ActiveLink) -> Lag {
@@ -49,7 +46,7 @@ async fn partitions(shared: &Shared, active: &ActiveLink) -> Vec<PartitionLag> {
         .map(PartitionId)
         .map(|partition| (partition, active.known_cursor(partition).map(|cursor| cursor.progress())))
         .collect();
-    let (store, now_ms) = (shared.store.clone(), shared.runtime.clock().unix_ms());
+    let (store, now_ms) = (shared.store.clone(), shared.now().steady);
     let group = Arc::clone(&spec.name);
     let look = move || {
         let look = |(partition, progress): (PartitionId, Option<Progress>)| {
@@ -78,10 +75,7 @@ fn behind(
     };
     let next = match next {
         Some(next) => next,
-        None => {
-            let cursor = store.fanout_cursor(spec, partition, &link.child).ok()?;
-            cursor_of(cursor, link, ActiveLink::start(link, partition))
-        }
+        None => link.position(store, spec, partition).ok()?,
     };
     Some(end.get().saturating_sub(next.max(oldest).get()))
 }

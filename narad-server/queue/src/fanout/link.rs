@@ -9,17 +9,22 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{format::Offset, identity::PartitionId};
+use narad_core::identity::PartitionId;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{RwLockReadGuard, Semaphore};
 
 use super::{cursor::Cursor, linked::Link};
+use crate::leases::due::Now;
 
 /// A link along which messages are copied.
 #[derive(Debug)]
 pub(super) struct ActiveLink {
     link: RwLock<Link>,
     pub(super) epoch: u64,
+    /// The link's delay, which never changes.
+    pub(super) delay_ms: i64,
+    /// When the link became active in this process.
+    since: Now,
     cursors: Mutex<HashMap<PartitionId, Arc<Cursor>>>,
     /// Messages copied.
     pub(super) committed: AtomicU64,
@@ -34,9 +39,11 @@ pub(super) struct ActiveLink {
 }
 
 impl ActiveLink {
-    pub(super) fn new(link: Link, slots: usize) -> Self {
+    pub(super) fn new(link: Link, slots: usize, since: Now) -> Self {
         Self {
             epoch: link.epoch,
+            delay_ms: i64::try_from(link.delay_ms).unwrap_or(i64::MAX),
+            since,
             link: RwLock::new(link),
             cursors: Mutex::default(),
             committed: AtomicU64::new(0),
@@ -62,18 +69,12 @@ impl ActiveLink {
 
     /// Returns the cursor of a partition of the parent, creating it on first use.
     pub(super) fn cursor(&self, partition: PartitionId) -> Arc<Cursor> {
-        Arc::clone(self.cursors.lock().entry(partition).or_default())
+        Arc::clone(self.cursors.lock().entry(partition).or_insert_with(|| Arc::new(Cursor::new(self.since))))
     }
 
     /// Returns the cursor if it was used before.
     pub(super) fn known_cursor(&self, partition: PartitionId) -> Option<Arc<Cursor>> {
         self.cursors.lock().get(&partition).cloned()
-    }
-
-    /// Returns the offset at which copying of a partition begins.
-    pub(super) fn start(link: &Link, partition: PartitionId) -> Offset {
-        let index = usize::try_from(partition.0).ok();
-        index.and_then(|index| link.starts.get(index)).copied().unwrap_or(Offset::ZERO)
     }
 
     pub(super) fn has_ended(&self) -> bool {

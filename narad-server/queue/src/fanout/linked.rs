@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use narad_core::{format::Offset, identity::Incarnation};
+use narad_core::{
+    Error,
+    format::{FanoutCursor, Offset},
+    identity::{Incarnation, PartitionId},
+    store::{Store, TopicSpec},
+};
 
 /// A parent topic whose messages are copied to a child topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,4 +28,47 @@ pub struct Link {
     pub delay_ms: u64,
     /// The first offset to copy, by partition of the parent. Partitions beyond the list are copied from their start.
     pub starts: Arc<[Offset]>,
+}
+
+impl Link {
+    /// Moves the child back to `end`, where the open log of a partition ends, if it is beyond that. New messages will
+    /// get the offsets of the records that the log has lost, so call it before the first commit. The result survives a
+    /// power loss. Blocking.
+    ///
+    /// # Errors
+    /// The child's cursor could not be read or written.
+    pub fn cut(
+        &self,
+        store: &Store,
+        parent: &TopicSpec,
+        partition: PartitionId,
+        end: Offset,
+    ) -> Result<(), Error> {
+        if self.position(store, parent, partition)? <= end {
+            return Ok(());
+        }
+        store.record_fanout_cursor(parent, partition, &self.child, self.cursor(partition, end))
+    }
+
+    /// Returns where copying resumes according to the cursor file. Ignores the file of another attachment. Blocking.
+    pub(super) fn position(
+        &self,
+        store: &Store,
+        parent: &TopicSpec,
+        partition: PartitionId,
+    ) -> Result<Offset, Error> {
+        let stored = store.fanout_cursor(parent, partition, &self.child)?;
+        let ours = stored.filter(|stored| stored.epoch == self.cursor(partition, stored.next).epoch);
+        Ok(ours.map_or_else(|| self.start(partition), |cursor| cursor.next))
+    }
+
+    /// Returns the cursor to store for `next`. It lies before the start only if the log has lost records. The inverted
+    /// epoch tells such a cursor from an old file that has the same epoch by chance.
+    pub(super) fn cursor(&self, partition: PartitionId, next: Offset) -> FanoutCursor {
+        FanoutCursor { epoch: if next < self.start(partition) { !self.epoch } else { self.epoch }, next }
+    }
+
+    fn start(&self, partition: PartitionId) -> Offset {
+        self.starts.get(partition.0 as usize).copied().unwrap_or(Offset::ZERO)
+    }
 }

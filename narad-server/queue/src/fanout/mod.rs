@@ -8,8 +8,9 @@
 //! and delayed messages.
 //!
 //! The fan-out does not decide which topics are linked. It keeps no unused log open, and copies no message before it is
-//! due by the wall clock.
+//! due.
 
+mod ages;
 mod certainty;
 mod copy;
 mod cursor;

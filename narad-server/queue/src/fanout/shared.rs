@@ -19,6 +19,7 @@ use parking_lot::RwLock;
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{FanoutOptions, Signals, certainty::Certainty, link::ActiveLink};
+use crate::leases::due::Now;
 
 /// State shared by the fan-out's calls, its task and its passes. Dropping the last handle stops the task.
 pub(super) struct Shared {
@@ -69,6 +70,19 @@ impl Links {
 impl Shared {
     pub(super) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn now(&self) -> Now {
+        Now::on(&**self.runtime.clock())
+    }
+
+    /// Notes when new records of a parent's partition came, if the child has a delay.
+    pub(super) fn note_commit(&self, link: &ActiveLink, partition: PartitionId) {
+        let cursor = link.cursor(partition);
+        if let Some(log) = cursor.parent.get().and_then(|parent| self.store.opened(parent, partition)) {
+            let end = log.high_watermark();
+            cursor.ages.lock().see(end, self.now(), link.delay_ms);
+        }
     }
 
     pub(super) fn link(&self, epoch: u64) -> Option<Arc<ActiveLink>> {

@@ -12,7 +12,7 @@ use narad_core::{
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::Notify, time::Instant};
 
-/// How often to check the wall clock while a delayed message waits, because the clock may jump.
+/// How often to check the runtime's clock while a delayed message waits. It need not be the clock of the timers.
 const LOOK_AT_CLOCK: Duration = Duration::from_secs(1);
 
 /// Identifies a cursor: the link's epoch and the parent's partition.
@@ -33,7 +33,7 @@ struct Waiting {
     logs: HashSet<(Incarnation, PartitionId)>,
     /// Cursors that linger or wait for a retry.
     alarms: BTreeSet<(Instant, Key)>,
-    /// Cursors whose next record is delayed, by due time in Unix milliseconds.
+    /// Cursors whose next record is delayed, by due time in milliseconds of the monotonic clock.
     due: BTreeSet<(i64, Key)>,
 }
 
@@ -57,9 +57,9 @@ impl Signals {
         self.wake.notify_one();
     }
 
-    /// Schedules a pass for a cursor when the wall clock reaches `unix_ms`.
-    pub(super) fn set_due(&self, unix_ms: i64, key: Key) {
-        self.waiting.lock().due.insert((unix_ms, key));
+    /// Schedules a pass for a cursor when the monotonic clock reaches `at_ms`.
+    pub(super) fn set_due(&self, at_ms: i64, key: Key) {
+        self.waiting.lock().due.insert((at_ms, key));
         self.wake.notify_one();
     }
 
@@ -73,20 +73,20 @@ impl Signals {
     }
 
     /// Returns the work that is ready now, and how long to sleep after it unless a signal comes.
-    pub(super) fn take(&self, now: Instant, unix_ms: i64) -> (Ready, Option<Duration>) {
+    pub(super) fn take(&self, now: Instant, now_ms: i64) -> (Ready, Option<Duration>) {
         let mut waiting = self.waiting.lock();
         let mut ready = Ready { logs: waiting.logs.drain().collect(), cursors: Vec::new() };
         while let Some(&(at, key)) = waiting.alarms.first().filter(|(at, _)| *at <= now) {
             waiting.alarms.remove(&(at, key));
             ready.cursors.push(key);
         }
-        while let Some(&(at, key)) = waiting.due.first().filter(|(at, _)| *at <= unix_ms) {
+        while let Some(&(at, key)) = waiting.due.first().filter(|(at, _)| *at <= now_ms) {
             waiting.due.remove(&(at, key));
             ready.cursors.push(key);
         }
         let alarm = waiting.alarms.first().map(|&(at, _)| at.saturating_duration_since(now));
         let due = waiting.due.first().map(|&(at, _)| {
-            let ms = u64::try_from(at.saturating_sub(unix_ms)).unwrap_or_default();
+            let ms = u64::try_from(at.saturating_sub(now_ms)).unwrap_or_default();
             Duration::from_millis(ms).min(LOOK_AT_CLOCK)
         });
         (ready, [alarm, due].into_iter().flatten().min())

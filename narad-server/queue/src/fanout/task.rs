@@ -18,9 +18,10 @@ pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
     loop {
         let wait = {
             let Some(shared) = shared.upgrade().filter(|shared| !shared.is_closed()) else { return };
-            let (ready, wait) = signals.take(Instant::now(), shared.runtime.clock().unix_ms());
+            let (ready, wait) = signals.take(Instant::now(), shared.now().steady);
             for (parent, partition) in ready.logs {
                 for link in shared.children_of(parent) {
+                    shared.note_commit(&link, partition);
                     shared.look_later(&link, partition);
                 }
             }
@@ -78,7 +79,7 @@ async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition
         }
         cursor.looks();
         let mut progress = cursor.progress();
-        let pass = copy::pass(shared, link, partition, &mut progress).await;
+        let pass = copy::pass(shared, link, cursor, partition, &mut progress).await;
         cursor.publish(&progress);
         match pass {
             Pass::More => {}
@@ -88,9 +89,9 @@ async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition
                 }
                 return;
             }
-            Pass::Due(unix_ms) => {
+            Pass::Due(at_ms) => {
                 cursor.wait();
-                return shared.signals.set_due(unix_ms, (link.epoch, partition));
+                return shared.signals.set_due(at_ms, (link.epoch, partition));
             }
             Pass::Failed => {
                 cursor.wait();

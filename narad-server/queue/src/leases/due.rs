@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use narad_core::{format::Headers, units::duration::millis};
+use narad_core::{clock::Clock, format::Headers, units::duration::millis};
 
 use super::{Queues, shared::Shared};
 use crate::headers::{DELIVER_AT, DUE, own};
@@ -19,9 +19,15 @@ pub(super) enum Due {
 
 /// The present time on both clocks, as in [`Due`].
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Now {
-    pub(super) wall: i64,
-    pub(super) steady: i64,
+pub(crate) struct Now {
+    pub(crate) wall: i64,
+    pub(crate) steady: i64,
+}
+
+impl Now {
+    pub(crate) fn on(clock: &dyn Clock) -> Self {
+        Self { wall: clock.unix_ms(), steady: millis(clock.monotonic()) }
+    }
 }
 
 impl Due {
@@ -52,7 +58,7 @@ impl Now {
 
 impl Shared {
     pub(super) fn clocks(&self) -> Now {
-        Now { wall: self.runtime.clock().unix_ms(), steady: millis(self.now()) }
+        Now::on(&**self.runtime.clock())
     }
 
     /// Returns the monotonic time after `pause`. It is rounded up, so that nothing comes early.

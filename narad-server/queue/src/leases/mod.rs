@@ -13,7 +13,7 @@ mod consume;
 mod dead_letters;
 mod deliver;
 mod details;
-mod due;
+pub(crate) mod due;
 mod error;
 mod group;
 mod group_stats;

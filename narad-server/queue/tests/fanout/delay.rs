@@ -38,21 +38,32 @@ async fn a_message_is_copied_when_it_is_due_and_no_earlier() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_is_stepped_back_delays_and_one_stepped_forward_releases() {
-    let (disk, clock) = disk(seed());
-    let bed = Bed::open(&disk, &clock);
-    bed.link(&[link(CHILD, 1, MINUTE)]).await;
-    bed.produce(0, &["a"]);
-    settle().await;
-    // Two minutes pass, but the wall clock is set back an hour, so the message is not due.
-    clock.advance(2 * MINUTE);
-    clock.set_unix_ms(narad_core::clock::Clock::unix_ms(&clock) - 3_600_000);
-    pass(10 * MINUTE).await;
-    assert_eq!(bed.payloads(CHILD, 0), [""; 0]);
-    clock.advance_wall(Duration::from_secs(3600));
-    pass(SECOND + MS).await;
-    assert_eq!(bed.payloads(CHILD, 0), ["a"]);
-    bed.close().await;
+async fn a_delay_takes_its_time_whichever_way_the_clock_is_set() {
+    for step_ms in [-3_600_000, 3_600_000] {
+        let (disk, clock) = disk(seed());
+        let bed = Bed::open(&disk, &clock);
+        bed.link(&[link(CHILD, 1, MINUTE)]).await;
+        bed.produce(0, &["before"]);
+        settle().await;
+
+        clock.set_unix_ms(narad_core::clock::Clock::unix_ms(&clock) + step_ms);
+        for payload in ["after", "later"] {
+            clock.advance(10 * SECOND);
+            bed.produce(0, &[payload]);
+            settle().await;
+        }
+
+        clock.advance(30 * SECOND);
+        for copied in 1..=3 {
+            clock.advance(10 * SECOND - MS);
+            pass(2 * SECOND).await;
+            assert_eq!(bed.payloads(CHILD, 0).len(), copied - 1, "{step_ms}");
+            clock.advance(MS);
+            pass(2 * SECOND).await;
+            assert_eq!(bed.payloads(CHILD, 0).len(), copied, "{step_ms}");
+        }
+        bed.close().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,7 +40,9 @@ struct Course {
     needed: [BTreeSet<u32>; 2],
     /// How many messages of each partition the test has checked, by child.
     seen: [HashMap<u32, usize>; 2],
-    /// The latest time that the wall clock has shown.
+    /// When each message of the running process was produced, on the monotonic clock.
+    produced: HashMap<u32, Duration>,
+    /// The time that the wall clock would show if it had never been set back.
     latest_ms: i64,
     /// True if something happened after which messages may arrive twice.
     repeats: bool,
@@ -59,6 +61,7 @@ impl Course {
             links,
             sent: 0,
             committed: BTreeMap::new(),
+            produced: HashMap::new(),
             needed: Default::default(),
             seen: Default::default(),
             repeats: false,
@@ -84,6 +87,7 @@ impl Course {
         bed.topics.0.lock().insert(PARENT.to_owned(), Arc::new(parent));
         bed.link(&self.links).await;
         self.bed = Some(bed);
+        self.produced.clear();
     }
 
     fn partition(&mut self, topic: &str) -> PartitionId {
@@ -96,6 +100,7 @@ impl Course {
             let Ok(log) = self.bed().store.log(&self.bed().spec(PARENT), partition) else { return };
             let (number, key) = (self.sent, self.random.random_range(0..9u32));
             self.sent += 1;
+            self.produced.insert(number, self.clock.monotonic());
             let key = if key == 0 { String::new() } else { format!("key-{key}") };
             let batch = Batch::of(key.as_bytes(), number.to_string().as_bytes());
             let Ok(_) = log.commit(batch) else { continue };
@@ -127,7 +132,7 @@ impl Course {
     }
 
     async fn step(&mut self) {
-        let child = self.random.random_range(0..2);
+        let (child, begun) = (self.random.random_range(0..2), self.clock.monotonic());
         match self.random.random_range(0..30) {
             0..8 => self.produce(),
             8..11 => self.clock.advance(self.random.random_range(0..30) * SECOND),
@@ -184,9 +189,11 @@ impl Course {
             }
             _ => self.attach_again(child).await,
         }
-        self.latest_ms = self.latest_ms.max(self.clock.unix_ms());
+        let passed_ms = (self.clock.monotonic() - begun).as_millis() as i64;
+        self.latest_ms = (self.latest_ms + passed_ms).max(self.clock.unix_ms());
         pass(self.random.random_range(0..2000) * Duration::from_millis(1)).await;
         self.clock.advance_monotonic(2 * SECOND);
+        self.latest_ms += 2000;
         self.bed().store.tick();
         self.look();
     }
@@ -212,6 +219,11 @@ impl Course {
             for number in self.news(child) {
                 let due = self.committed.get(&number).map(|at| at + delay.as_millis() as i64);
                 assert!(due.is_none_or(|due| due <= self.latest_ms || delay.is_zero()), "{number} is early");
+                let produced = self.produced.get(&number);
+                assert!(
+                    produced.is_none_or(|at| *at + *delay <= self.clock.monotonic()),
+                    "{number} is early"
+                );
             }
         }
     }
@@ -224,7 +236,7 @@ impl Course {
         self.clock.advance(60 * SECOND);
         for _ in 0..6 {
             pass(SECOND).await;
-            self.clock.advance_monotonic(2 * SECOND);
+            self.clock.advance(10 * SECOND);
             self.bed().store.tick();
         }
         let bed = self.bed.take().unwrap();
