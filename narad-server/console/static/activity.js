@@ -28,7 +28,7 @@ export async function refresh() {
       const samples = answer.times.map((time, index) => {
         const value = found[kind]?.[index] ?? 0
         return [time, kind === "lag" ? value : perSecond(value, time - (answer.times[index - 1] ?? (sampled || time - 30_000)))]
-      })
+      }).filter(([time]) => kind !== "lag" || !found.lag_unknown_at?.includes(time))
       if (samples.length > 0) {
         // They replace the points since the last sample.
         const kept = topic.history[kind].filter(([time]) => time > answer.now - HOUR && time <= sampled)

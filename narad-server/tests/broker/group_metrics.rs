@@ -109,9 +109,26 @@ async fn a_stalled_group_is_told_from_a_healthy_one() {
 
     assert_eq!([LAG, AGE].map(|metric| value(&text, metric, "healthy")), [Some(0.0); 2]);
     assert_eq!(value(&text, LAG, "stalled"), Some(5.0));
-    assert!(!text.contains("narad_consumer_lag_messages{"), "the default group has no consumers: {text}");
+    bed.broker.close(PATIENCE).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_slowest_named_group_stands_in_for_a_default_group_without_consumers() {
+    let bed = Bed::with_groups(&["slow", "quick"]).await;
+    let shows = async |lag: u32, age: u32| {
+        let lines = [("consumer_lag_messages", lag), ("oldest_unconsumed_message_age_seconds", age)]
+            .map(|(name, value)| format!("narad_{name}{{topic=\"t\",partition=\"0\"}} {value}\n"));
+        bed.until(|text| lines.iter().all(|line| text.contains(line))).await;
+    };
+    bed.clock.advance(Duration::from_secs(90));
+
+    bed.consume("quick", |_| true).await;
+    shows(3, 90).await;
+    bed.consume("slow", |_| true).await;
+    shows(0, 0).await;
     bed.session.consumer("t").unwrap().consume(Consume::default()).await.unwrap();
-    bed.until(|text| text.contains("narad_consumer_lag_messages{topic=\"t\",partition=\"0\"} 3\n")).await;
+    shows(3, 90).await;
+
     bed.broker.close(PATIENCE).await.unwrap();
 }
 
@@ -189,7 +206,9 @@ async fn a_sum_is_unknown_while_a_partition_is_missing_and_an_accepted_loss_is_n
     bed.disk.rename(Path::new("/data/topics/t/p00000"), Path::new("/elsewhere")).unwrap();
 
     assert_eq!(value(&bed.metrics().await, LAG, "billing"), None);
-    assert_eq!(bed.session.activity(0).await.topics[0].lag, None);
+    bed.broker.sample_activity().await;
+    let activity = bed.session.activity(0).await.topics.remove(0);
+    assert_eq!((activity.lag, activity.samples.last().unwrap().is_lag_unknown), (None, true));
     bed.session.accept_loss(&bed.session.topic("t").await.unwrap()).await.unwrap();
     let consumer = bed.session.consumer("t").unwrap().in_group("billing", GroupStart::Earliest);
     for _ in 0..2 {

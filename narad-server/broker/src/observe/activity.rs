@@ -1,7 +1,7 @@
 //! Recent activity of each topic: messages produced and consumed, and the lag, over the last hour.
 //!
 //! The broker takes a sample every 30 seconds, so a page can plot the past hour as soon as it loads. Sampling opens no
-//! log. A topic with no messages and no lag in that hour takes no memory here. Any other topic takes 3 KiB.
+//! log. A topic with no messages and no lag in that hour takes no memory here. Any other topic takes 4 KiB.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -66,6 +66,8 @@ pub struct ActivitySample {
     pub consumed: u64,
     /// The lag, as defined for [`TopicActivity::lag`]. If it was unknown, the last known lag.
     pub lag: u64,
+    /// True if the lag was unknown.
+    pub is_lag_unknown: bool,
 }
 
 /// The samples of the last hour.
@@ -128,6 +130,7 @@ impl TopicSamples {
             produced: now.produced.saturating_sub(self.produced),
             consumed: now.consumed.saturating_sub(self.consumed),
             lag: now.lag.or(self.latest.back().map(|last| last.lag)).unwrap_or_default(),
+            is_lag_unknown: now.lag.is_none(),
         };
         (self.produced, self.consumed) = (now.produced, now.consumed);
         let is_zero = |sample: &ActivitySample| *sample == ActivitySample::default();
@@ -236,7 +239,7 @@ mod tests {
     }
 
     fn sample(produced: u64, lag: u64) -> ActivitySample {
-        ActivitySample { produced, consumed: 0, lag }
+        ActivitySample { produced, consumed: 0, lag, is_lag_unknown: false }
     }
 
     #[test]
@@ -246,9 +249,10 @@ mod tests {
         samples.add(20, &now(7, Some(7)));
         samples.add(30, &now(9, None));
 
-        assert_eq!(samples.of(TOPIC, 3), [sample(0, 0), sample(7, 7), sample(2, 7)]);
+        let last = ActivitySample { is_lag_unknown: true, ..sample(2, 7) };
+        assert_eq!(samples.of(TOPIC, 3), [sample(0, 0), sample(7, 7), last]);
         assert_eq!((samples.later_than(0), samples.later_than(20), samples.later_than(30)), (3, 1, 0));
-        assert_eq!(samples.of(TOPIC, 1), [sample(2, 7)]);
+        assert_eq!(samples.of(TOPIC, 1), [last]);
         assert_eq!(samples.of(Incarnation::new(2), 3), []);
     }
 

@@ -31,7 +31,7 @@ impl GroupGauges {
         Self { lag: None, oldest_age: None, lost: None, in_flight: 0, waiting: 0, skipped: 0 };
 
     /// Adds up the counts, and keeps the greater age. `lags` combines the lags.
-    fn and(self, other: Self, lags: fn(u64, u64) -> u64) -> Self {
+    pub(crate) fn and(self, other: Self, lags: fn(u64, u64) -> u64) -> Self {
         Self {
             lag: self.lag.zip(other.lag).map(|(one, other)| lags(one, other)),
             // A partition without an answer must not hide that another one is far behind.

@@ -190,11 +190,9 @@ fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
         let labels = &partition.labels;
         out.add(metric_names::PARTITION_SIZE, labels, partition.bytes);
         out.add(metric_names::SEGMENTS, labels, partition.segments);
-        // A default group without consumers is always behind, and would raise the alert on a healthy topic.
-        if partition.uses_default_group {
-            out.add_known(metric_names::CONSUMER_LAG, labels, partition.lag);
-            out.add_known(metric_names::OLDEST_AGE, labels, partition.oldest_age);
-        }
+        let (lag, oldest_age) = partition.behind();
+        out.add_known(metric_names::CONSUMER_LAG, labels, lag);
+        out.add_known(metric_names::OLDEST_AGE, labels, oldest_age);
         if let Some(queue) = &partition.queue {
             out.add(metric_names::CONSUMER_DROPPED, labels, queue.lost);
             out.add(metric_names::INFLIGHT, labels, queue.in_flight);

@@ -52,6 +52,18 @@ pub(crate) struct PartitionGauges {
     pub(crate) queue: Option<QueueStats>,
 }
 
+impl PartitionGauges {
+    /// Returns the lag and the age of the default group. Without consumers, that group is always behind, and would
+    /// raise alerts on a healthy topic. So the slowest named group stands in for it then.
+    pub(crate) fn behind(&self) -> (Option<u64>, Option<Duration>) {
+        if self.uses_default_group {
+            return (self.lag, self.oldest_age);
+        }
+        let slowest = self.groups.values().copied().reduce(|worst, one| worst.and(one, u64::max));
+        slowest.map_or((None, None), |group| (group.lag, group.oldest_age))
+    }
+}
+
 /// Values cached between scans, for partitions that still exist.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionGaugeCache(Arc<Mutex<Known>>);
@@ -60,6 +72,8 @@ type Known = HashMap<(Incarnation, PartitionId), Seen>;
 
 #[derive(Debug, Clone, Default)]
 struct Seen {
+    /// Tells a restored topic from the deleted one with the same id.
+    adoption: u32,
     labels: Option<Labels>,
     /// How many times the log had been opened at the last scan.
     opens: u64,
@@ -139,7 +153,9 @@ impl Look<'_> {
         let mut partitions = Vec::new();
         for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
             let key = (entry.topic.id, partition);
-            let seen = before.get(&key).cloned().unwrap_or_default();
+            let adoption = entry.topic.adoption;
+            let seen = before.get(&key).filter(|seen| seen.adoption == adoption).cloned();
+            let seen = seen.unwrap_or_else(|| Seen { adoption, ..Seen::default() });
             let (gauges, seen) = self.partition(entry, partition, queues.remove(&partition), &groups, seen);
             after.insert(key, seen);
             partitions.extend(gauges);

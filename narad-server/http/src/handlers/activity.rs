@@ -43,14 +43,18 @@ struct ActivityOfTopic<'a> {
     /// `lag_messages` at each sample.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lag: Vec<u64>,
+    /// Those of `times` at which the lag was not known. `lag` repeats the number before there.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lag_unknown_at: Vec<i64>,
 }
 
 impl<'a> ActivityOfTopic<'a> {
-    fn new(activity: &'a TopicActivity) -> Self {
+    fn new(activity: &'a TopicActivity, times: &[i64]) -> Self {
         let list = |number: fn(&ActivitySample) -> u64| {
             let numbers: Vec<u64> = activity.samples.iter().map(number).collect();
             if numbers.iter().all(|number| *number == 0) { Vec::new() } else { numbers }
         };
+        let unknown = activity.samples.iter().zip(times).filter(|(sample, _)| sample.is_lag_unknown);
         Self {
             name: &activity.topic,
             produced_total: activity.produced,
@@ -59,6 +63,7 @@ impl<'a> ActivityOfTopic<'a> {
             produced: list(|sample| sample.produced),
             consumed: list(|sample| sample.consumed),
             lag: list(|sample| sample.lag),
+            lag_unknown_at: unknown.map(|(_, time)| *time).collect(),
         }
     }
 }
@@ -66,6 +71,6 @@ impl<'a> ActivityOfTopic<'a> {
 pub(crate) async fn list(Extension(session): Extension<Session>, query: Query) -> Result<Response, ApiError> {
     let since = query.number("since", i64::MAX.unsigned_abs())?.unwrap_or(0);
     let activity = session.activity(i64::try_from(since).unwrap_or(i64::MAX)).await;
-    let topics = activity.topics.iter().map(ActivityOfTopic::new).collect();
+    let topics = activity.topics.iter().map(|topic| ActivityOfTopic::new(topic, &activity.times)).collect();
     Ok(Json(Activity { now: activity.now, times: &activity.times, topics }).into_response())
 }
