@@ -377,7 +377,7 @@ impl Partitions for Catalog {
 
     async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log> {
         if id == idempotency::ID {
-            return idempotency::open(&self.store, topic)
+            return idempotency::open_for_commit(&self.runtime, &self.store, topic)
                 .await
                 .map_or_else(Lookup::Unavailable, Lookup::Here);
         }

@@ -18,6 +18,7 @@ use narad_core::{
     format::Headers,
     identity::{Incarnation, PartitionId},
     log::Log,
+    runtime::Runtime,
     store::{Store, TopicSpec},
     units::duration::millis,
 };
@@ -261,7 +262,11 @@ impl Broker {
             || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
         timeout(PATIENCE, self.0.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
         if self.0.runtime.disk().replica().is_some() {
-            self.place(LOCAL_NOTES, Some(Durability::Local)).await?;
+            match self.place(LOCAL_NOTES, Some(Durability::Local)).await {
+                // A new bucket gets the whole of a restored directory.
+                Ok(()) | Err(BrokerError::InBucket(_)) => {}
+                Err(error) => return Err(error),
+            }
         }
         let mut notes = Vec::new();
         for name in [NOTES, LOCAL_NOTES] {
@@ -281,8 +286,20 @@ impl Broker {
     }
 }
 
+/// Like [`open`], but returns only when a crash can no longer take the directory away.
+pub(crate) async fn open_for_commit(runtime: &Runtime, store: &Store, name: &str) -> Result<Log, Error> {
+    let log = open(store, name).await?;
+    // A start sets aside a local directory that the bucket has not heard of.
+    if let Some(replica) =
+        runtime.disk().replica().filter(|_| name == LOCAL_NOTES && log.next_offset().get() == 0)
+    {
+        replica.settled().await.map_err(|error| Error::io("place", store.topic_dir(name), error))?;
+    }
+    Ok(log)
+}
+
 /// Opens the log of the notes in the directory `name`.
-pub(crate) async fn open(store: &Store, name: &str) -> Result<Log, Error> {
+async fn open(store: &Store, name: &str) -> Result<Log, Error> {
     let mut spec = TopicSpec::new(name, ID, 1, Arc::new(narad_codecs::None));
     spec.retention = narad_retention::from_retention_ms(KEPT.as_millis() as u64);
     spec.segment_bytes = 1 << 20;
