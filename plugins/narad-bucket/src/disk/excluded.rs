@@ -108,7 +108,8 @@ impl Shared {
         if let Some(found) = self.find(name) {
             return Ok(Some(found));
         }
-        if !self.state.lock().tree.is_inside_excluded(name) {
+        // A backup reads the marker. It must stay out of the tree, because it is removed behind the tree's back.
+        if path.ends_with(MARKER) || !self.state.lock().tree.is_inside_excluded(name) {
             return Ok(None);
         }
         let _names = self.names.lock();
