@@ -111,12 +111,12 @@ impl TopicRecord {
         given
     }
 
-    /// Returns where the partitions begin, if that is known. Without this, the offsets that an accepted loss has
-    /// skipped would count as messages that retention has deleted.
+    /// Returns where the partitions begin. Without this, the offsets that an accepted loss has skipped would count as
+    /// messages that retention has deleted. Never `None`: a topic that had no messages has an empty history.
     pub fn history(&self) -> Option<Arc<[PartitionHistory]>> {
         let begin =
             |&start: &u64| PartitionHistory { start: Offset::new(start).unwrap_or_default(), limit: None };
-        (!self.starts.is_empty()).then(|| self.starts.iter().map(begin).collect())
+        Some(self.starts.iter().map(begin).collect())
     }
 
     /// Returns the consumer groups, for the topic `id`.
