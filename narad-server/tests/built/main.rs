@@ -38,6 +38,7 @@ mod service_manager;
 mod slow_bodies;
 mod st_06_descriptor_limit;
 #[cfg(target_os = "linux")]
+mod standby_keys;
 mod system_calls;
 #[cfg(target_os = "linux")]
 mod system_calls_at_start;

@@ -1,0 +1,41 @@
+//! A standby with another key under a used number accepts no message with it when it takes over.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::{
+    real_broker::{Broker, serve},
+    simulated_s3::{SimulatedS3, URL},
+};
+
+const RIGHT: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";
+const WRONG: &str = "1:b3RoZXJvdGhlcm90aGVyb3RoZXJvdGhlcm90aGVyb3Q=";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standby_with_another_key_names_it_and_accepts_nothing() {
+    let (store, dir) = (SimulatedS3::start(Duration::ZERO).await, tempfile::tempdir().unwrap());
+    let spawn = |name: &str, key: &str| {
+        let mut command = serve(&dir.path().join(name));
+        store.give_to(&mut command).args(["--bucket", URL]).env("TOPIC_KEYS", key);
+        Broker::spawn(command).unwrap()
+    };
+    let active = spawn("active", RIGHT);
+    active.ready().await;
+    let client = active.client("secrets");
+    let topic = json!({"name": "secrets", "codec": {"name": "aead", "keys": {"env": "TOPIC_KEYS"}}});
+    let created = client.http.post(format!("{}/v1/topics", active.url())).body(topic.to_string());
+    assert_eq!(created.send().await.unwrap().status(), 201);
+    assert_eq!(client.produce("", "before").await.status, 202);
+    let standby = spawn("standby", WRONG);
+
+    assert!(active.terminate().await.success());
+
+    standby.ready().await;
+    let refused = standby.client("secrets").produce("", "meanwhile").await;
+    assert!(refused.status >= 500 && refused.body.contains("key 1 is not"), "{}", refused.body);
+    assert!(standby.terminate().await.success());
+    let mended = spawn("mended", RIGHT);
+    mended.ready().await;
+    assert_eq!(mended.client("secrets").consume("?wait=10s").await.body.matches("before").count(), 1);
+}
