@@ -9,7 +9,7 @@ use rand::RngExt;
 
 use crate::{
     history::{History, Patience, Sent},
-    model::{AUDIT, Coming, DEAD, DEFAULT, Group, Id, LEASE_MS, Name, ORDERS, Place, Retention},
+    model::{AUDIT, Coming, DEAD, DEFAULT, Group, Id, LEASE_MS, Name, ORDERS, Place, REDRIVEN},
 };
 
 /// The longest pause before a message that was given back comes again.
@@ -80,8 +80,7 @@ impl History {
         let remembered = orders.remembered.get(&ids[0]).copied();
         match (answer, remembered) {
             (Err(error), _) => {
-                let may_expire = !matches!(orders.retention, Retention::Nothing | Retention::Settled);
-                let is_late = may_expire && messages.iter().any(|one| one.deliver.is_some());
+                let is_late = orders.retention.has_age() && messages.iter().any(|one| one.deliver.is_some());
                 assert!(breaks_schema || is_late || orders.has_quota, "refused without a reason: {error}");
                 assert!(
                     remembered.is_none_or(|until_ms| until_ms < now_ms),
@@ -114,6 +113,7 @@ impl History {
             self.take(topic, group, &deliveries).await;
             match self.model.topics[topic].available(group, self.machine.now_ms()) {
                 Some(id) if deliveries.is_empty() => {
+                    self.catch_up().await;
                     patience.wait(&format!("{group:?} of {topic} does not get {id}")).await
                 }
                 _ => return !deliveries.is_empty(),
@@ -122,7 +122,14 @@ impl History {
     }
 
     async fn take(&mut self, topic: Name, group: Name, deliveries: &[Delivery]) {
-        self.catch_up().await;
+        let known = &self.model.topics[topic];
+        // A message may be new, or the one before it may have moved to the dead letters.
+        if deliveries
+            .iter()
+            .any(|one| known.is_ordered || one.record.offset.get() >= known.end(one.partition.0))
+        {
+            self.catch_up().await;
+        }
         for delivery in deliveries {
             self.note(format!(
                 "{group:?} of {topic} gets {:?}, delivery {}",
@@ -226,6 +233,14 @@ impl History {
     }
 
     pub(crate) async fn redrive(&mut self) {
+        if self.model.link_ms.is_some_and(|delay_ms| delay_ms > 0) {
+            let answer = self.machine.session().consumer(DEAD).unwrap().redrive(Some(AUDIT), 1).await;
+            assert!(answer.is_err(), "a child with a delay takes a redrive: {answer:?}");
+        }
+        // Dead letters can be older than the schema.
+        if !self.model.topics[ORDERS].has_schema && self.rng.random_bool(0.3) {
+            self.set_or_remove_schema().await;
+        }
         let answer = self.machine.session().consumer(DEAD).unwrap().redrive(None, 1000).await;
         self.note(format!("redrive: {answer:?}"));
         let (orders, dead) = (&self.model.topics[ORDERS], &self.model.topics[DEAD]);
@@ -234,7 +249,7 @@ impl History {
         });
         let (moved, least) = (answer.unwrap(), must_move.count());
         assert!(moved >= least, "a redrive moves {moved} of {least}");
-        self.model.topic(ORDERS).coming.extend(vec![Coming { id: Id::MAX, at_ms: 0, from: None }; moved]);
+        self.model.topic(ORDERS).coming.extend(vec![Coming { id: REDRIVEN, at_ms: 0, from: None }; moved]);
     }
 
     pub(crate) async fn create_or_delete_group(&mut self) {

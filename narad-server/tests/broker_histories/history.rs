@@ -1,17 +1,17 @@
-//! Runs the steps of a history, and compares the broker with the model after each one.
+//! Runs the steps of a history, and compares the topics with the model after each one.
 
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
 
-use narad_core::metrics::{series::Families, text};
-use narad_server::broker::{Message, Offset, PartitionId, ReadRun};
+use narad_server::broker::{Message, Offset, PartitionId, PartitionReport, ReadRun};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
+use serde_json::json;
 
 use crate::{
     machine::Machine,
-    model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS},
+    model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS, REDRIVEN},
 };
 
 /// Longer than anything takes unless it is stuck.
@@ -44,12 +44,12 @@ pub(crate) struct History {
     pub(crate) model: Model,
     pub(crate) rng: StdRng,
     pub(crate) sent: Vec<Sent>,
-    /// The URL of each backup, and the model at its instant.
-    pub(crate) backups: Vec<(String, Model)>,
+    /// The URL of the newest backup, and the model at its instant.
+    pub(crate) backup: Option<(String, Model)>,
     pub(crate) key_count: u8,
     seed: u64,
     /// What has happened, for the report of a finding.
-    trace: Vec<String>,
+    pub(crate) trace: Vec<String>,
 }
 
 impl Drop for History {
@@ -61,13 +61,13 @@ impl Drop for History {
 }
 
 impl History {
-    pub(crate) async fn begin(seed: u64, has_bucket: bool) -> Self {
+    pub(crate) async fn begin(seed: u64) -> Self {
         let mut history = Self {
-            machine: Machine::new(seed, has_bucket),
+            machine: Machine::new(seed),
             model: Model { topics: BTreeMap::new(), link_ms: None },
             rng: StdRng::seed_from_u64(seed),
             sent: Vec::new(),
-            backups: Vec::new(),
+            backup: None,
             key_count: 1,
             seed,
             trace: Vec::new(),
@@ -82,7 +82,8 @@ impl History {
     }
 
     pub(crate) async fn step(&mut self) {
-        match self.rng.random_range(0..100) {
+        let choice = self.rng.random_range(0..100);
+        match choice {
             0..18 => self.produce().await,
             18..22 => self.resend().await,
             22..38 => self.consume_somewhere().await,
@@ -97,17 +98,25 @@ impl History {
             87..89 => self.attach_or_detach().await,
             89..91 => self.restart().await,
             91..93 => self.crash().await,
-            93..94 => self.start_with_wrong_key().await,
-            94..96 => self.back_up().await,
+            93..94 => self.try_wrong_keys().await,
+            94..96 => self.back_up(choice == 94 && self.sent.len().is_multiple_of(4)).await,
             96..98 => self.restore().await,
             98..99 => self.lose_partition().await,
             _ => self.delete_and_create().await,
         }
-        self.check_figures().await;
+        // Figures cost more than most steps. They are checked after each recovery, and now and then.
+        if choice >= 89 || self.rng.random_bool(0.1) {
+            self.check_figures().await;
+        } else {
+            self.catch_up().await;
+        }
     }
 
     /// Waits until every message is due, and consumes all that is owed.
     pub(crate) async fn end(&mut self) {
+        if self.model.topic(ORDERS).max_acked_ahead.take().is_some() {
+            self.edit(ORDERS, json!({"max_acked_ahead_per_partition": 0})).await.unwrap();
+        }
         for pause in [0, 60, 3 * 3600, 3 * 86_400] {
             self.pass(Duration::from_secs(pause)).await;
             for (topic, group) in self.consumers() {
@@ -143,7 +152,9 @@ impl History {
     pub(crate) async fn catch_up(&mut self) {
         let patience = Patience::new();
         loop {
-            let backlog = self.machine.broker().gauges().await.backlog;
+            // A message that may be stored once more is not waited for otherwise.
+            let may_repeat = self.model.topics.values().any(|topic| !topic.may_come.is_empty());
+            let backlog = if may_repeat { self.machine.broker().gauges().await.backlog } else { 0 };
             self.read_topics().await;
             match self.model.outstanding(self.machine.now_ms()) {
                 Some(problem) => patience.wait(&problem).await,
@@ -156,17 +167,20 @@ impl History {
     /// Tells the model what the topics hold. The broker works meanwhile, so effects are read before their causes.
     async fn read_topics(&mut self) {
         let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
-        let mut oldest = BTreeMap::new();
+        let (mut oldest, mut has_news) = (BTreeMap::new(), false);
         for name in [ORDERS, AUDIT, DEAD] {
             let partitions = session.describe(name, None, None).await.unwrap().partitions;
             assert!(partitions.iter().all(|partition| partition.stats.is_some()), "{name}: {partitions:?}");
+            let known =
+                |one: &PartitionReport| self.model.topics[name].end(one.partition.0).max(one.oldest().get());
+            has_news |= partitions.iter().any(|partition| partition.end().get() > known(partition));
             oldest.insert(
                 name,
                 partitions.iter().map(|partition| partition.oldest().get()).collect::<Vec<_>>(),
             );
         }
         let mut found = Vec::new();
-        for name in [DEAD, AUDIT, ORDERS] {
+        for name in [DEAD, AUDIT, ORDERS].into_iter().filter(|_| has_news) {
             for (partition, oldest) in (0..).zip(&oldest[name]) {
                 let from = Offset::new(self.model.topics[name].end(partition).max(*oldest)).unwrap();
                 let request = ReadRun {
@@ -186,49 +200,12 @@ impl History {
                 self.model.found(name, partition, record, |id| self.sent[id as usize].due_ms, now_ms);
             }
         }
+        // A redrive settles a dead letter before the model can see which one it was.
+        if self.model.topics[ORDERS].coming.iter().any(|coming| coming.id == REDRIVEN) {
+            oldest.remove(DEAD);
+        }
         for (name, oldest) in oldest {
             self.model.kept_from(name, &oldest, now_ms);
         }
-    }
-
-    /// Waits until no figure of the broker contradicts the model. Retention may change both meanwhile.
-    async fn check_figures(&mut self) {
-        let patience = Patience::new();
-        loop {
-            self.catch_up().await;
-            match self.wrong_figure().await {
-                Some(problem) => patience.wait(&problem).await,
-                None => return,
-            }
-        }
-    }
-
-    async fn wrong_figure(&self) -> Option<String> {
-        let mut families = Families::default();
-        self.machine.broker().add_all_series(&mut families).await;
-        let metrics = text::text(&families);
-        for (name, group) in self.consumers() {
-            let (topic, named) = (&self.model.topics[name], Some(group).filter(|group| *group != DEFAULT));
-            let mut total = 0;
-            for report in self.machine.session().describe(name, None, named).await.unwrap().partitions {
-                let (lag, expected) = (report.lag(), topic.lag(group, report.partition.0));
-                if !expected.contains(&lag) {
-                    return Some(format!(
-                        "{group:?} of {name}/{} lags by {lag}, not {expected:?}",
-                        report.partition
-                    ));
-                }
-                total += lag;
-            }
-            let series = [("lag", total..=total), ("dropped", topic.lost(group))];
-            for (metric, expected) in series.into_iter().filter(|_| named.is_some()) {
-                let series = format!("narad_group_{metric}_messages{{topic=\"{name}\",group=\"{group}\"}} ");
-                let value = metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok());
-                if value.is_none_or(|value| !expected.contains(&value)) {
-                    return Some(format!("{series}is {value:?}, not {expected:?}"));
-                }
-            }
-        }
-        None
     }
 }

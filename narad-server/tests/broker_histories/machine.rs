@@ -29,7 +29,7 @@ use narad_server::{
     config::{Config, Overrides, load},
     security::Caller,
 };
-use tokio::task::spawn_blocking;
+use serde_json::{Value, json};
 
 use crate::history::{PATIENCE, Patience};
 
@@ -43,21 +43,21 @@ pub(crate) struct Machine {
     disk: SimDisk,
     bucket: Option<SimBucket>,
     backups: SimDisk,
-    keys: tempfile::NamedTempFile,
+    keys: tempfile::TempDir,
     running: Option<Running>,
 }
 
 struct Running {
     broker: Broker,
-    disk: Arc<dyn Disk>,
     bucket: Option<Arc<BucketDisk>>,
 }
 
 impl Machine {
-    pub(crate) fn new(seed: u64, has_bucket: bool) -> Self {
+    /// An odd seed has a bucket.
+    pub(crate) fn new(seed: u64) -> Self {
         let clock = ManualClock::at(START_MS);
         let (disk, backups) = (SimDisk::with_clock(seed, Arc::new(clock.clone())), SimDisk::new(seed));
-        let (bucket, keys) = (has_bucket.then(|| new_bucket(seed)), tempfile::NamedTempFile::new().unwrap());
+        let (bucket, keys) = ((seed % 2 == 1).then(|| new_bucket(seed)), tempfile::tempdir().unwrap());
         Self { clock, seed, disk, bucket, backups, keys, running: None }
     }
 
@@ -82,15 +82,21 @@ impl Machine {
         tokio::time::advance(time).await;
     }
 
-    pub(crate) fn key_file(&self) -> &Path {
-        self.keys.path()
+    /// Returns the codec that uses the keys of [`write_keys`](Self::write_keys).
+    pub(crate) fn aead(&self) -> Value {
+        json!({"name": "aead", "keys": {"file": self.keys.path().join("keys")}})
+    }
+
+    /// Returns a codec with other keys under the numbers 1 to `count`.
+    pub(crate) fn wrong_aead(&self, count: u8) -> Value {
+        let file = self.keys.path().join("wrong");
+        write_keys(&file, count, 1);
+        json!({"name": "aead", "keys": {"file": file}})
     }
 
     /// Writes the keys 1 to `count`. Another `secret` gives other keys under the same numbers.
     pub(crate) fn write_keys(&self, count: u8, secret: u8) {
-        let line = |number: u8| format!("{number}:{}", BASE64_STANDARD.encode([number, secret].repeat(16)));
-        fs::write(self.key_file(), (1..=count).map(line).collect::<Vec<_>>().join("\n")).unwrap();
-        fs::set_permissions(self.key_file(), fs::Permissions::from_mode(0o600)).unwrap();
+        write_keys(&self.keys.path().join("keys"), count, secret);
     }
 
     pub(crate) async fn start(&mut self) {
@@ -105,7 +111,7 @@ impl Machine {
             (disk, bucket) = (Arc::<BucketDisk>::clone(&opened), Some(opened));
         }
         let mut options = RuntimeOptions::default();
-        (options.disk, options.clock) = (Arc::clone(&disk), Arc::new(self.clock.clone()));
+        (options.disk, options.clock) = (disk, Arc::new(self.clock.clone()));
         // Retention runs soon after each step of the clock.
         let often = |options: &mut StoreOptions| {
             options.sweep_interval = Duration::from_millis(2);
@@ -121,7 +127,7 @@ impl Machine {
         while let Readiness::Starting { reason } = broker.readiness().await {
             patience.wait(&reason).await;
         }
-        self.running = Some(Running { broker, disk, bucket });
+        self.running = Some(Running { broker, bucket });
     }
 
     pub(crate) async fn stop(&mut self) {
@@ -162,6 +168,24 @@ impl Machine {
             .unwrap();
     }
 
+    /// Returns true if a restore accepts a backup whose manifest lacks one entry. The entry is put back. With `is_old`,
+    /// the manifest has no checksum from now on, like that of an older version.
+    pub(crate) fn takes_damaged_backup(&self, url: &str, entry: u32, is_old: bool) -> bool {
+        let backup = backup_dir(&self.backups, url);
+        let path = backup.dir.join("backup.json");
+        let mut whole: Value = serde_json::from_slice(&self.backups.contents(&path).unwrap()).unwrap();
+        if is_old {
+            whole.as_object_mut().unwrap().remove("sha256");
+        }
+        let mut damaged = whole.clone();
+        let files = damaged["files"].as_array_mut().unwrap();
+        files.remove(entry as usize % files.len());
+        self.backups.plant(&path, damaged.to_string().into_bytes());
+        let is_taken = Manifest::read(&*backup.disk, &backup.dir).is_ok();
+        self.backups.plant(&path, whole.to_string().into_bytes());
+        is_taken
+    }
+
     /// Restores a whole backup to a new disk, with a new bucket. The broker is stopped.
     pub(crate) fn restore_all(&mut self, url: &str) {
         self.replace_disk();
@@ -181,10 +205,14 @@ impl Machine {
         restore(&backup, &manifest, wants, &OsDisk, scratch.path()).unwrap();
         let settings = (&config(scratch.path())).into();
         Box::pin(separate_topic(default_plugins().unwrap(), settings, topic)).await.unwrap();
-        let disk = Arc::clone(&self.running.as_ref().unwrap().disk);
-        let (from, to) = (scratch.path().join(&dir), Path::new(DATA).join(dir));
-        spawn_blocking(move || copy_dir(&from, &*disk, &to)).await.unwrap();
+        copy_dir(&scratch.path().join(&dir), &self.disk, &Path::new(DATA).join(dir));
     }
+}
+
+fn write_keys(file: &Path, count: u8, secret: u8) {
+    let line = |number: u8| format!("{number}:{}", BASE64_STANDARD.encode([number, secret].repeat(16)));
+    fs::write(file, (1..=count).map(line).collect::<Vec<_>>().join("\n")).unwrap();
+    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap();
 }
 
 fn config(data_dir: &Path) -> Config {
@@ -196,8 +224,11 @@ fn config(data_dir: &Path) -> Config {
     config
 }
 
+/// Every second bucket refuses some requests, and loses some answers.
 fn new_bucket(seed: u64) -> SimBucket {
-    let (bucket, mut limits) = (SimBucket::new(seed, Faults::default()), Limits::default());
+    let share = if seed % 4 == 3 { 0.005 } else { 0.0 };
+    let faults = Faults { refused: share, unanswered: share, conflicts: share, ..Faults::default() };
+    let (bucket, mut limits) = (SimBucket::new(seed, faults), Limits::default());
     (limits.page_objects, limits.delete_objects) = (100, 100);
     bucket.set_limits(limits);
     bucket

@@ -10,15 +10,20 @@ use std::{
 
 use narad_server::broker::{Delivery, Receipt, Record};
 
+use crate::retention::Retention;
+
 pub(crate) const ORDERS: &str = "orders";
 pub(crate) const AUDIT: &str = "audit";
 pub(crate) const DEAD: &str = "dead";
 /// The default group.
 pub(crate) const DEFAULT: &str = "";
 pub(crate) const LEASE_MS: i64 = 30_000;
+pub(crate) const HOUR_MS: i64 = 3_600_000;
 
 /// The number in a message's payload.
 pub(crate) type Id = u64;
+/// Stands for a message that a redrive has moved, until a replay tells which one it is.
+pub(crate) const REDRIVEN: Id = Id::MAX;
 pub(crate) type Name = &'static str;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,17 +39,6 @@ pub(crate) struct Model {
     pub(crate) link_ms: Option<i64>,
 }
 
-/// What a retention policy may delete.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) enum Retention {
-    #[default]
-    Nothing,
-    OlderThan(i64),
-    Settled,
-    SettledOrOlderThan(i64),
-    SettledAndOlderThan(i64),
-}
-
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Topic {
     pub(crate) is_ordered: bool,
@@ -52,6 +46,9 @@ pub(crate) struct Topic {
     pub(crate) has_dead_letter: bool,
     pub(crate) max_deliveries: u32,
     pub(crate) max_in_flight: Option<usize>,
+    pub(crate) max_acked_ahead: Option<usize>,
+    /// True if the bucket does not keep it.
+    pub(crate) is_local: bool,
     pub(crate) has_schema: bool,
     pub(crate) has_quota: bool,
     pub(crate) is_encrypted: bool,
@@ -77,13 +74,13 @@ pub(crate) struct Coming {
 #[derive(Debug, Clone)]
 pub(crate) struct Stored {
     pub(crate) id: Id,
-    record: Record,
+    pub(crate) record: Record,
     due_ms: i64,
     /// True for a dead letter whose topic and group still exist.
     pub(crate) can_return: bool,
     /// True once retention has had the right to delete it.
     pub(crate) may_go: bool,
-    is_deleted: bool,
+    pub(crate) is_deleted: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -122,6 +119,11 @@ impl Stored {
     /// Returns true if the payload is a number, which is what the schema asks for.
     pub(crate) fn fits_schema(&self) -> bool {
         self.record.payload.iter().all(u8::is_ascii_digit)
+    }
+
+    /// Returns the time that the producer has given it.
+    pub(crate) fn delivery_ms(&self) -> Option<i64> {
+        header(&self.record, "narad-deliver-at").map(|at| at.parse().unwrap())
     }
 
     fn is_for(&self, group: &str) -> bool {
@@ -189,11 +191,11 @@ impl Model {
 
     fn returned(&mut self, back: &Stored) {
         let orders = self.topic(ORDERS);
-        if orders.may_come.contains(&back.id) && orders.coming.is_empty() {
-            return;
-        }
+        let Some(index) = orders.coming.iter().position(|coming| coming.id == REDRIVEN) else {
+            return assert!(orders.may_come.contains(&back.id), "{} came back without a redrive", back.id);
+        };
+        orders.coming.remove(index);
         assert!(back.fits_schema() || !orders.has_schema, "the redrive of {} passed the schema", back.id);
-        assert!(orders.coming.pop().is_some(), "{} came back without a redrive", back.id);
         let Topic { records, groups, .. } = self.topic(DEAD);
         let claims = groups.get_mut(DEFAULT).unwrap().claims.iter_mut();
         let mut letters: Vec<_> = claims
@@ -208,46 +210,6 @@ impl Model {
         let is_uncertain = letters.len() > 1;
         for (_, claim) in &mut letters {
             (claim.is_settled, claim.is_uncertain) = (true, is_uncertain);
-        }
-    }
-
-    /// Takes note of the oldest offset of each partition, and checks that retention had the right to delete the rest.
-    pub(crate) fn kept_from(&mut self, name: Name, oldest: &[u64], now_ms: i64) {
-        let uncopied: BTreeSet<Place> = self.topics[AUDIT]
-            .coming
-            .iter()
-            .filter_map(|coming| coming.from)
-            .filter(|_| name == ORDERS)
-            .collect();
-        let has_child = name == ORDERS && self.link_ms.is_some();
-        let Topic { records, groups, retention, .. } = self.topic(name);
-        // A default group that has never acked holds nothing back, if there are other groups or a child.
-        let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
-        let waited_for: Vec<_> =
-            groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
-        for (place, stored) in records.iter_mut() {
-            let has_settled = |group: &&Group| group.claims.get(place).is_none_or(|claim| claim.is_settled);
-            let is_settled = waited_for.iter().all(has_settled) && !uncopied.contains(place);
-            let is_older = |ms| stored.record.committed_at_ms + ms <= now_ms && stored.due_ms <= now_ms;
-            stored.may_go |= match *retention {
-                Retention::Nothing => false,
-                Retention::OlderThan(ms) => is_older(ms),
-                Retention::Settled => is_settled,
-                Retention::SettledOrOlderThan(ms) => is_settled || is_older(ms),
-                Retention::SettledAndOlderThan(ms) => {
-                    is_settled && stored.record.committed_at_ms + ms <= now_ms
-                }
-            };
-            stored.is_deleted = place.offset < oldest[place.partition as usize];
-            assert!(
-                stored.may_go || !stored.is_deleted,
-                "{retention:?} deleted {stored:?} of {name} at {now_ms}"
-            );
-        }
-        if name == ORDERS {
-            let deleted: BTreeSet<Place> =
-                records.iter().filter(|(_, one)| one.is_deleted).map(|(place, _)| *place).collect();
-            self.give_up_copies(|place| deleted.contains(&place));
         }
     }
 
@@ -284,7 +246,7 @@ impl Model {
 }
 
 impl Claim {
-    fn may_be_open(&self) -> bool {
+    pub(crate) fn may_be_open(&self) -> bool {
         !self.is_settled || self.is_uncertain
     }
 
@@ -344,12 +306,21 @@ impl Topic {
             let leased =
                 claims.filter(|(place, claim)| place.partition == partition && claim.lease.is_some());
             self.max_in_flight.is_none_or(|most| leased.count() < most)
+                && self.max_acked_ahead.is_none_or(|most| self.acked_ahead(group, partition) < most)
         };
         self.owed(group).find_map(|(place, claim, stored)| {
             let is_due = claim.busy_until_ms <= now_ms && stored.due_ms <= now_ms;
             (is_due && has_room(place.partition) && self.ahead_of(group, place).next().is_none())
                 .then_some(stored.id)
         })
+    }
+
+    /// Returns how many messages a group can have settled behind one that it has not.
+    fn acked_ahead(&self, group: &str, partition: u32) -> usize {
+        let places = self.records.keys().filter(|place| place.partition == partition);
+        let claims = places.map(|place| self.groups[group].claims.get(place));
+        let behind = claims.skip_while(|claim| claim.is_some_and(|claim| !claim.may_be_open()));
+        behind.filter(|claim| claim.is_none_or(|claim| claim.is_settled)).count()
     }
 
     /// Checks a delivery, and takes note of its lease.

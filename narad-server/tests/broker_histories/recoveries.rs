@@ -1,0 +1,166 @@
+//! The steps that stop a broker or take its data away: restarts, crashes, backups, restores and losses.
+
+use narad_server::broker::{GivenSettings, Message, backup::BackupState};
+use rand::RngExt;
+use serde_json::json;
+
+use crate::{
+    clients::LONGEST_PAUSE,
+    history::{History, Patience},
+    model::{AUDIT, DEAD, Id, Name, ORDERS},
+    retention::Retention,
+};
+
+impl History {
+    async fn stop(&mut self) {
+        self.machine.stop().await;
+        self.model.topics.values_mut().for_each(|topic| topic.restarted(false));
+    }
+
+    pub(crate) async fn restart(&mut self) {
+        self.note("restart, with a new key".to_owned());
+        self.stop().await;
+        self.key_count += 1;
+        self.machine.write_keys(self.key_count, 0);
+        self.machine.start().await;
+    }
+
+    /// Tries other keys under the same numbers: in a change of the codec, and at a start.
+    pub(crate) async fn try_wrong_keys(&mut self) {
+        if !std::mem::replace(&mut self.model.topic(ORDERS).is_encrypted, true) {
+            self.edit(ORDERS, json!({"codec": self.machine.aead()})).await.unwrap();
+        }
+        let answer = self.edit(ORDERS, json!({"codec": self.machine.wrong_aead(self.key_count)})).await;
+        assert!(
+            answer.as_ref().is_err_and(|error| error.to_string().contains("wrong key")),
+            "a wrong key gives {answer:?}"
+        );
+        self.note("start with other keys, then with the right ones".to_owned());
+        self.stop().await;
+        self.machine.write_keys(self.key_count, 1);
+        self.machine.start().await;
+        let message = Message { payload: "0".into(), ..Message::default() };
+        let answer = self.machine.session().producer(ORDERS).unwrap().produce(message).await;
+        assert!(
+            answer.as_ref().is_err_and(|error| error.to_string().contains("key")),
+            "a wrong key gives {answer:?}"
+        );
+        self.machine.stop().await;
+        self.machine.write_keys(self.key_count, 0);
+        self.machine.start().await;
+    }
+
+    /// Crashes right after a produce, so that its messages may still be on their way.
+    pub(crate) async fn crash(&mut self) {
+        self.produce().await;
+        let is_total = self.rng.random_bool(0.6) && !self.model.topics[ORDERS].is_local;
+        self.note(format!("crash, total: {is_total}"));
+        self.machine.crash(is_total).await;
+        self.recover(&[ORDERS, AUDIT, DEAD]).await;
+    }
+
+    /// Applies a crash of these topics to the model: each message that they have had may be stored once more.
+    async fn recover(&mut self, names: &[Name]) {
+        for name in names {
+            let topic = self.model.topic(name);
+            topic.restarted(true);
+            let stored = topic.records.values().map(|stored| stored.id);
+            let on_the_way =
+                topic.coming.iter().filter(|coming| coming.from.is_none()).map(|coming| coming.id);
+            topic.may_come.extend(stored.chain(on_the_way));
+        }
+        let on_the_way: Vec<Id> = self.model.topics[ORDERS].coming.iter().map(|coming| coming.id).collect();
+        if self.model.link_ms == Some(0) {
+            self.model.topic(AUDIT).may_come.extend(on_the_way);
+        }
+        self.catch_up().await;
+        // The produce log has caught up, so from now on idempotency keys must prevent repeats again.
+        self.model.topic(ORDERS).may_come.clear();
+        // The crash may have brought back a pause that had ended.
+        self.pass(LONGEST_PAUSE).await;
+    }
+
+    pub(crate) async fn back_up(&mut self, cancels: bool) {
+        let (session, url) = (self.machine.session(), format!("sim://backup-{}", self.trace.len()));
+        self.note(format!("back up to {url}"));
+        let id = session.begin_backup(&url).await.unwrap().id;
+        // A cancel fails if the backup is done by then.
+        let is_cancelled = cancels && session.cancel_backup(&id).await.is_ok();
+        let (state, patience) = (|| session.backups().unwrap().remove(0).state, Patience::new());
+        while state() == BackupState::Running {
+            patience.wait("the backup does not end").await;
+        }
+        match state() {
+            BackupState::Done { .. } => self.backup = Some((url, self.model.clone())),
+            state => assert!(is_cancelled, "{state:?}"),
+        }
+    }
+
+    /// Restores the newest backup, or only `orders` from it. Then producers repeat their latest requests.
+    pub(crate) async fn restore(&mut self) {
+        let Some((url, _)) = &self.backup else { return self.back_up(false).await };
+        let (entry, is_old) = (self.rng.random(), self.rng.random_bool(0.3));
+        assert!(!self.machine.takes_damaged_backup(url, entry, is_old), "a restore misses a file in silence");
+        if self.rng.random_bool(0.4) {
+            self.restore_all().await;
+        } else {
+            self.restore_orders().await;
+        }
+        self.resend().await;
+    }
+
+    pub(crate) async fn restore_all(&mut self) {
+        let (url, model) = self.backup.clone().unwrap();
+        self.note(format!("restore {url}"));
+        self.machine.stop().await;
+        self.machine.restore_all(&url);
+        self.machine.start().await;
+        self.model = model;
+        // A new bucket gets the local topics too.
+        self.model.topic(ORDERS).is_local = false;
+        self.recover(&[ORDERS, AUDIT, DEAD]).await;
+    }
+
+    pub(crate) async fn restore_orders(&mut self) {
+        let (url, mut model) = self.backup.clone().unwrap();
+        self.delete_topic(ORDERS).await;
+        self.note(format!("restore orders from {url}"));
+        self.machine.restore_topic(&url, ORDERS).await;
+        self.machine.session().adopt_topic(ORDERS, GivenSettings::default()).await.unwrap();
+        let mut orders = model.topics.remove(ORDERS).unwrap();
+        (orders.retention, orders.has_dead_letter, orders.max_deliveries) = (Retention::Forever, false, 0);
+        orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+        self.model.topics.insert(ORDERS, orders);
+        self.recover(&[ORDERS]).await;
+    }
+
+    /// Loses the files of a partition and accepts that. Then producers repeat their latest requests.
+    pub(crate) async fn lose_partition(&mut self) {
+        let newest = self.model.topics[ORDERS].records.iter().max_by_key(|(_, stored)| stored.id);
+        // A bucket would bring the files back.
+        let Some(partition) = newest.map(|(place, _)| place.partition).filter(|_| !self.machine.has_bucket())
+        else {
+            return self.crash().await;
+        };
+        self.note(format!("lose orders/{partition}, and accept the loss"));
+        self.stop().await;
+        self.machine.lose_partition(ORDERS, partition);
+        self.machine.start().await;
+        let session = self.machine.session();
+        session.accept_loss(&session.topic(ORDERS).await.unwrap()).await.unwrap();
+        self.model.give_up_copies(|place| place.partition == partition);
+        let orders = self.model.topic(ORDERS);
+        orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+        let lost: Vec<_> = orders.records.extract_if(.., |place, _| place.partition == partition).collect();
+        for (place, stored) in &lost {
+            orders.groups.values_mut().for_each(|group| _ = group.claims.remove(place));
+            if orders.records.values().all(|other| other.id != stored.id) {
+                orders.remembered.remove(&stored.id);
+            }
+        }
+        // The stop has ended leases, so some of them may have become dead letters just before.
+        self.model.topic(DEAD).may_come.extend(lost.iter().map(|(_, stored)| stored.id));
+        self.catch_up().await;
+        self.resend().await;
+    }
+}

@@ -1,0 +1,104 @@
+//! The documented rules of retention: what each policy may delete, and what none may.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use crate::model::{AUDIT, DEFAULT, Group, HOUR_MS, Model, Name, ORDERS, Place, Topic};
+
+/// A retention policy.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Retention {
+    #[default]
+    Forever,
+    Age(i64),
+    /// Keeps settled messages for this many seconds.
+    Consumed(u32),
+    /// A size that every segment exceeds.
+    Tiny,
+    /// A size that no history reaches.
+    Huge,
+    Any(&'static [Self]),
+    All(&'static [Self]),
+}
+
+impl Retention {
+    /// Segments are small only where a policy ends them by their age, so `size` deletes most beside such a policy.
+    pub(crate) const CHOICES: [Self; 10] = [
+        Self::Forever,
+        Self::Age(HOUR_MS),
+        Self::Age(72 * HOUR_MS),
+        Self::Consumed(0),
+        Self::Tiny,
+        Self::Any(&[Self::Age(HOUR_MS), Self::Huge]),
+        Self::Any(&[Self::Age(HOUR_MS), Self::Consumed(0)]),
+        Self::Any(&[Self::Consumed(1), Self::Tiny]),
+        Self::All(&[Self::Age(HOUR_MS), Self::Consumed(0)]),
+        Self::All(&[Self::Age(HOUR_MS), Self::Tiny]),
+    ];
+
+    pub(crate) fn setting(self) -> Value {
+        let of = |parts: &[Self]| parts.iter().map(|part| part.setting()).collect::<Vec<_>>();
+        match self {
+            Self::Forever => json!("forever"),
+            Self::Age(ms) => json!({"name": "age", "retention_ms": ms}),
+            Self::Consumed(seconds) => json!({"name": "consumed", "keep": format!("{seconds}s")}),
+            Self::Tiny => json!({"name": "size", "max": 1}),
+            Self::Huge => json!({"name": "size", "max": "1GiB"}),
+            Self::Any(parts) => json!({"name": "any", "of": of(parts)}),
+            Self::All(parts) => json!({"name": "all", "of": of(parts)}),
+        }
+    }
+
+    /// Returns true if the broker may refuse a delay because of this policy.
+    pub(crate) fn has_age(self) -> bool {
+        match self {
+            Self::Age(_) => true,
+            Self::Any(parts) | Self::All(parts) => parts.iter().any(|part| part.has_age()),
+            _ => false,
+        }
+    }
+
+    fn expires(self, age_ms: i64, is_settled: bool) -> bool {
+        match self {
+            Self::Forever | Self::Huge => false,
+            Self::Age(ms) => age_ms >= ms,
+            Self::Consumed(_) => is_settled,
+            Self::Tiny => true,
+            Self::Any(parts) => parts.iter().any(|part| part.expires(age_ms, is_settled)),
+            Self::All(parts) => parts.iter().all(|part| part.expires(age_ms, is_settled)),
+        }
+    }
+}
+
+impl Model {
+    /// Takes note of the oldest offset of each partition, and checks that retention had the right to delete the rest.
+    pub(crate) fn kept_from(&mut self, name: Name, oldest: &[u64], now_ms: i64) {
+        let copies = self.topics[AUDIT].coming.iter().filter(|_| name == ORDERS);
+        let uncopied: BTreeMap<Place, i64> = copies.filter_map(|one| Some((one.from?, one.at_ms))).collect();
+        let has_child = name == ORDERS && self.link_ms.is_some();
+        let Topic { records, groups, retention, .. } = self.topic(name);
+        // A default group that has never acked holds nothing back, if there are other groups or a child.
+        let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
+        let waited_for: Vec<_> =
+            groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
+        for (place, stored) in records.iter_mut() {
+            let has_settled = |group: &&Group| group.claims.get(place).is_none_or(|claim| claim.is_settled);
+            let is_settled = waited_for.iter().all(has_settled) && !uncopied.contains_key(place);
+            let is_held = !is_settled && stored.delivery_ms().is_some_and(|at| now_ms < at + HOUR_MS)
+                || uncopied.get(place).is_some_and(|at| now_ms < *at);
+            stored.may_go |=
+                !is_held && retention.expires(now_ms - stored.record.committed_at_ms, is_settled);
+            stored.is_deleted = place.offset < oldest[place.partition as usize];
+            assert!(
+                stored.may_go || !stored.is_deleted,
+                "{retention:?} deleted {stored:?} of {name} at {now_ms}"
+            );
+        }
+        if name == ORDERS {
+            let deleted: BTreeSet<Place> =
+                records.iter().filter(|(_, one)| one.is_deleted).map(|(place, _)| *place).collect();
+            self.give_up_copies(|place| deleted.contains(&place));
+        }
+    }
+}

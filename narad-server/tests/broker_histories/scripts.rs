@@ -1,0 +1,96 @@
+//! Short histories with fixed steps, for faults that few random ones meet.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::{
+    history::History,
+    model::{DEFAULT, ORDERS},
+    run,
+};
+
+const ON_A_DISK: u64 = 0;
+const WITH_A_BUCKET: u64 = 1;
+
+impl History {
+    async fn make_orders_local(&mut self) {
+        while !self.model.topics[ORDERS].is_local {
+            self.delete_topic(ORDERS).await;
+            self.create_topic(ORDERS).await;
+        }
+    }
+
+    async fn produce_with_a_key(&mut self) {
+        let id = self.compose(Duration::ZERO, true);
+        self.send(&[id]).await;
+        self.catch_up().await;
+    }
+}
+
+#[test]
+fn the_first_idempotency_key_of_a_local_topic_survives_a_crash() {
+    run(WITH_A_BUCKET, async |history| {
+        history.make_orders_local().await;
+        history.produce().await;
+        history.catch_up().await;
+        history.produce_with_a_key().await;
+
+        history.crash().await;
+
+        history.resend().await;
+    });
+}
+
+#[test]
+fn idempotency_keys_work_after_a_restore_to_a_new_bucket() {
+    run(WITH_A_BUCKET, async |history| {
+        history.make_orders_local().await;
+        history.produce_with_a_key().await;
+        history.back_up(false).await;
+
+        history.restore_all().await;
+
+        history.resend().await;
+        history.produce_with_a_key().await;
+    });
+}
+
+#[test]
+fn a_topic_is_backed_up_before_and_after_its_move_to_the_bucket() {
+    run(WITH_A_BUCKET, async |history| {
+        history.make_orders_local().await;
+        history.produce_with_a_key().await;
+        history.back_up(false).await;
+
+        history.edit(ORDERS, json!({"durability": "shared"})).await.unwrap();
+
+        history.back_up(false).await;
+    });
+}
+
+#[test]
+fn the_metrics_forget_the_acks_that_a_restore_has_undone() {
+    run(ON_A_DISK, async |history| {
+        history.produce_with_a_key().await;
+        history.back_up(false).await;
+        history.drain(ORDERS, DEFAULT).await;
+        history.restart().await;
+        history.check_figures().await;
+
+        history.restore_orders().await;
+
+        history.check_figures().await;
+    });
+}
+
+#[test]
+fn a_loss_is_noticed_in_a_topic_that_was_restored_without_messages() {
+    run(ON_A_DISK, async |history| {
+        history.back_up(false).await;
+        history.restore_orders().await;
+        history.produce_with_a_key().await;
+
+        history.lose_partition().await;
+    });
+}
