@@ -5,6 +5,7 @@ mod peers;
 
 use std::{
     fs::File,
+    num::NonZero,
     os::unix::fs::FileExt,
     path::Path,
     thread,
@@ -13,21 +14,22 @@ use std::{
 
 use peers::{Append, PEERS};
 
-const ROUNDS: usize = 5;
+const DEFAULT_ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_millis(700);
 /// The size of the file that the raw loop overwrites, in bytes.
 const RAW_BYTES: usize = 64 << 20;
 
 /// Appending threads, records in an append, bytes in a record.
-const JOBS: &[(usize, usize, usize)] = &[(1, 1, 256), (1, 64, 256), (1, 1000, 1024), (16, 1, 256)];
+const JOBS: &[(usize, usize, usize)] =
+    &[(1, 1, 256), (1, 64, 256), (1, 1000, 256), (1, 1000, 1024), (16, 1, 256)];
 
 fn main() {
-    let dir = std::env::args_os().nth(1).expect("the directory to measure in, as the only argument");
+    let dir = std::env::args_os().nth(1).expect("the directory to measure in, as the first argument");
+    let rounds = std::env::args().nth(2).map(|text| text.parse().expect("a number of rounds above 0"));
+    let rounds = rounds.map_or(DEFAULT_ROUNDS, NonZero::get);
     let root = tempfile::tempdir_in(dir).expect("a directory of its own");
     let raw = RawLoop::new(&root.path().join("raw"));
-    let names = PEERS.iter().map(|(name, _)| *name);
-    println!("| appends a second | raw loop | {} |", names.collect::<Vec<_>>().join(" | "));
-    println!("| --- | --- |{}", " --- |".repeat(PEERS.len()));
+    println!("| what | result | compared with | job |\n| --- | --- | --- | --- |");
     for &(threads, records, bytes) in JOBS {
         let batch = vec![vec![0x5A; bytes]; records];
         let dirs = PEERS.iter().map(|(name, open)| {
@@ -38,7 +40,7 @@ fn main() {
         let logs: Vec<_> = dirs.collect();
         let mut rates = vec![Vec::new(); logs.len()];
         let mut raw_rates = Vec::new();
-        for _ in 0..ROUNDS {
+        for _ in 0..rounds {
             for ((_, append), rates) in logs.iter().zip(&mut rates) {
                 let limit = raw.run(records * bytes);
                 raw_rates.push(limit);
@@ -46,12 +48,20 @@ fn main() {
                 rates.push((rate, rate / limit));
             }
         }
-        let cells = rates.into_iter().map(|rates| {
+        let mut medians = PEERS.iter().zip(rates).map(|((name, _), rates)| {
             let (rate, ratio): (Vec<_>, Vec<_>) = rates.into_iter().unzip();
-            format!("{:.0} ({:.2})", median(rate), median(ratio))
+            (name, median(rate), median(ratio))
         });
-        let cells: Vec<_> = cells.collect();
-        println!("| {threads} x {records} x {bytes} B | {:.0} | {} |", median(raw_rates), cells.join(" | "));
+        let (_, rate, ratio) = medians.next().expect("narad is the first peer");
+        let peers: Vec<_> =
+            medians.map(|(name, rate, ratio)| format!("{name} {ratio:.2} ({rate:.0})")).collect();
+        let writers = if threads > 1 { format!("{threads} threads on one log, ") } else { String::new() };
+        println!(
+            "| {writers}{records} of {bytes} B a commit | {rate:.0} commits a second \
+             | {ratio:.2} of raw overwrites ({:.0}); {} | `peers` |",
+            median(raw_rates),
+            peers.join(", ")
+        );
     }
 }
 

@@ -1,0 +1,117 @@
+//! The jobs: the load of each, what it is compared with, and which figures it reports.
+
+use crate::turn::Sample;
+
+/// The clients of a job. Each has a connection of its own, with one request at a time.
+#[derive(Clone, Copy)]
+pub struct Load {
+    pub partitions: usize,
+    pub producers: usize,
+    /// Messages in a produce.
+    pub batch: usize,
+    pub keys: bool,
+    pub consumers: usize,
+    /// The most messages in a consume, and so in an ack.
+    pub consume_max: usize,
+    /// Sends one message at a time to a consumer that waits for it, with pauses.
+    pub paced: bool,
+}
+
+#[derive(Clone, Copy)]
+pub enum Baseline {
+    /// The same load on one stream of Redis.
+    Redis,
+    /// The same load and build, with this many partitions.
+    Partitions(usize),
+}
+
+/// A row of the table.
+pub struct Figure {
+    /// Follows the description of the job.
+    pub what: &'static str,
+    pub unit: &'static str,
+    pub of: fn(&Sample) -> f64,
+}
+
+pub struct Job {
+    pub name: &'static str,
+    pub what: &'static str,
+    pub load: Load,
+    pub baseline: Baseline,
+    pub figures: &'static [Figure],
+}
+
+const RATE: &[Figure] = &[Figure { what: "", unit: "a second", of: |sample| sample.rate }];
+const DELAY: &[Figure] = &[
+    Figure { what: ", median", unit: "ms", of: |sample| sample.median_ms },
+    Figure { what: ", p99", unit: "ms", of: |sample| sample.p99_ms },
+];
+const MEMORY: &[Figure] = &[
+    Figure { what: ", idle", unit: "MB", of: |sample| sample.idle_mb },
+    Figure { what: ", at most with 256 connections", unit: "MB", of: |sample| sample.peak_mb },
+];
+
+const fn producers(producers: usize) -> Load {
+    Load { partitions: 6, producers, batch: 1, keys: false, consumers: 0, consume_max: 1, paced: false }
+}
+
+const fn against_redis(name: &'static str, what: &'static str, load: Load) -> Job {
+    Job { name, what, load, baseline: Baseline::Redis, figures: RATE }
+}
+
+const fn spread(name: &'static str, what: &'static str, partitions: usize, keys: bool) -> Job {
+    let load = Load { partitions, keys, ..producers(64) };
+    Job { name, what, load, baseline: Baseline::Partitions(6), figures: RATE }
+}
+
+pub const JOBS: &[Job] = &[
+    against_redis("produce-1", "single messages, 1 connection", producers(1)),
+    against_redis("produce-64", "single messages, 64 connections", producers(64)),
+    against_redis("produce-256", "single messages, 256 connections", producers(256)),
+    spread("partitions-60", "64 connections, 60 partitions", 60, false),
+    spread("partitions-600", "64 connections, 600 partitions", 600, false),
+    spread("keys-60", "64 connections, 60 partitions, with keys", 60, true),
+    spread("keys-600", "64 connections, 600 partitions, with keys", 600, true),
+    against_redis(
+        "flow-single",
+        "produce, consume and ack, 64 + 64 connections",
+        Load { consumers: 64, ..producers(64) },
+    ),
+    against_redis(
+        "flow-batch",
+        "64 single producers, 2 consumers with batches of up to 100",
+        Load { consumers: 2, consume_max: 100, ..producers(64) },
+    ),
+    Job {
+        figures: DELAY,
+        ..against_redis(
+            "waiting",
+            "from a produce to a consumer that waits",
+            Load { consumers: 1, paced: true, ..producers(1) },
+        )
+    },
+    against_redis(
+        "batch-1",
+        "messages in batches of 1,000, 1 connection",
+        Load { batch: 1000, ..producers(1) },
+    ),
+    against_redis(
+        "batch-4",
+        "messages in batches of 1,000, 4 connections",
+        Load { batch: 1000, ..producers(4) },
+    ),
+    Job { figures: MEMORY, ..against_redis("memory", "resident memory", producers(256)) },
+];
+
+/// Returns the jobs of a list such as `produce,batch-4`.
+pub fn named(list: &str) -> Result<Vec<&'static Job>, String> {
+    let mut jobs = Vec::new();
+    for name in list.split(',') {
+        let before = jobs.len();
+        jobs.extend(JOBS.iter().filter(|job| job.name == name || job.name.split('-').next() == Some(name)));
+        if jobs.len() == before {
+            return Err(format!("there is no job {name:?}"));
+        }
+    }
+    Ok(jobs)
+}

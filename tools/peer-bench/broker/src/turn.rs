@@ -1,0 +1,111 @@
+//! One turn: a new server, a warm-up, the measured load, and the check that all accepted messages have arrived.
+
+use std::{
+    path::Path,
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+use tokio::{runtime, task::LocalSet, time};
+
+use crate::{
+    Result,
+    connection::Connection,
+    jobs::Load,
+    load::Clients,
+    server::{Program, Server},
+};
+
+/// How long a server may take to start, or to catch up with the load.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub struct Sample {
+    /// Messages a second.
+    pub rate: f64,
+    /// The server's processor time for a message, until consumers can read the last one.
+    pub processor_us: f64,
+    /// From a produce to its consumer. 0 unless the load is paced.
+    pub median_ms: f64,
+    pub p99_ms: f64,
+    /// Resident memory with an open topic, before the load.
+    pub idle_mb: f64,
+    pub peak_mb: f64,
+}
+
+pub fn take(program: Program<'_>, load: Load, duration: Duration, dir: &Path) -> Result<Sample> {
+    let mut server = Server::start(program, dir)?;
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    LocalSet::new().block_on(&runtime, async {
+        let limit = 2 * PATIENCE + 10 * duration;
+        let sample = time::timeout(limit, measure(&mut server, load, duration)).await;
+        sample.map_err(|_| format!("a request or a message is still missing after {limit:?}"))?
+    })
+}
+
+async fn measure(server: &mut Server, load: Load, duration: Duration) -> Result<Sample> {
+    let mut control = server.ready().await?;
+    let clients = Clients::new(load, server.protocol);
+    let (create, first_messages) = server.protocol.create(load.partitions);
+    control.ask(&create).await?;
+    for produce in &first_messages {
+        control.ask(produce).await?;
+    }
+    clients.accepted.set(first_messages.len());
+    arrival(server, &mut control, &clients).await?;
+    let idle_mb = server.memory_mb("VmRSS")?;
+
+    run(server, &clients, load, duration / 4).await?;
+    arrival(server, &mut control, &clients).await?;
+
+    let (accepted_before, time_before) = (clients.accepted.get(), server.processor_time()?);
+    let (elapsed, mut delays) = run(server, &clients, load, duration).await?;
+    arrival(server, &mut control, &clients).await?;
+    let messages = (clients.accepted.get() - accepted_before) as f64;
+    let processor_time = server.processor_time()? - time_before;
+
+    delays.sort();
+    let percentile_ms = |percent: usize| {
+        delays.get(delays.len() * percent / 100).map_or(0.0, |delay| delay.as_secs_f64() * 1e3)
+    };
+    Ok(Sample {
+        rate: messages / elapsed.as_secs_f64(),
+        processor_us: processor_time.as_secs_f64() * 1e6 / messages,
+        median_ms: percentile_ms(50),
+        p99_ms: percentile_ms(99),
+        idle_mb,
+        peak_mb: server.memory_mb("VmHWM")?,
+    })
+}
+
+/// Returns how long the load took, and the delays of a paced one.
+async fn run(
+    server: &Server,
+    clients: &Rc<Clients>,
+    load: Load,
+    duration: Duration,
+) -> Result<(Duration, Vec<Duration>)> {
+    let outcome = if load.paced {
+        (duration, clients.pace(server, duration).await?)
+    } else {
+        (clients.saturate(server, duration).await?, Vec::new())
+    };
+    clients.check_acks()?;
+    Ok(outcome)
+}
+
+/// Waits until consumers can read exactly as many messages as were accepted.
+async fn arrival(server: &Server, control: &mut Connection, clients: &Clients) -> Result<()> {
+    let (accepted, until) = (clients.accepted.get(), Instant::now() + PATIENCE);
+    loop {
+        // Asking costs the server processor time, so the first question is mostly the last.
+        time::sleep(Duration::from_millis(50)).await;
+        let stored = server.protocol.counted(control.ask(&server.protocol.count()).await?)?;
+        if stored == accepted {
+            return Ok(());
+        }
+        if stored > accepted || Instant::now() > until {
+            return Err(format!("{accepted} messages were accepted, and {stored} are stored").into());
+        }
+    }
+}
