@@ -1,6 +1,7 @@
-"""Fails if something that a release offered is gone. Run it as `python3 .ci/released/check.py`.
+"""Fails if something that a release offered is gone or has changed. Run it as `python3 .ci/released/check.py`.
 
 `rust.txt` and `program.txt` list what the releases offered. At a release, `--record` adds what is new. No line is ever removed.
+`signatures.txt` describes their Rust items. Change a line there only if every program that compiled before still does.
 """
 
 import json
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import program
 import rust
+import signatures
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -23,6 +25,14 @@ DECOYS = [
     "variant narad_core::Error::NoSuchVariant",
     "variant-field narad_core::Error::InvalidArgument::no_such_field",
 ]
+# The same for descriptions: another argument, a further field, variant or required method, and a lost trait.
+WRONG_SIGNATURES = {
+    "narad_core::log::Log implements Copy",
+    "narad_core::log::Log::high_watermark is fn(&self, bool) -> Offset",
+    "narad_core::disk::Metadata has only kind len",
+    "narad_core::plugin::Codec has only name",
+    "narad_meta::GroupStart has only Earliest Latest",
+}
 
 
 def cargo(*arguments: str) -> str:
@@ -59,12 +69,31 @@ def record(name: str, entries: set[str]) -> None:
     (HERE / name).write_text("".join(f"{entry}\n" for entry in sorted(entries | listed(name))))
 
 
+def has_same_signatures(described: set[str]) -> bool:
+    """Compares the descriptions with those of the releases, and prints the differences."""
+    if not subprocess.check_output(["rustdoc", "--version"], cwd=ROOT, text=True).startswith(signatures.RUSTDOC):
+        print(f"released: signatures skipped: they were recorded with {signatures.RUSTDOC}x")
+        return True
+    if len(signatures.changed(WRONG_SIGNATURES, described)) < len(WRONG_SIGNATURES):
+        print("released: the check is broken, it accepts a wrong signature")
+        return False
+    released = listed("signatures.txt")
+    changed = signatures.changed(released, described)
+    for change in changed:
+        print(f"changed: {change}")
+    print(f"released: {len(changed)} of {len(released)} descriptions of Rust items have changed")
+    return not changed
+
+
 def main() -> int:
     """Returns the exit status."""
     crates, narad = build()
     offered = program.offered(narad, ROOT / "docs/metrics.md") | features()
+    pages = rust.document(crates)
+    described = signatures.describe(pages)
     if sys.argv[1:] == ["--record"]:
-        record("rust.txt", rust.public(crates))
+        record("rust.txt", rust.public(pages))
+        record("signatures.txt", described)
         record("program.txt", offered)
     paths, others = listed("rust.txt"), listed("program.txt")
     gone = set(rust.gone(sorted(paths) + DECOYS, crates)) | (others - offered)
@@ -75,7 +104,7 @@ def main() -> int:
     for entry in sorted(gone):
         print(f"gone: {entry}")
     print(f"released: {len(gone)} of {len(paths)} Rust paths and {len(others)} other entries are gone")
-    return 1 if gone else 0
+    return 0 if has_same_signatures(described) and not gone else 1
 
 
 if __name__ == "__main__":

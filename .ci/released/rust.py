@@ -1,6 +1,6 @@
 """Lists the public Rust paths of built crates, and asks the compiler which paths of a list still resolve.
 
-An entry is a kind and a path, such as `method narad_core::log::Log::commit`. Signatures are not compared.
+An entry is a kind and a path, such as `method narad_core::log::Log::commit`. `signatures.py` compares what they are.
 """
 
 import json
@@ -21,6 +21,8 @@ PROBES = {
 }
 # A probe gives no generic arguments. These errors say that the compiler found the item, and then missed them.
 NOT_INFERRED = {"E0282", "E0283", "E0284", "E0790"}
+# The kind of an item, its path and its HTML.
+Page = tuple[str, str, str]
 
 
 def compile_with(tool: list[str], source: str, crates: dict[str, Path], scratch: Path) -> tuple[int, str]:
@@ -33,9 +35,14 @@ def compile_with(tool: list[str], source: str, crates: dict[str, Path], scratch:
     return done.returncode, done.stderr
 
 
+def own_part(page: str) -> str:
+    """Returns an item's page without the members that it gets from traits or through `Deref`."""
+    return re.split(r'<h2 id="(?:deref-methods|(?:trait|synthetic|blanket)-impl|foreign-impls|implementors)', page)[0]
+
+
 def members(kind: str, path: str, page: str) -> Iterator[str]:
-    """Yields the members on an item's page, without those that it gets from traits or through `Deref`."""
-    own = re.split(r'<h2 id="(?:deref-methods|(?:trait|synthetic|blanket)-impl|foreign-impls|implementors)', page)[0]
+    """Yields an entry for each of an item's own members."""
+    own = own_part(page)
     for name in re.findall(r' id="(?:method|tymethod|associatedconstant)\.(\w+)"', own):
         yield f"{'trait-method' if kind == 'trait' else 'method'} {path}::{name}"
     for name in re.findall(r' id="structfield\.(\w+)"', own):
@@ -47,10 +54,10 @@ def members(kind: str, path: str, page: str) -> Iterator[str]:
         yield f"variant-field {path}::{variant}::{name}"
 
 
-def public(crates: dict[str, Path]) -> set[str]:
-    """Returns an entry for each documented path of the crates."""
+def document(crates: dict[str, Path]) -> list[Page]:
+    """Returns the page of each documented path of the crates."""
     source = "".join(f"pub mod {name} {{ #[doc(inline)] pub use ::{name}::*; }}\n" for name in crates)
-    entries: set[str] = set()
+    pages: list[Page] = []
     with tempfile.TemporaryDirectory() as scratch:
         status, messages = compile_with(["rustdoc"], source, crates, Path(scratch))
         if status != 0:
@@ -61,11 +68,14 @@ def public(crates: dict[str, Path]) -> set[str]:
             if 'http-equiv="refresh"' in page:
                 continue
             kind, _, name = file.stem.partition(".")
-            path = f"{module}::{name}" if name else module
-            entries.add(f"item {path}")
-            if kind in ("struct", "enum", "trait"):
-                entries.update(members(kind, path, page))
-    return entries
+            pages.append((kind, f"{module}::{name}" if name else module, page))
+    return pages
+
+
+def public(pages: list[Page]) -> set[str]:
+    """Returns an entry for each item and each of its members."""
+    items = {f"item {path}" for _, path, _ in pages}
+    return items | {entry for page in pages if page[0] in ("struct", "enum", "trait") for entry in members(*page)}
 
 
 def probe(number: int, entry: str) -> str:
