@@ -9,6 +9,12 @@ use super::duration::millis;
 
 /// Unix times in seconds from 1973 on. Read as milliseconds, they would all fall before 1974.
 const SECONDS: Range<i64> = 100_000_000..100_000_000_000;
+/// Unix times from 2008 to 2100 in microseconds, and in nanoseconds. Round numbers that stand for "the end" lie outside.
+const TOO_FINE: [Range<i64>; 2] =
+    [1_200_000_000_000_000..4_200_000_000_000_000, 1_200_000_000_000_000_000..4_200_000_000_000_000_000];
+/// The dates of this century as digits alone: the day, with hours and minutes, and with seconds.
+const DATES: [Range<i64>; 3] =
+    [20_000_000..21_000_000, 200_000_000_000..210_000_000_000, 20_000_000_000_000..21_000_000_000_000];
 
 /// Why a text is not a valid time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -25,19 +31,31 @@ pub enum TimeError {
     /// The number is a Unix time in seconds.
     #[error("{0} looks like seconds; write milliseconds: {0}000")]
     Seconds(i64),
+    /// The number is a Unix time in microseconds or nanoseconds.
+    #[error("{0} looks like microseconds or nanoseconds; write milliseconds")]
+    TooFine(i64),
+    /// The number is a date without its hyphens.
+    #[error("{0} looks like a date; write it as 2026-01-31T09:00:00Z, or in Unix milliseconds")]
+    Date(i64),
+    /// The text is a date alone.
+    #[error("the time of day and the time zone are missing; write it as 2026-01-31T09:00:00Z")]
+    NoTimeOfDay,
 }
 
 /// Parses a time, and returns it in Unix milliseconds. Takes Unix milliseconds, RFC 3339, and the forms of ISO 8601 that
 /// `date` and databases print: with a space before the time, without seconds, or with an offset such as `+0100`.
 ///
 /// # Errors
-/// A time in Unix seconds and a time without a zone have their own errors.
+/// Those of [`check`]. A time without a zone, and a date alone, have their own errors too.
 pub fn parse(text: &str) -> Result<i64, TimeError> {
     let text = text.trim().to_ascii_uppercase().replace(',', ".");
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, "0"));
     if is_digits(whole) && is_digits(fraction) {
         let number = check(whole.parse().map_err(|_| TimeError::Malformed)?)?;
         return if whole == text { Ok(number) } else { Err(TimeError::Malformed) };
+    }
+    if humantime::parse_rfc3339(&format!("{text}T00:00:00Z")).is_ok() {
+        return Err(TimeError::NoTimeOfDay);
     }
     let (date, rest) = text.split_once(['T', ' ']).ok_or(TimeError::Malformed)?;
     let clock_len = rest.find(|c: char| !c.is_ascii_digit() && c != ':' && c != '.').unwrap_or(rest.len());
@@ -52,12 +70,21 @@ pub fn parse(text: &str) -> Result<i64, TimeError> {
     Some(millis(local) - offset * 60_000).filter(|ms| *ms >= 0).ok_or(TimeError::Malformed)
 }
 
-/// Returns `unix_ms`, unless it is a time in seconds.
+/// Returns `unix_ms`, unless it is a time in another unit, or a date.
 ///
 /// # Errors
-/// `Seconds`.
+/// `Seconds`, `TooFine`, `Date`.
 pub fn check(unix_ms: i64) -> Result<i64, TimeError> {
-    if SECONDS.contains(&unix_ms) { Err(TimeError::Seconds(unix_ms)) } else { Ok(unix_ms) }
+    let is_in = |ranges: &[Range<i64>]| ranges.iter().any(|range| range.contains(&unix_ms));
+    if SECONDS.contains(&unix_ms) {
+        Err(TimeError::Seconds(unix_ms))
+    } else if is_in(&TOO_FINE) {
+        Err(TimeError::TooFine(unix_ms))
+    } else if is_in(&DATES) {
+        Err(TimeError::Date(unix_ms))
+    } else {
+        Ok(unix_ms)
+    }
 }
 
 /// Returns how far a zone is ahead of UTC.
@@ -115,12 +142,12 @@ mod tests {
         assert_eq!(parse("1700000000"), Err(TimeError::Seconds(1_700_000_000)));
         assert_eq!(parse("946684800.5"), Err(TimeError::Seconds(946_684_800)));
         assert_eq!(parse("2023-11-14T22:14:00"), Err(TimeError::NoZone));
+        assert_eq!(parse("2023-11-14"), Err(TimeError::NoTimeOfDay));
         for text in [
             "",
             "-1",
             "1.5",
             "99999999999999999999",
-            "2023-11-14",
             "01/02/2024 09:00Z",
             "2023-02-30T00:00:00Z",
             "2023-11-14T22:14:00+24:00",

@@ -162,7 +162,8 @@ fn next_batch_size(before: u64, count: usize, took: Duration) -> u64 {
 
 /// Parses a group's start position into the form that the broker accepts.
 fn start(text: &str) -> Result<String, String> {
-    if matches!(text, "earliest" | "latest") || text.bytes().all(|byte| byte.is_ascii_digit()) {
+    // As an age, 0 would be now.
+    if matches!(text, "earliest" | "latest" | "0") {
         return Ok(text.to_owned());
     }
     unix_ms(text).map(|time| time.to_string())

@@ -35,7 +35,7 @@ pub struct AddArgs {
     /// The user that the token logs in as
     user: String,
     /// How long the token is valid, such as 90d; by default it never expires
-    #[arg(long, value_name = "TIME", value_parser = millis)]
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
     expires: Option<u64>,
     /// What the token is for
     #[arg(long, value_name = "TEXT", default_value = "")]

@@ -443,6 +443,8 @@ fn retention_text(ms: u64) -> String {
 
 pub(super) fn time_text(unix_seconds: &Number) -> String {
     let since_epoch = unix_seconds.as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    // RFC 3339 ends with the year 9999, and its formatter fails after it.
+    let since_epoch = since_epoch.filter(|since| since.as_secs() < 253_402_300_800);
     match since_epoch.and_then(|since| UNIX_EPOCH.checked_add(since)) {
         Some(time) => humantime::format_rfc3339_seconds(time).to_string(),
         None => unix_seconds.to_string(),
@@ -456,6 +458,7 @@ mod tests {
     #[test]
     fn times_and_durations_are_for_people() {
         assert_eq!(time_text(&Number::from(1_700_000_000)), "2023-11-14T22:13:20Z");
+        assert_eq!(time_text(&Number::from(253_402_300_800_u64)), "253402300800");
         assert_eq!(retention_text(0), "forever");
         assert_eq!(retention_text(604_800_000), "7d");
         assert_eq!(retention("forever"), Ok(Retention::Age(0)));

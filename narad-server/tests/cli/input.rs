@@ -161,3 +161,17 @@ async fn text_from_other_users_stays_text() {
         assert!(shown.contains(r"a\u{1b}[2J\u{9b}\nrow"), "{shown:?} {}", listed.stderr);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_is_refused_like_any_other_time() {
+    let stub = Stub::start(|_| Answer::status(400)).await;
+    let start = async |start| stub.narad(&["sub", "t", "--group", "g", "--start", start], b"").await;
+
+    for (time, cause) in [("2026", "2h"), ("20261227", "2026-01-31"), ("2026-12-27", "time of day")] {
+        let ran = start(time).await;
+        assert!(ran.status == 2 && ran.stderr.contains(cause), "{time}: {}", ran.stderr);
+    }
+    start("0").await;
+
+    assert_eq!(stub.asked()[0].body, r#"{"start":0}"#);
+}

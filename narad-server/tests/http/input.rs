@@ -83,6 +83,22 @@ async fn a_time_may_have_an_offset_and_is_never_read_as_seconds() {
     ] {
         assert!(refused.error(400).contains("looks like seconds"), "{refused:?}");
     }
+    for (time, cause) in [
+        (1_700_000_000_000_000_u64, "microseconds"),
+        (1_700_000_000_000_000_000, "nanoseconds"),
+        (20_261_227, "a date"),
+        (202_612_270_900, "a date"),
+        (20_261_227_090_000, "a date"),
+    ] {
+        for refused in [
+            group("c", json!(time)).await,
+            narad.get(&format!("/v1/topics/t/offsets?partition=0&time={time}")).await,
+            narad.post(&format!("/v1/topics/t/produce?deliver_at={time}"), "x").await,
+        ] {
+            assert!(refused.error(400).contains(cause), "{refused:?}");
+        }
+    }
+    narad.get(&format!("/v1/topics/t/offsets?partition=0&time={}", i64::MAX)).await.is(200);
     // The start of a group that exists is not used.
     narad.get("/v1/topics/t/consume?group=a&start=1700000000").await.is(204);
     narad.stop().await;

@@ -98,8 +98,11 @@ fn start_of(text: &str) -> Result<GroupStart, String> {
         "latest" => Ok(GroupStart::Latest),
         "earliest" => Ok(GroupStart::Earliest),
         _ => match time::parse(text) {
-            // The broker refuses seconds, but only if the group is new.
-            Ok(unix_ms) | Err(TimeError::Seconds(unix_ms)) => Ok(GroupStart::At(unix_ms)),
+            // The broker refuses such numbers, but only if the group is new.
+            Ok(unix_ms)
+            | Err(TimeError::Seconds(unix_ms) | TimeError::TooFine(unix_ms) | TimeError::Date(unix_ms)) => {
+                Ok(GroupStart::At(unix_ms))
+            }
             Err(error) => Err(format!("neither earliest nor latest, and {error}")),
         },
     }
