@@ -107,7 +107,7 @@ fn context(args: &AddArgs, target: &Target) -> Result<Context, CliError> {
     let tls = TlsFiles { ca: absolute(ca)?, client: absolute(client)? };
     Client::new(&server, &tls)?;
     if let Some(file) = &args.token_file {
-        let token = first_line(file)?.expose_text().map(|text| text.to_owned().into());
+        let token = first_line(file, "token")?.expose_text().map(|text| text.to_owned().into());
         return Ok(Context {
             server,
             user: None,

@@ -9,10 +9,7 @@ use std::{
 
 use clap::Args;
 use console::Term;
-use narad_core::units::{
-    secret::{MAX_PASSWORD_BYTES, Secret},
-    text,
-};
+use narad_core::units::{secret::Secret, text};
 use zeroize::Zeroizing;
 
 use crate::{error::CliError, lines::input_error, terminal::stdin_is_terminal};
@@ -34,13 +31,14 @@ pub(super) struct PasswordSource {
 impl PasswordSource {
     /// Reads the password from the file, from the variable `variable`, or from the terminal, where it is typed twice.
     pub(super) fn read_new(&self, variable: &str, whose: &str) -> Result<Secret, CliError> {
-        self.read_with(variable, || {
+        let password = self.read_with(variable, || {
             let password = typed(whose, || format!("--password-file FILE or {variable}"))?;
             if typed(&format!("{whose} again"), String::new)? != password {
                 return Err(CliError::Usage("the two passwords differ; nothing was changed".to_owned()));
             }
             Ok(password)
-        })
+        })?;
+        Ok(trimmed(&password))
     }
 
     /// Like [`read_new`](Self::read_new), for a password that exists. It is typed once.
@@ -55,7 +53,7 @@ impl PasswordSource {
     ) -> Result<Secret, CliError> {
         let standard_input = self.user_password_stdin.then(|| Path::new("-"));
         if let Some(path) = self.password_file.as_deref().or(standard_input) {
-            return first_line(path);
+            return first_line(path, "password");
         }
         if let Some(password) = of_environment(variable)? {
             return Ok(password);
@@ -74,6 +72,11 @@ pub(super) fn of_environment(name: &str) -> Result<Option<Secret>, CliError> {
     }
 }
 
+/// Removes the byte order mark and the line end, which `$(cat FILE)` keeps in a variable.
+pub(super) fn trimmed(secret: &Secret) -> Secret {
+    text::trim_line(secret.expose()).to_vec().into()
+}
+
 /// Reads a password from the terminal without showing it. Without a terminal, the error suggests `instead`.
 pub(super) fn typed(whose: &str, instead: impl FnOnce() -> String) -> Result<Secret, CliError> {
     let term = Term::stderr();
@@ -89,8 +92,8 @@ pub(super) fn typed(whose: &str, instead: impl FnOnce() -> String) -> Result<Sec
     Ok(Secret::from(line))
 }
 
-/// Returns the first line that is not empty, of a file or of standard input for `-`.
-pub(super) fn first_line(path: &Path) -> Result<Secret, CliError> {
+/// Returns the first line that is not blank, of a file or of standard input for `-`. Errors call it `what`.
+pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
     let from_stdin = path == Path::new("-");
     let input: Box<dyn Read> = if from_stdin {
         Box::new(io::stdin())
@@ -105,13 +108,15 @@ pub(super) fn first_line(path: &Path) -> Result<Secret, CliError> {
         let len = input.read_until(b'\n', &mut read).map_err(|source| input_error(path, source))?;
         if input.limit() == 0 {
             let reason = format!("the first line of {name} has more than {MAX_LINE} bytes");
-            return Err(CliError::Usage(format!("{reason}; a password has at most {MAX_PASSWORD_BYTES}")));
+            return Err(CliError::Usage(format!("{reason}, which is too long for a {what}")));
         }
         if len == 0 {
-            return Err(CliError::Usage(format!("{name} is empty: there is no password")));
+            return Err(CliError::Usage(format!("{name} is empty: there is no {what}")));
         }
-        let line = text::trim_line(read.get(start..).unwrap_or_default());
-        if !line.is_empty() {
+        // Classic Mac OS ends a line with a carriage return alone.
+        let mut lines =
+            read.get(start..).unwrap_or_default().split(|byte| *byte == b'\r').map(text::trim_line);
+        if let Some(line) = lines.find(|line| !line.trim_ascii().is_empty()) {
             text::as_str(&read).map_err(|source| input_error(path, source))?;
             return Ok(Secret::from(line.to_vec()));
         }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use narad_core::units::{secret::Secret, text};
+use narad_core::units::secret::Secret;
 
 use crate::{
     client::{Client, Credentials, DEFAULT_SERVER, TlsFiles},
@@ -102,8 +102,7 @@ impl Target {
 
     fn credentials(&self, context: Option<&Context>) -> Result<Option<Credentials>, CliError> {
         if let Some(token) = password::of_environment(TOKEN_VARIABLE)? {
-            // `$(cat FILE)` keeps the byte order mark and the carriage return of a file.
-            return Ok(Some(Credentials::Token(text::trim_line(token.expose()).to_vec().into())));
+            return Ok(Some(Credentials::Token(password::trimmed(&token))));
         }
         if let (None, Some(token)) =
             (given(&self.acting_user), context.and_then(|context| context.token.as_deref()))

@@ -51,8 +51,11 @@ pub fn read(
     }
     let admin_password = ours
         .iter()
-        .find(|(name, value)| name == env::ADMIN_PASSWORD && !value.is_empty())
-        .map(|(_, value)| Secret::from(value.as_str()));
+        .filter(|(name, _)| name == env::ADMIN_PASSWORD)
+        // `$(cat FILE)` keeps the byte order mark and the carriage return of a file.
+        .map(|(_, value)| narad_core::units::text::trim_line(value.as_bytes()))
+        .find(|password| !password.is_empty())
+        .map(|password| Secret::from(password.to_vec()));
 
     let mut errors = Vec::new();
     let mut told = if overrides.dev { dev_defaults(home) } else { Layer::new() };

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     http_support::Narad,
     saved::forms,
+    secured::ROOT_PASSWORD,
     stub::{Answer, Stub, narad},
 };
 
@@ -174,4 +175,43 @@ async fn a_start_is_refused_like_any_other_time() {
     start("0").await;
 
     assert_eq!(stub.asked()[0].body, r#"{"start":0}"#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_password_is_the_same_from_a_variable_and_from_any_file() {
+    let stub = Stub::start(|_| Answer::status(400)).await;
+    for saved in ["s3cret\rnote\r", " \n\t\r\ns3cret\n"] {
+        stub.narad(&["user", "add", "ann", "--password-file", "-"], saved.as_bytes()).await;
+        assert_eq!(last_body(&stub)["password"], "s3cret", "{saved:?}");
+    }
+
+    let mut add = crate::clean_env::narad();
+    add.args(["--server", stub.address(), "user", "add", "bob"]).env("NARAD_NEW_PASSWORD", "\u{feff}other\r");
+    tokio::task::spawn_blocking(move || add.output().unwrap()).await.unwrap();
+    let variable = [("NARAD_ADMIN_PASSWORD".to_owned(), "\u{feff}first\r\n".to_owned())];
+    let (config, _) =
+        narad_server::config::load(&narad_server::config::Overrides::default(), variable).unwrap();
+
+    assert_eq!(last_body(&stub)["password"], "other");
+    assert_eq!(config.admin_password.unwrap().expose(), b"first");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_may_send_its_password_with_the_line_end_of_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Narad::start_in(dir, crate::secured::secure).await;
+    broker.ready().await;
+    let topics = || broker.client.get(broker.url("/v1/topics"));
+    let status =
+        async |user, password: &str| topics().basic_auth(user, Some(password)).send().await.unwrap().status();
+    // Earlier releases stored the content of a variable as it was.
+    let ann = json!({"username": "ann", "password": "stored\n"}).to_string();
+    let create = broker.client.post(broker.url("/v1/users")).basic_auth("admin", Some(ROOT_PASSWORD));
+    assert_eq!(create.body(ann).send().await.unwrap().status(), 201);
+
+    assert_eq!(status("admin", &format!("\u{feff}{ROOT_PASSWORD}\r\n")).await, 200);
+    assert_eq!(status("ann", "stored\n").await, 200);
+    assert_eq!(status("admin", "wrong\r\n").await, 401);
+    assert_eq!(status("admin", &format!("{ROOT_PASSWORD} ")).await, 401);
+    broker.stop().await;
 }
