@@ -32,13 +32,13 @@ use crate::{
     after_help = "Without MESSAGE, --file or --lines the message is all of standard input, byte for byte. A message has \
         at most 1 MiB (1048576 bytes).\n\
         \n\
-        With --lines each line is a message, without its line end (LF or CRLF); empty lines are left out and counted. A \
+        With --lines each line is a message, without its line end (LF, CRLF, or CR in a file without LF); empty lines are left out and counted. A \
         byte order mark is removed and UTF-16 becomes UTF-8; --raw keeps every byte but the LF. Requests \
-        are in flight together, so the order of the lines is not kept, not even for one key. What a busy broker \
+        are in flight together, so the order of the lines is not kept, not even for one key; --in-flight 1 keeps it. What a busy broker \
         refuses (429, 503) is tried again after the time it asks for. Each line that was not accepted is listed on \
         standard error with its number and the reason (with --json: on standard output, before the summary). A line \
         whose answer got lost is listed as unknown: it may have been accepted. --failed FILE keeps every \
-        refused and unknown line, byte for byte, and `narad pub TOPIC --lines FILE` sends exactly these again (add --raw if it was given); a line \
+        refused and unknown line as it was sent, and `narad pub TOPIC --lines FILE` sends exactly these again (add --raw if it was given); a line \
         above the limit is only listed, since no broker takes it.\n\
         \n\
         When the broker goes away or refuses everything, publishing stops and names two lines: the one from which \
@@ -83,14 +83,14 @@ pub struct PubArgs {
     /// With --lines: keep every byte of a line, also a carriage return or a byte order mark
     #[arg(long, requires = "lines", conflicts_with_all = ["message", "file"])]
     raw: bool,
-    /// With --lines: requests in flight at once
+    /// With --lines: requests in flight at once; 1 keeps the order of the lines
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024),
         conflicts_with_all = ["message", "file"])]
     in_flight: u16,
     /// With --lines: most retries of a line [default: 6, or no limit with --wait]
     #[arg(long, value_name = "N", conflicts_with_all = ["message", "file"])]
     retries: Option<u32>,
-    /// With --lines: save every line that was refused or got no answer in this file, replacing it
+    /// With --lines: save every line that the broker refused or did not answer in this file, replacing it
     #[arg(long, value_name = "FILE", requires = "lines", conflicts_with_all = ["message", "file"])]
     failed: Option<PathBuf>,
 }

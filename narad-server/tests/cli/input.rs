@@ -215,3 +215,35 @@ async fn a_client_may_send_its_password_with_the_line_end_of_its_file() {
     assert_eq!(status("admin", &format!("{ROOT_PASSWORD} ")).await, 401);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_carriage_return_alone_ends_a_line_only_in_a_file_without_newlines() {
+    for (saved, raw, sent) in [
+        ("a\rb\r\rc", &[][..], &["a", "b", "c"][..]),
+        ("a\rb\nc\rd", &[], &["a\rb", "c\rd"]),
+        ("a\rb\r", &["--raw"], &["a\rb\r"]),
+    ] {
+        let stub = Stub::start(|_| Answer::status(202)).await;
+
+        stub.narad(&[&["pub", "t", "--lines", "-"], raw].concat(), saved.as_bytes()).await;
+
+        assert_eq!(stub.produced(), sent, "{saved:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lines_of_utf16_that_was_not_recognised_are_not_stored() {
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    for (saved, sent) in [
+        (utf16("Москва\r\nКиев\r\n"), &[][..]),
+        ([&b"first\n"[..], &utf16("appended\r\n")].concat(), &["first"]),
+        ([&b"first\n"[..], &utf16("\u{feff}appended\n")].concat(), &["first"]),
+    ] {
+        let stub = Stub::start(|_| Answer::status(202)).await;
+
+        let ran = stub.narad(&["pub", "t", "--lines", "-"], &saved).await;
+
+        assert!(ran.status == 1 && ran.stderr.contains("a line is UTF-16"), "{}", ran.stderr);
+        assert_eq!(stub.produced(), sent);
+    }
+}

@@ -160,7 +160,7 @@ impl Tally {
             let mut advice = format!(
                 "stopped: {why}; nothing from line {line} on was sent, and line {first} is the first that was not \
                  accepted: `tail -n +{first} FILE | narad pub TOPIC --lines -` sends again from there, which may \
-                 repeat lines that were accepted"
+                 repeat lines that were accepted (tail needs UTF-8: convert UTF-16 with iconv first)"
             );
             if let (Some(kept), false) = (kept, matches!(stop, Stop::NotKept(_))) {
                 advice.push_str(&format!(
@@ -219,7 +219,9 @@ impl Summary {
             self.per_second,
             human_bytes(self.bytes)
         );
-        for (count, what) in [(self.empty, "empty lines left out"), (self.retries, "tries repeated")] {
+        let empty = if self.empty == 1 { "empty line left out" } else { "empty lines left out" };
+        let retries = if self.retries == 1 { "try repeated" } else { "tries repeated" };
+        for (count, what) in [(self.empty, empty), (self.retries, retries)] {
             if count > 0 {
                 text.push_str(&format!("; {count} {what}"));
             }

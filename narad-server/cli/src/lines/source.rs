@@ -62,19 +62,24 @@ impl Source {
     pub(super) fn into_lines(self, ahead: usize) -> mpsc::Receiver<Line> {
         let (sender, receiver) = mpsc::channel(ahead.max(1));
         thread::spawn(move || {
-            let mut input: Box<dyn BufRead> = if self.raw {
-                Box::new(BufReader::with_capacity(256 << 10, self.input))
+            let failed = |source| Line::Failed(CliError::Input { name: self.name.clone(), source });
+            let opened: io::Result<(Box<dyn BufRead>, _)> = if self.raw {
+                Ok((Box::new(BufReader::with_capacity(256 << 10, self.input)), Ends::Raw))
             } else {
-                Box::new(text::Reader::new(self.input))
+                open_text(self.input)
+            };
+            let (mut input, ends) = match opened {
+                Ok(opened) => opened,
+                Err(source) => return drop(sender.blocking_send(failed(source))),
             };
             let mut number = 0;
             loop {
                 number += 1;
-                let line = match read_line(&mut input, MAX_MESSAGE, self.raw) {
+                let line = match read_line(&mut input, MAX_MESSAGE, ends) {
                     Ok(None) => return,
                     Ok(Some(ReadLine::Whole(payload))) => Line::Message { number, payload: payload.into() },
                     Ok(Some(ReadLine::TooLong(bytes))) => Line::TooLong { number, bytes },
-                    Err(source) => Line::Failed(CliError::Input { name: self.name.clone(), source }),
+                    Err(source) => failed(source),
                 };
                 let last = matches!(line, Line::Failed(_));
                 if sender.blocking_send(line).is_err() || last {
@@ -101,17 +106,48 @@ enum ReadLine {
     TooLong(u64),
 }
 
+/// How the lines of an input end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ends {
+    /// With a newline, and every other byte belongs to the message.
+    Raw,
+    /// With this byte, in text.
+    Text(u8),
+}
+
+/// Returns the input as UTF-8, and how its lines end. Classic Mac OS ends them with a carriage return alone. In a text
+/// that has newlines, one inside a line belongs to the message.
+fn open_text(input: impl Read + 'static) -> io::Result<(Box<dyn BufRead>, Ends)> {
+    let (mut input, mut first) = (text::Reader::new(input), Vec::new());
+    input.by_ref().take(MAX_MESSAGE as u64 + AROUND_LINE).read_until(b'\n', &mut first)?;
+    let end = if !first.ends_with(b"\n") && first.contains(&b'\r') { b'\r' } else { b'\n' };
+    Ok((Box::new(io::Cursor::new(first).chain(input)), Ends::Text(end)))
+}
+
+/// Returns true for a line of UTF-16 that was not recognised at the start of the input: it lacks its byte order mark, or
+/// was appended to UTF-8. Half of its line end is still there.
+fn is_stray_utf16(line: &[u8]) -> bool {
+    let has_mark = line.starts_with(b"\xFF\xFE") || line.starts_with(b"\xFE\xFF");
+    line == b"\0" || line.ends_with(b"\r\0") || (has_mark && line.ends_with(b"\0"))
+}
+
 /// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most.
-fn read_line(input: &mut impl BufRead, limit: usize, raw: bool) -> io::Result<Option<ReadLine>> {
+fn read_line(input: &mut impl BufRead, limit: usize, ends: Ends) -> io::Result<Option<ReadLine>> {
+    let end = if let Ends::Text(end) = ends { end } else { b'\n' };
     let mut read = Vec::new();
     let mut start = input.by_ref().take(limit as u64 + AROUND_LINE);
-    if start.read_until(b'\n', &mut read)? == 0 {
+    if start.read_until(end, &mut read)? == 0 {
         return Ok(None);
     }
-    if start.limit() == 0 && !read.ends_with(b"\n") {
-        return Ok(Some(ReadLine::TooLong(read.len() as u64 + skip_line(input, limit)?)));
+    if start.limit() == 0 && !read.ends_with(&[end]) {
+        return Ok(Some(ReadLine::TooLong(read.len() as u64 + skip_line(input, limit, end)?)));
     }
+    let raw = ends == Ends::Raw;
     let line = if raw { read.strip_suffix(b"\n").unwrap_or(&read) } else { text::trim_line(&read) };
+    if !raw && is_stray_utf16(line) {
+        let reason = "a line is UTF-16, but the input does not begin as UTF-16: save it as UTF-8, or keep its bytes with --raw";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+    }
     Ok(Some(if line.len() > limit {
         ReadLine::TooLong(line.len() as u64)
     } else {
@@ -119,13 +155,13 @@ fn read_line(input: &mut impl BufRead, limit: usize, raw: bool) -> io::Result<Op
     }))
 }
 
-/// Skips the rest of a line. Returns its length without the newline.
-fn skip_line(input: &mut impl BufRead, limit: usize) -> io::Result<u64> {
+/// Skips the rest of a line. Returns its length without the byte `end`.
+fn skip_line(input: &mut impl BufRead, limit: usize, end: u8) -> io::Result<u64> {
     let (mut skipped, mut part) = (0, Vec::new());
     while skipped < MAX_SKIPPED {
         part.clear();
-        let len = input.by_ref().take(64 << 10).read_until(b'\n', &mut part)? as u64;
-        if len == 0 || part.ends_with(b"\n") {
+        let len = input.by_ref().take(64 << 10).read_until(end, &mut part)? as u64;
+        if len == 0 || part.ends_with(&[end]) {
             return Ok(skipped + len.saturating_sub(1));
         }
         skipped += len;
@@ -139,7 +175,7 @@ mod tests {
     use super::*;
 
     fn lines(mut input: &[u8], limit: usize) -> Vec<ReadLine> {
-        std::iter::from_fn(|| read_line(&mut input, limit, true).unwrap()).collect()
+        std::iter::from_fn(|| read_line(&mut input, limit, Ends::Raw).unwrap()).collect()
     }
 
     #[test]
@@ -166,7 +202,7 @@ mod tests {
     #[test]
     fn a_mark_and_a_line_end_do_not_count_against_the_limit() {
         let mut input = &b"\xEF\xBB\xBFabc\r\n0123456789abcdef\nx"[..];
-        let mut next = || read_line(&mut input, 3, false).unwrap().unwrap();
+        let mut next = || read_line(&mut input, 3, Ends::Text(b'\n')).unwrap().unwrap();
         assert_eq!(
             [next(), next(), next()],
             [ReadLine::Whole(b"abc".to_vec()), ReadLine::TooLong(16), ReadLine::Whole(b"x".to_vec())]
@@ -175,7 +211,8 @@ mod tests {
 
     #[test]
     fn a_line_without_an_end_is_given_up() {
-        let error = read_line(&mut BufReader::new(io::repeat(0)), MAX_MESSAGE, false).unwrap_err();
+        let error =
+            read_line(&mut BufReader::new(io::repeat(0)), MAX_MESSAGE, Ends::Text(b'\n')).unwrap_err();
         assert!(error.to_string().contains("at most 1048576"), "{error}");
     }
 }
