@@ -1,6 +1,6 @@
 //! `narad config`: checks settings, prints their JSON Schema, or shows the settings in force.
 //!
-//! It reads the file and the environment like `serve`, but opens nothing.
+//! It reads the file and the environment like `serve`, but opens no address, data directory or bucket.
 
 use clap::Subcommand;
 use narad_broker::check_plugins;
@@ -16,7 +16,7 @@ use crate::config::{self, ConfigErrors, Overrides, Settings};
 pub(super) enum ConfigCommand {
     /// List all errors in the settings; without any, `serve` would start with the same arguments
     #[command(
-        after_help = "Reads the file and this environment, and opens nothing. Exit status: 0 when the settings \
+        after_help = "Reads the file, this environment and the files for TLS, and opens nothing else. Exit status: 0 when the settings \
         can be used, else 1."
     )]
     Check(ServeArgs),
@@ -51,7 +51,10 @@ fn read(overrides: &Overrides, registry: &Registry) -> Result<Settings, ConfigEr
 
 fn check(overrides: Overrides, registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {
     let (errors, strangers) = match read(&overrides, registry) {
-        Ok(settings) => (Vec::from_iter(unusable_bucket(&settings)), settings.strangers),
+        Ok(settings) => {
+            let tls = narad_http::Tls::load(&settings.config.http).err().map(|error| error.to_string());
+            ([tls, unusable_bucket(&settings)].into_iter().flatten().collect::<Vec<_>>(), settings.strangers)
+        }
         Err(errors) => (errors.iter().map(ToString::to_string).collect(), Vec::new()),
     };
     if out.is_json() {

@@ -87,6 +87,10 @@ fn certificates_and_keys_are_read_however_they_were_saved_and_an_unusable_key_sa
         let both = save(dir.path(), "ca.pem", cert);
         narad_tls::client(narad_tls::Trust::File(Path::new(&both)), None).unwrap();
     }
+    let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    for both in [format!("{}{key}", cert.trim_end()), format!("  {cert}{key}").replace('\n', "\n  ")] {
+        assert_eq!(load(both.as_bytes(), both.as_bytes()), Ok(true), "{both}");
+    }
     for (label, headers, cause) in [
         ("ENCRYPTED PRIVATE KEY", "", "passphrase"),
         ("EC PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", "passphrase"),
@@ -95,6 +99,13 @@ fn certificates_and_keys_are_read_however_they_were_saved_and_an_unusable_key_sa
         let key = format!("-----BEGIN {label}-----\n{headers}AAAA\n-----END {label}-----\n");
         let error = load(made.cert.pem().as_bytes(), key.as_bytes()).unwrap_err();
         assert!(error.starts_with("http.tls_key_file") && error.contains(cause), "{error}");
+        let both = save(dir.path(), "both.pem", format!("{cert}{key}"));
+        let error = narad_tls::client(narad_tls::Trust::NoAuthority, Some(Path::new(&both))).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+        let mut check = crate::clean_env::narad();
+        check.env("NARAD_HTTP_TLS_CERT_FILE", dir.path().join("cert.pem"));
+        let ran = check.env("NARAD_HTTP_TLS_KEY_FILE", &both).args(["config", "check"]).output().unwrap();
+        assert!(!ran.status.success() && String::from_utf8_lossy(&ran.stderr).contains(cause), "{ran:?}");
     }
 }
 

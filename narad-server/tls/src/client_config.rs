@@ -1,6 +1,6 @@
 //! Builds the TLS configuration of a client.
 
-use std::{fmt::Display, path::Path, sync::Arc};
+use std::{env, fmt::Display, path::Path, sync::Arc};
 
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
@@ -35,6 +35,10 @@ pub fn client_with_key(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Re
         Trust::System => {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            // The library reads this file too, but only as plain UTF-8.
+            let named = env::var_os("SSL_CERT_FILE").and_then(|path| read_pem(Path::new(&path)).ok());
+            roots
+                .add_parsable_certificates(named.and_then(|pem| certificates(&pem).ok()).unwrap_or_default());
             roots
         }
         Trust::File(path) => authorities(&read(path)?).map_err(|error| of(path, error))?,

@@ -14,13 +14,36 @@ use rustls::{
 
 /// The largest PEM file. The authorities of an operating system take a twentieth of it.
 const MAX_FILE_BYTES: usize = 4 << 20;
+/// The end of one section and the start of the next on one line.
+const JOINT: &[u8] = b"----------BEGIN ";
 
-/// Reads a PEM file, also one with a byte order mark or in UTF-16.
+/// Reads a PEM file, also one with a byte order mark, in UTF-16, indented, or joined from files without a last newline.
 ///
 /// # Errors
 /// The file cannot be read, or has more than 4 MiB.
 pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
-    text::read_file(path, MAX_FILE_BYTES).map(|mut pem| std::mem::take(&mut *pem))
+    let saved = text::read_file(path, MAX_FILE_BYTES)?;
+    // A buffer that grows would leave copies of a key in memory.
+    let mut pem = Vec::with_capacity(saved.len() + saved.len() / JOINT.len() + 1);
+    for mut line in saved.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
+        while let Some(at) = line.windows(JOINT.len()).position(|part| part == JOINT) {
+            let (end, rest) = line.split_at(at + "-----".len());
+            pem.extend(end.iter().chain(b"\n"));
+            line = rest;
+        }
+        pem.extend(line.iter().chain(b"\n"));
+    }
+    Ok(pem)
+}
+
+/// Returns the cause if `pem` has a key with a passphrase.
+fn encrypted(pem: &[u8]) -> Option<String> {
+    let has = |mark: &[u8]| pem.windows(mark.len()).any(|part| part == mark);
+    // PKCS #8 has a label of its own for an encrypted key. The older forms have a header.
+    (has(b"BEGIN ENCRYPTED PRIVATE KEY") || has(b"Proc-Type: 4,ENCRYPTED")).then(|| {
+        "the key is encrypted with a passphrase; `openssl pkey -in FILE -out NEW` writes it without one"
+            .to_owned()
+    })
 }
 
 /// Returns the certificates in `pem`, at least one.
@@ -31,7 +54,7 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> 
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match certificates {
         Ok(certificates) if certificates.is_empty() => Err("has no certificate in PEM form".to_owned()),
-        certificates => certificates.map_err(|error| error.to_string()),
+        certificates => certificates.map_err(|error| encrypted(pem).unwrap_or_else(|| error.to_string())),
     }
 }
 
@@ -40,15 +63,11 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> 
 /// # Errors
 /// Says what is wrong.
 pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    let has = |mark: &[u8]| pem.windows(mark.len()).any(|part| part == mark);
-    let key = PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
-        // PKCS #8 has a label of its own for an encrypted key. The older forms have a header.
-        _ if has(b"BEGIN ENCRYPTED PRIVATE KEY") || has(b"Proc-Type: 4,ENCRYPTED") => {
-            "the key is encrypted with a passphrase; `openssl pkey -in FILE -out NEW` writes it without one"
-                .to_owned()
-        }
-        pem::Error::NoItemsFound => "has no private key in PEM form".to_owned(),
-        error => error.to_string(),
+    let key = PrivateKeyDer::from_pem_slice(pem).map_err(|error| {
+        encrypted(pem).unwrap_or_else(|| match error {
+            pem::Error::NoItemsFound => "has no private key in PEM form".to_owned(),
+            error => error.to_string(),
+        })
     })?;
     match any_supported_type(&key) {
         Ok(_) => Ok(key),

@@ -151,7 +151,9 @@ pub enum KeyProblem {
         id: u32,
     },
     /// The key is shorter or longer than 32 bytes.
-    #[error("line {line}: key {id} has another length than 32 bytes")]
+    #[error(
+        "line {line}: key {id} has another length than 32 bytes; if its base64 is wrapped, join the lines"
+    )]
     Length {
         /// The line number.
         line: usize,
