@@ -10,6 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use narad_core::{
     format::Offset,
     log::inspect::{Inspected, UnreadableReason},
+    units::text::escaped,
 };
 use serde::Serialize;
 
@@ -153,7 +154,7 @@ pub(super) fn run(args: &VerifyArgs, reader: &Reader<'_>, out: &mut Output) -> R
 
 fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
     let mut findings = Findings { partition: target.name.clone(), ..Findings::default() };
-    bar.set_message(target.name.clone());
+    bar.set_message(escaped(&target.name).into_owned());
     let start = bar.position();
     let walked = reader.walk(&target.dir, &mut |found| {
         findings.note(&found);

@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use narad_core::units::text::escaped;
+use narad_core::units::text::{escaped, is_control};
 use opentelemetry::trace::TraceContextExt;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{
@@ -43,7 +43,7 @@ where
         // Suppressed events write nothing.
         let Verdict::Write(repeated) = self.steady.judge(event, Instant::now()) else { return Ok(()) };
         let added = self.added(repeated);
-        if added.is_empty() {
+        if added.is_empty() && self.format == LogFormat::Text {
             return self.inner.format_event(context, writer, event);
         }
         let mut line = String::new();
@@ -51,10 +51,23 @@ where
         self.inner.format_event(context, Writer::new(&mut line), event)?;
         let line = line.trim_end_matches('\n');
         match self.format {
-            LogFormat::Json => writeln!(writer, "{}{added}}}", line.strip_suffix('}').unwrap_or(line)),
+            LogFormat::Json => {
+                write_json(&mut writer, line.strip_suffix('}').unwrap_or(line))?;
+                writeln!(writer, "{added}}}")
+            }
             LogFormat::Text => writeln!(writer, "{line}{added}"),
         }
     }
+}
+
+/// Writes a line of JSON. It escapes the control characters that JSON allows in a string, which keeps the value.
+fn write_json(writer: &mut impl fmt::Write, mut json: &str) -> fmt::Result {
+    while let Some((at, control)) = json.char_indices().find(|(_, character)| is_control(*character)) {
+        let (before, rest) = json.split_at(at);
+        write!(writer, "{before}\\u{:04x}", u32::from(control))?;
+        json = rest.strip_prefix(control).unwrap_or_default();
+    }
+    writer.write_str(json)
 }
 
 impl<F> Lines<F> {
@@ -99,6 +112,13 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
+
+    #[test]
+    fn a_line_of_json_has_no_control_characters() {
+        let mut line = String::new();
+        write_json(&mut line, "\"ö\u{9b}2J\u{202e}\"").unwrap();
+        assert_eq!(line, r#""ö\u009b2J\u202e""#);
+    }
 
     #[test]
     fn a_field_cannot_forge_a_line_or_command_the_terminal() {
