@@ -1,6 +1,7 @@
 //! `narad topic groups` and `narad topic redrive`: lists consumer groups, and moves dead letters back.
 
 use clap::{Args, Subcommand};
+use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use narad_core::units::count::counted;
 use serde_json::{Value, json};
@@ -22,6 +23,9 @@ pub enum GroupCommand {
     Groups {
         /// The topic
         topic: String,
+        /// Delete this group with its position, instead of listing the groups
+        #[arg(long, value_name = "G")]
+        remove: Option<String>,
     },
     /// Move dead letters back to the topics and groups in which they died
     Redrive(RedriveArgs),
@@ -40,7 +44,8 @@ pub struct RedriveArgs {
 /// Runs the command.
 pub(super) async fn run(command: GroupCommand, client: &Client, out: &mut Output) -> Result<(), CliError> {
     match command {
-        GroupCommand::Groups { topic } => groups(&topic, client, out).await,
+        GroupCommand::Groups { topic, remove: None } => groups(&topic, client, out).await,
+        GroupCommand::Groups { topic, remove: Some(group) } => remove(&topic, &group, client, out).await,
         GroupCommand::Redrive(args) => redrive(&args, client, out).await,
     }
 }
@@ -69,6 +74,14 @@ async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), Cl
     Ok(out.line(table(["GROUP", "START", "LAG", "LAST USED"], [false, false, true, false], &rows))?)
 }
 
+async fn remove(topic: &str, group: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    client.delete_group(topic, group).await?;
+    if out.is_json() {
+        return Ok(out.object(&json!({ "topic": topic, "group": group, "deleted": true }))?);
+    }
+    Ok(out.line(format_args!("deleted the group {group} of {topic}"))?)
+}
+
 async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {
     let partitions = client.topic(&args.topic, None).await?.partition_stats;
     let waiting: u64 = partitions.iter().filter_map(|stats: &PartitionStats| stats.lag_messages).sum();
@@ -80,8 +93,12 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
         match client.redrive(&args.topic, args.to.as_deref(), step, before).await {
             Ok(0) => break,
             Ok(more) => moved += more,
-            // An older broker takes no ends. Move as many as were waiting.
-            Err(error) if before.is_some() && error.to_string().contains("unknown field") => before = None,
+            // An older broker takes no ends. Move as many as were waiting. Another cause of a 400 comes again.
+            Err(error)
+                if before.is_some() && moved == 0 && error.status() == Some(StatusCode::BAD_REQUEST) =>
+            {
+                before = None
+            }
             Err(error) => {
                 progress.finish_and_clear();
                 if moved > 0 {

@@ -43,14 +43,14 @@ impl Place {
 /// Shows up to `max` messages, taking from the partitions in turn.
 pub(super) async fn run(
     client: &Client,
-    topic: &str,
+    (topic, group): (&str, Option<&str>),
     partition: Option<u32>,
     max: Option<u64>,
     style: Style,
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
     let max = max.unwrap_or(DEFAULT_MAX);
-    let stats = client.topic(topic, partition).await?.partition_stats;
+    let stats = client.topic_of_group(topic, partition, group).await?.partition_stats;
     let mut places: VecDeque<Place> = stats.iter().map(Place::new).collect();
     let (mut shown, mut complete) = (0, true);
     for stats in stats.iter().filter(|stats| stats.status.as_deref() == Some("unavailable")) {

@@ -33,6 +33,9 @@ pub(super) async fn show(args: &SchemaArgs, client: &Client, out: &mut Output) -
     let SchemaArgs { topic, at, remove } = args;
     if *remove {
         client.remove_schema(topic).await?;
+        if !out.is_json() {
+            return Ok(out.line(format_args!("removed the schema of {topic}; it accepts any message"))?);
+        }
     }
     let mut found = client.schemas(topic).await?;
     if let Some(version) = at {

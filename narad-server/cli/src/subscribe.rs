@@ -69,8 +69,8 @@ pub struct SubArgs {
     /// Do not ack: every message is delivered again when its lease expires
     #[arg(long)]
     no_ack: bool,
-    /// Show the waiting messages without consuming them
-    #[arg(long, conflicts_with_all = ["no_ack", "wait"])]
+    /// Show the messages that wait for the group, without consuming them
+    #[arg(long, conflicts_with_all = ["no_ack", "wait", "start"])]
     peek: bool,
     /// Write each payload byte for byte, then a newline
     #[arg(long)]
@@ -82,7 +82,7 @@ pub struct SubArgs {
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
     /// Consume for this group, which gets every message; the first use creates it
-    #[arg(long, value_name = "G", conflicts_with = "peek")]
+    #[arg(long, value_name = "G")]
     group: Option<String>,
     /// Where a new group begins: earliest, latest (the default), an age such as 2h, or a date such as 2026-01-31T09:00:00Z
     #[arg(long, value_name = "START", requires = "group", value_parser = start)]
@@ -93,7 +93,8 @@ pub struct SubArgs {
 pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
     let style = Style::choose(args.raw, out)?;
     if args.peek {
-        return peek::run(client, &args.topic, args.partition, args.max, style, out).await;
+        return peek::run(client, (&args.topic, args.group.as_deref()), args.partition, args.max, style, out)
+            .await;
     }
     let client = &client.within(args.wait);
     let group = Group { name: args.group, start: args.start };

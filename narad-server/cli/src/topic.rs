@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use narad_core::units::{
+    count::counted,
     duration::{self, shown},
     text::escaped,
 };
@@ -301,23 +302,33 @@ fn show(topic: &Topic, done: &str, out: &mut Output) -> Result<(), CliError> {
     if out.is_json() {
         return Ok(out.object(topic)?);
     }
-    if let Some(dead_letter) =
-        field(topic, "dead_letter").filter(|_| field(topic, "max_deliveries").is_none())
-    {
-        out.remark(format_args!(
-            "only rejected messages go to {dead_letter}; with --max-deliveries, those that fail too often do too"
-        ));
-    }
+    let has_schema = field(topic, "schema_version").filter(|version| version != "0");
+    let own = [
+        ("codec", field(topic, "codec")),
+        ("schema version", has_schema),
+        ("dead letters", dead_letters(topic)),
+    ];
+    let own: String =
+        own.into_iter().flat_map(|(name, value)| value.map(|value| format!(", {name} {value}"))).collect();
     let durability = field(topic, "durability")
         .map_or_else(String::new, |durability| format!(", durability {durability}"));
     let limits = quotas::text(&topic.rest).map_or_else(String::new, |limits| format!(", limits: {limits}"));
     Ok(out.line(format_args!(
-        "{done} {}: {} partitions, retention {}, visibility timeout {}{durability}{limits}",
+        "{done} {}: {}, retention {}, visibility timeout {}{durability}{own}{limits}",
         topic.name,
-        topic.partitions,
+        counted(u64::from(topic.partitions), "partition"),
         retention_of(topic),
         shown(topic.visibility_timeout_ms),
     ))?)
+}
+
+/// Says where dead letters go, and which ones.
+fn dead_letters(topic: &Topic) -> Option<String> {
+    let to = field(topic, "dead_letter")?;
+    Some(match field(topic, "max_deliveries") {
+        Some(most) => format!("to {to} after delivery {most}"),
+        None => format!("to {to} only if rejected (see --max-deliveries)"),
+    })
 }
 
 fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
@@ -340,8 +351,9 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
         ("order", field(topic, "ordered").map(|_| "one message of a key at a time".to_owned())),
         (
             "records",
-            field(topic, "record_version")
-                .map(|version| format!("version {version}; older releases cannot read all of them")),
+            field(topic, "record_version").map(|version| {
+                format!("version {version}, with headers or times, which the first release cannot read")
+            }),
         ),
         ("created", Some(time_text(&topic.created_at))),
         ("codec", field(topic, "codec")),

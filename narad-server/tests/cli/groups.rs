@@ -55,3 +55,28 @@ async fn headers_that_cannot_be_sent_are_refused() {
         assert_eq!(ran.status, 2, "{header}: {}", ran.stderr);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_peeks_for_a_group_removes_it_and_says_what_it_changed() {
+    let broker = Narad::start().await;
+    narad(&broker, "topic add dead").await;
+    narad(&broker, "topic add t --partitions 1").await;
+    for payload in ["one", "two"] {
+        narad(&broker, &format!("pub t {payload}")).await;
+    }
+    broker.get("/v1/topics/t/consume?partition=0&offset=1&max=1&wait=10s").await.is(200);
+    narad(&broker, "sub t --group g --start earliest --max 1").await;
+
+    let peeked = narad(&broker, "sub t --group g --peek").await.text();
+    let removed = narad(&broker, "topic groups t --remove g").await.text();
+    let changed =
+        narad(&broker, "topic edit t --codec zstd --dead-letter dead --max-deliveries 3").await.text();
+
+    assert_eq!((&*peeked, &*removed), ("two\n", "deleted the group g of t\n"));
+    assert!(narad(&broker, "--json topic groups t").await.objects().is_empty());
+    for part in ["1 partition,", "codec zstd", "dead letters to dead after delivery 3"] {
+        assert!(changed.contains(part), "{changed}");
+    }
+    assert!(narad(&broker, "topic schema t --remove").await.text().starts_with("removed the schema of t"));
+    broker.stop().await;
+}

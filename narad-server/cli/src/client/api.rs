@@ -153,6 +153,11 @@ impl Client {
         self.json(self.request(Method::GET, &["topics", topic, "groups"])?).await
     }
 
+    /// Deletes a consumer group with its position.
+    pub(crate) async fn delete_group(&self, topic: &str, name: &str) -> Result<()> {
+        self.send(self.request(Method::DELETE, &["topics", topic, "groups", name])?).await.map(drop)
+    }
+
     /// Creates a consumer group that begins at `start`. Returns false if it already exists.
     pub(crate) async fn create_group(&self, topic: &str, name: &str, start: Option<&str>) -> Result<bool> {
         let start = start.map(|start| start.parse::<u64>().map_or_else(|_| start.into(), Value::from));

@@ -53,6 +53,9 @@ struct Findings {
     corrupt: u64,
     /// The number of records whose codec is not registered, or is missing something such as a key.
     unknown_codec: u64,
+    /// True if a codec is registered, but is missing something.
+    #[serde(skip)]
+    is_lacking: bool,
     /// Intact frames whose offsets belong elsewhere. The broker never delivers them.
     misplaced_frames: u64,
     /// Bytes where frames used to be but none can be found: between two frames or at the end of a file.
@@ -74,8 +77,9 @@ impl Findings {
             Inspected::Record { .. } => self.records += 1,
             Inspected::Unreadable {
                 offsets,
-                reason: UnreadableReason::UnknownCodec(_) | UnreadableReason::Lacking,
+                reason: reason @ (UnreadableReason::UnknownCodec(_) | UnreadableReason::Lacking),
             } => {
+                self.is_lacking |= matches!(reason, UnreadableReason::Lacking);
                 self.unknown_codec = self.unknown_codec.saturating_add(count(offsets));
             }
             Inspected::Unreadable { offsets, .. } => {
@@ -110,6 +114,9 @@ impl Findings {
             }
             None if self.is_damaged() => {
                 format!("DAMAGED, {} messages lost", self.missing.saturating_add(self.corrupt))
+            }
+            None if self.is_lacking => {
+                "NOT DECODED: a key (NARAD_AEAD_KEYS) or a dictionary is missing or wrong".to_owned()
             }
             None if self.unknown_codec > 0 => "ok, unknown codec".to_owned(),
             None if self.torn_tail_bytes > 0 => "ok, torn tail".to_owned(),
@@ -234,6 +241,7 @@ mod tests {
         let findings = noted(&[unreadable(unknown)]);
         assert_eq!((findings.unknown_codec, findings.is_damaged()), (2, false));
         assert_eq!(findings.state(), "ok, unknown codec");
+        assert!(noted(&[unreadable(UnreadableReason::Lacking)]).state().starts_with("NOT DECODED: a key"));
         let findings = noted(&[unreadable(UnreadableReason::Corrupt)]);
         assert_eq!((findings.corrupt, findings.is_damaged()), (2, true));
         let findings = noted(&[Inspected::Gap { offsets: 3.into()..6.into() }]);
