@@ -1,4 +1,4 @@
-//! What programs of earlier releases need. Nothing in this repository may use it.
+//! What programs of earlier releases need. Only `app.rs` uses it, to wrap custom routes.
 
 use std::{pin::Pin, sync::Arc};
 
