@@ -87,9 +87,10 @@ def routes(document: Any) -> Iterator[str]:
 
 
 def metrics(page: Path) -> Iterator[str]:
-    """Yields the series of the manual's list. The test `ops_names` compares that list with the broker's."""
-    for name, kind in re.findall(r"(?m)^\| `(narad_\w+)` \| (counter|gauge|histogram) \|", page.read_text()):
+    """Yields the series of the manual's list, and their labels. The test `ops_names` compares that list with the broker's."""
+    for name, kind, labels in re.findall(r"(?m)^\| `(narad_\w+)` \| (counter|gauge|histogram) \|([^|]*)\|", page.read_text()):
         yield f"metric {name} {kind}"
+        yield from (f"label {name} {label}" for label in re.findall(r"\w+", labels))
 
 
 def offered(narad: Path, series: Path) -> set[str]:
