@@ -1,98 +1,33 @@
-//! The broker: opens and closes all of its parts.
+//! The public face of a broker. Each call goes to the part that owns its subject.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use narad_core::{
-    disk::Disk,
+    metrics::series::{Families, Source},
     plugin::Registry,
     runtime::Runtime,
-    store::{Store, StoreOptions},
+    store::StoreOptions,
+    units::secret::Secret,
 };
-use narad_meta::{Durability, RedbMetaStore};
-use narad_produce_log::{ProduceLogOptions, partitions::Partitions};
-use narad_queue::{
-    fanout::{self, Fanout},
-    leases::Queues,
-};
-use narad_schema::Checkers;
-use rustix::process::{Resource, getrlimit};
+use narad_security::{Access, Caller};
 
 use crate::{
     BrokerError,
-    backup::Backups,
-    messages::dead_letters::Copies,
-    observe::{activity::ActivityLog, metrics::ExtraSeries},
-    security::{
-        Access, Authenticator, PasswordFile,
-        audit::RefusalLimit,
-        quotas::{InFlightLimit, UserQuotas},
-    },
-    settings::{BrokerSettings, Storage, TopicDefaults},
-    shard::{
-        catalog::Catalog,
-        data_dir::DataDir,
-        durability::ProduceLogs,
-        groups::Groups,
-        health::Startup,
-        idempotency::Requests,
-        partition_gauges::PartitionGaugeCache,
-        plugins::{of_topic::Plugins, wake::WakeRelay},
-        retention::Needs,
-        reused_offsets::Readers,
-        upgrade::LastRun,
-        waiting::MAX_WAITING,
-    },
+    backup::BackupDir,
+    parts::Parts,
+    session::Session,
+    settings::BrokerSettings,
+    shard::{Gauges, Readiness, ShardApi},
     tasks::blocking,
 };
 
 /// The broker. Cheap to clone. Call [`close`](Self::close) before the last handle is dropped.
 #[derive(Clone)]
-pub struct Broker(pub(crate) Arc<Inner>);
-
-pub(crate) struct Inner {
-    pub(crate) runtime: Runtime,
-    pub(crate) store: Store,
-    pub(crate) catalog: Arc<Catalog>,
-    pub(crate) access: Access,
-    pub(crate) authenticator: Authenticator,
-    pub(crate) password_file: PasswordFile,
-    pub(crate) queues: Arc<Queues>,
-    pub(crate) produce_logs: ProduceLogs,
-    pub(crate) checkers: Checkers,
-    /// How often a schema was removed since the start.
-    pub(crate) schema_removals: std::sync::atomic::AtomicU64,
-    /// Held while tokens are counted and changed.
-    pub(super) token_changes: tokio::sync::Mutex<()>,
-    pub(crate) produces: InFlightLimit,
-    pub(crate) consumes: InFlightLimit,
-    /// See [`BrokerSettings::max_waiting_messages`].
-    pub(crate) max_waiting: u64,
-    pub(crate) fanout: Fanout,
-    pub(crate) groups: Arc<Groups>,
-    pub(crate) requests: Requests,
-    pub(crate) user_quotas: UserQuotas,
-    /// Held while checking that a new child or dead-letter topic creates no cycle.
-    pub(crate) routes: tokio::sync::Mutex<()>,
-    /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
-    pub(crate) links: tokio::sync::Mutex<()>,
-    pub(crate) defaults: TopicDefaults,
-    /// See [`BrokerSettings::audit_topic`].
-    pub(crate) audit_topic: Option<String>,
-    pub(crate) audited_refusals: RefusalLimit,
-    /// The default durability of new topics. Used only with a bucket.
-    pub(crate) durability: Durability,
-    pub(crate) node_id: String,
-    pub(crate) startup: Startup,
-    pub(crate) partition_gauges: PartitionGaugeCache,
-    pub(crate) activity: ActivityLog,
-    pub(crate) data_dir: DataDir,
-    pub(crate) extra_series: ExtraSeries,
-    pub(crate) backups: Backups,
-}
+pub struct Broker(pub(crate) Arc<Parts>);
 
 impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Broker").field("node_id", &self.0.node_id).finish_non_exhaustive()
+        self.0.fmt(f)
     }
 }
 
@@ -121,107 +56,12 @@ impl Broker {
         settings: impl Into<BrokerSettings>,
         adjust: impl FnOnce(&mut StoreOptions),
     ) -> Result<Self, BrokerError> {
-        let settings = settings.into();
-        let startup = Startup::begin(&runtime);
-        let mut options = store_options(&settings.storage);
-        adjust(&mut options);
-        // Check the plugins first, so that an invalid configuration leaves the directory untouched.
-        let plugins = Plugins::new(registry, settings.storage.clone())?;
-        let configured_wake = plugins.configured_wake(&settings.node.id)?;
-        let sync = plugins.produce_log_sync()?;
-        let (last_run, files) = {
-            let (runtime, dir) = (runtime.clone(), settings.storage.data_dir.clone());
-            blocking(move || (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options)))
-                .await?
-        };
-        let (store, meta) = files?;
-        let queues = Arc::new(Queues::new(&runtime, store.clone()));
-        let signals = Arc::<fanout::Signals>::default();
-        let wake = WakeRelay::new(
-            [queues.notifier(), Arc::<fanout::Signals>::clone(&signals)],
-            &runtime,
-            configured_wake,
-        );
-        let plugins = plugins.with_store(store.clone(), Arc::new(wake));
-        let groups = Arc::<Groups>::default();
-        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
-        let catalog =
-            Arc::new(Catalog::new(runtime.clone(), Arc::new(meta), store.clone(), plugins, readers));
-        catalog.recognize_unused_topics(last_run).await;
-        // The produce log commits as soon as it is open, and a first commit needs the groups.
-        match catalog.meta().groups().await {
-            Ok(found) => groups.load(found, &**runtime.clock()),
-            Err(error) => {
-                warn_if_unclean(close_files(&catalog, store).await);
-                return Err(error.into());
-            }
-        }
-        let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
-        let mut options = ProduceLogOptions::default();
-        options.prepare_segments = settings.storage.prepare_segments;
-        options.sync = Some(sync);
-        options.direct = settings.storage.direct_produce;
-        let produce_logs = match ProduceLogs::open(&runtime, &store, &partitions, options).await {
-            Ok(produce_logs) => produce_logs,
-            Err(error) => {
-                warn_if_unclean(close_files(&catalog, store).await);
-                return Err(error.into());
-            }
-        };
-        let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, (&settings.fanout).into());
-        let user_quotas = UserQuotas::default();
-        match catalog.meta().users().await {
-            Ok(users) => users.iter().for_each(|user| user_quotas.set_limits(&user.name, &user.limits)),
-            Err(error) => {
-                warn_if_unclean(close_files(&catalog, store).await);
-                return Err(error.into());
-            }
-        }
-        store.set_followers(Arc::new(Needs {
-            children: fanout.followers(),
-            catalog: Arc::downgrade(&catalog),
-        }));
-        let group_expiry = Duration::from_millis(settings.topic.group_expiry_ms);
-        let broker = Self(Arc::new(Inner {
-            access: settings.access,
-            authenticator: Authenticator::new(Arc::clone(catalog.meta()), Arc::clone(runtime.clock())),
-            password_file: PasswordFile::new(runtime.disk(), &settings.storage.data_dir),
-            fanout,
-            groups,
-            requests: Requests::default(),
-            user_quotas,
-            routes: tokio::sync::Mutex::default(),
-            links: tokio::sync::Mutex::default(),
-            runtime,
-            store,
-            catalog,
-            queues,
-            produce_logs,
-            checkers: Checkers::default(),
-            schema_removals: 0.into(),
-            token_changes: tokio::sync::Mutex::default(),
-            produces: InFlightLimit::new(settings.max_produces_in_flight),
-            consumes: InFlightLimit::new(settings.max_consumes_in_flight),
-            max_waiting: settings.max_waiting_messages.unwrap_or(MAX_WAITING),
-            defaults: settings.topic,
-            audit_topic: settings.audit_topic.filter(|topic| !topic.is_empty()),
-            audited_refusals: RefusalLimit::default(),
-            durability: settings.storage.durability,
-            node_id: settings.node.id,
-            startup,
-            partition_gauges: PartitionGaugeCache::default(),
-            activity: ActivityLog::default(),
-            data_dir: DataDir::new(settings.storage.data_dir.clone()),
-            extra_series: ExtraSeries::default(),
-            backups: Backups::default(),
-        }));
-        broker.0.queues.set_dead_letters(Arc::new(Copies(Arc::downgrade(&broker.0))));
-        broker.open_partitions();
-        broker.remove_unused_groups(group_expiry);
-        broker.follow_links();
-        broker.delete_quarantined_periodically();
-        broker.sample_periodically();
-        Ok(broker)
+        Ok(Self(Arc::new(Parts::open(runtime, registry, settings.into(), adjust).await?)))
+    }
+
+    /// Returns a session for `caller`.
+    pub fn session(&self, caller: Caller) -> Session {
+        Session::new(Arc::clone(&self.0), caller)
     }
 
     /// The name of this node.
@@ -238,7 +78,7 @@ impl Broker {
 
     /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted.
     pub fn stop_consumes(&self) {
-        self.0.queues.close();
+        self.0.shard.stop_consumes();
     }
 
     /// Closes the broker: first consumes, then the produce log and the fan-out, then every log and consumer position.
@@ -247,82 +87,117 @@ impl Broker {
     /// # Errors
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
-        self.0.queues.close();
-        self.cancel_backups();
-        tokio::join!(self.0.produce_logs.close(deadline), self.0.fanout.close(deadline));
-        self.store_uses_of_groups().await;
-        close_files(&self.0.catalog, self.0.store.clone()).await
+        self.0.backups.cancel_all();
+        self.0.shard.close(deadline).await
+    }
+
+    /// Lets backups go to object stores. `open` opens the target by its URL. It is called on a thread that may block,
+    /// within the tokio runtime of this call. Without this, backups go only to directories.
+    pub fn set_backup_stores(
+        &self,
+        open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
+    ) {
+        self.0.backups.set_stores(open);
     }
 }
 
-/// Closes the metadata, then the store. After that, the next process can use the directory.
-async fn close_files(catalog: &Catalog, store: Store) -> Result<(), BrokerError> {
-    catalog.meta().close().await;
-    let (done, closed) = tokio::sync::oneshot::channel();
-    // Runs on a thread of its own: a disk that hangs must not keep the process alive after the shutdown grace period.
-    std::thread::spawn(move || done.send(store.close()));
-    Ok(closed.await.map_err(|_| BrokerError::Stopped)??)
-}
+/// Logins.
+impl Broker {
+    /// Returns the user `name` if the password is correct: see [`Authenticator`](crate::security::Authenticator).
+    ///
+    /// # Errors
+    /// `Throttled`, `TooManyLogins`; a failure of the metastore.
+    pub async fn authenticate(&self, name: &str, password: &Secret) -> Result<Option<Caller>, BrokerError> {
+        Ok(self.0.users.authenticator.verify(name, password).await?.map(Caller::user))
+    }
 
-fn store_options(settings: &Storage) -> StoreOptions {
-    let mut options = StoreOptions::default();
-    options.consumer_commit_interval = Duration::from_millis(settings.consumer_offset_commit_interval_ms);
-    let unless_off = |ms: u64| (ms != 0).then(|| Duration::from_millis(ms));
-    // Consumer positions get a quarter of the file descriptors that the process may open.
-    let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    options.held_position_files = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
-    options.idle_eviction = unless_off(settings.idle_log_eviction_ms);
-    options.cold_walk = unless_off(settings.cold_retention_walk_ms);
-    options
-}
+    /// Returns the caller for an API token. `None` if the token is wrong or has expired.
+    ///
+    /// # Errors
+    /// A failure of the metastore.
+    pub async fn authenticate_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
+        Ok(self.0.users.authenticator.verify_token(token).await?)
+    }
 
-fn open_files(
-    runtime: &Runtime,
-    data_dir: &Path,
-    options: StoreOptions,
-) -> Result<(Store, RedbMetaStore), BrokerError> {
-    let store = Store::open(runtime, data_dir, options)?;
-    match open_metadata(runtime, &store) {
-        Ok(meta) => Ok((store, meta)),
-        Err(error) => {
-            // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
-            warn_if_unclean(store.close());
-            Err(error)
-        }
+    /// Returns the caller with its current rights, or `None` if its login is no longer valid.
+    ///
+    /// # Errors
+    /// A failure of the metastore.
+    pub async fn renew(&self, caller: &Caller) -> Result<Option<Caller>, BrokerError> {
+        Ok(self.0.users.authenticator.renew(caller).await?)
+    }
+
+    /// Returns which callers may use this broker.
+    pub fn access(&self) -> Access {
+        self.0.users.access
+    }
+
+    /// Returns the caller for a client without a password. That caller may do everything. `None` if security is on: the
+    /// client must [authenticate](Self::authenticate).
+    pub fn guest(&self) -> Option<Caller> {
+        (self.0.users.access != Access::Users).then(Caller::anybody)
+    }
+
+    /// Returns how many passwords were hashed since the start.
+    pub fn password_hashes(&self) -> u64 {
+        self.0.users.authenticator.hashes()
+    }
+
+    /// Creates the root user if it does not exist, with `password` or a generated one. Returns the password if it was
+    /// generated. It is then also synced to a [file](Self::password_file) before the user is stored, so a crash never
+    /// loses it.
+    ///
+    /// # Errors
+    /// `Invalid` for a password that is empty or too long; a failure of the disk or the metastore.
+    pub async fn seed_root(&self, password: Option<Secret>) -> Result<Option<Secret>, BrokerError> {
+        self.0.users.seed_root(password).await
+    }
+
+    /// Returns the file with the generated password of the root user. `None` once the password was changed.
+    pub async fn password_file(&self) -> Option<PathBuf> {
+        self.0.users.password_file().await
     }
 }
 
-fn open_metadata(runtime: &Runtime, store: &Store) -> Result<RedbMetaStore, BrokerError> {
-    refuse_lost_metadata(&**runtime.disk(), store)?;
-    // Which topics have children is unknown until the metadata are open.
-    store.set_followers(Arc::new(fanout::NotKnownYet));
-    store.start()?;
-    Ok(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?)
-}
+/// Reports.
+impl Broker {
+    /// Returns whether the startup has finished, and what does not work.
+    pub async fn readiness(&self) -> Readiness {
+        self.0.observer.readiness().await
+    }
 
-/// Logs that the store of a failed start did not close cleanly. The caller returns the error of the start itself.
-fn warn_if_unclean(closed: Result<(), impl std::fmt::Display>) {
-    if let Err(error) = closed {
-        tracing::warn!(%error, "the store of a failed start did not close cleanly");
+    /// Returns numbers for the metrics. Answers within seconds, even if the disk hangs.
+    pub async fn gauges(&self) -> Gauges {
+        self.0.shard.gauges().await
+    }
+
+    /// Registers `collect` as a source of extra series for `/metrics` and the export. Front ends use it to publish
+    /// their metrics.
+    ///
+    /// `collect` must not wait, and must not call this function. It must not hold a `Broker`, which could then never be
+    /// dropped.
+    pub fn add_series(&self, collect: impl Fn(&mut Families) + Send + Sync + 'static) {
+        self.0.observer.add_series(collect);
+    }
+
+    /// Adds every series of this broker: those of each topic, those of the broker as a whole, and those of
+    /// [`add_series`](Self::add_series).
+    pub async fn add_all_series(&self, out: &mut Families) {
+        self.0.observer.add_all_series(out).await;
+    }
+
+    /// Takes a sample of each topic. The broker does this every 30 seconds by itself.
+    pub async fn sample_activity(&self) {
+        self.0.observer.sample_activity().await;
     }
 }
 
-/// Refuses a data directory that has messages but no metadata. Without metadata, every message would seem to belong to
-/// a deleted topic, and the produce log would be emptied. The metadata are created before the first file of that log,
-/// so if they are missing, they were lost.
-fn refuse_lost_metadata(disk: &dyn Disk, store: &Store) -> Result<(), BrokerError> {
-    let meta_dir = store.meta_dir();
-    let missing = RedbMetaStore::is_missing(disk, &meta_dir)
-        .map_err(|error| narad_core::Error::io("stat", meta_dir, error))?;
-    if !missing || !holds_files(disk, &store.produce_log_dir()) {
-        return Ok(());
+impl Source for Broker {
+    fn collect(&self) -> Pin<Box<dyn Future<Output = Families> + Send + '_>> {
+        Box::pin(async {
+            let mut families = Families::default();
+            self.add_all_series(&mut families).await;
+            families
+        })
     }
-    let reason = "the metadata are gone, and messages are there that belong to them: restore the directory from a \
-                  backup, or move its folders ingress and topics away to begin anew";
-    Err(narad_core::Error::Unusable { path: store.meta_dir(), reason: reason.to_owned() }.into())
-}
-
-/// Returns true if `dir` has entries. If it cannot be listed, the code that opens it next reports the error.
-fn holds_files(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.list(dir).is_ok_and(|entries| !entries.is_empty())
 }

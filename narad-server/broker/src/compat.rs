@@ -87,7 +87,7 @@ impl Broker {
 
     #[deprecated = "use `Session::describe`"]
     pub async fn current_schema(&self, topic: &Topic) -> Result<Option<Arc<str>>, BrokerError> {
-        self.current_schema_unchecked(topic).await
+        self.0.topics.schemas.current(topic).await
     }
 
     #[deprecated = "use `Session::user`"]

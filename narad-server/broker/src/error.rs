@@ -2,8 +2,12 @@
 
 use std::sync::Arc;
 
-use narad_core::{format::Offset, plugin::RegistryError, units::count::counted};
-use narad_meta::{LinkRefusal, MetaError, OutOfBounds};
+use narad_core::{
+    format::Offset,
+    plugin::RegistryError,
+    units::{count::counted, time},
+};
+use narad_meta::{LinkRefusal, MetaError, OutOfBounds, Topic};
 use narad_produce_log::ProduceLogError;
 use narad_queue::leases::QueueError;
 
@@ -353,6 +357,32 @@ impl BrokerError {
     pub(super) fn invalid(name: &'static str, reason: impl Into<String>) -> Self {
         Self::Invalid { name, reason: reason.into() }
     }
+
+    pub(super) fn forbidden(reason: impl Into<Arc<str>>) -> Self {
+        Self::Forbidden(reason.into())
+    }
+
+    pub(super) fn no_group(topic: &Topic, name: &str) -> Self {
+        Self::NoGroup { topic: Arc::clone(&topic.name), group: name.to_owned() }
+    }
+
+    /// Makes this the error of a batch whose message `index` is refused.
+    pub(super) fn at(self, index: usize) -> Self {
+        Self::Message { index, source: Box::new(self) }
+    }
+
+    /// Undoes [`at`](Self::at), for a caller that has sent no batch.
+    pub(super) fn without_index(self) -> Self {
+        match self {
+            Self::Message { source, .. } => *source,
+            other => other,
+        }
+    }
+}
+
+/// Refuses a time in seconds, which would be read as one in 1970. `name` is the argument that holds it.
+pub(crate) fn check_time(name: &'static str, unix_ms: i64) -> Result<i64, BrokerError> {
+    time::check(unix_ms).map_err(|error| BrokerError::invalid(name, error.to_string()))
 }
 
 impl From<MetaError> for BrokerError {

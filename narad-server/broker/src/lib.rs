@@ -4,6 +4,19 @@
 //! To let clients speak another protocol, write a [front end](front_end).
 //!
 //! Knows no HTTP. Every change of metadata goes through `MetaStore`, every file through the store.
+//!
+//! Each module uses only those below it, which `tests/layers.rs` checks:
+//!
+//! | module | what it does |
+//! | --- | --- |
+//! | `front_end` | what all protocols share: addresses, listeners, stopping |
+//! | `broker` | [`Broker`], the public face |
+//! | `session` | checks the rights of a caller |
+//! | `parts` | puts the parts below together |
+//! | `observe`, `backup` | metrics, activity, readiness and the audit log; backups |
+//! | `messages` | checks messages, gives them their partitions, and counts them |
+//! | `topics`, `users` | check and change the metadata |
+//! | `shard` | one data directory: stores, leases and reads messages |
 
 pub mod backup;
 mod broker;
@@ -12,6 +25,7 @@ mod error;
 pub mod front_end;
 mod messages;
 mod observe;
+mod parts;
 mod retry_after;
 mod session;
 pub mod settings;
@@ -43,25 +57,15 @@ pub use self::{
     broker::Broker,
     error::{BrokerError, ErrorKind},
     messages::{
-        consume::{LONGEST_LEASE, SHORTEST_LEASE},
-        headers::{MAX_HEADER_BYTES, MAX_HEADERS, check_headers},
-        produce::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
-        replay::{ReadRun, Replayed, Run},
+        DeliverTime, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_HEADER_BYTES, MAX_HEADERS, MAX_KEY_BYTES,
+        MAX_PAYLOAD_BYTES, Message, SHORTEST_LEASE, check_headers,
     },
-    observe::activity::{Activity, ActivitySample, TopicActivity},
-    observe::metric_names,
+    observe::{Activity, ActivitySample, TopicActivity, metric_names},
     session::{Consumer, Producer, Session},
     shard::{
-        health::Readiness,
-        idempotency::IdempotencyKey,
-        plugins::configured::check_plugins,
-        stats::{Description, Gauges, PartitionReport, PartitionStatus},
+        Gauges, IdempotencyKey, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,
+        check_plugins,
     },
-    topics::{
-        groups::ConsumerGroup,
-        links::Child,
-        manage::{ChildOf, NewTopic, Page, TopicEdit},
-        schemas::MAX_SCHEMA_VERSIONS,
-    },
-    users::{accounts::NewUser, tokens::NewToken},
+    topics::{Child, ChildOf, ConsumerGroup, Description, MAX_SCHEMA_VERSIONS, NewTopic, Page, TopicEdit},
+    users::{NewToken, NewUser},
 };

@@ -1,5 +1,8 @@
-//! Runs work to completion even if its caller disconnects.
+//! Runs work off the executor, to completion, within a time, or again and again.
 
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span};
 
 use crate::BrokerError;
@@ -18,4 +21,39 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
 ) -> Result<T, BrokerError> {
     // The log lines of `work`, and what it does in the engine, belong to the caller's trace.
     tokio::spawn(work.in_current_span()).await.map_err(|_| BrokerError::Stopped)?
+}
+
+/// Runs `work`, which can wait for the bucket, for at most `patience`. `None` means no limit.
+///
+/// # Errors
+/// `Unconfirmed`: `work` was dropped, and what it has begun may be done later.
+pub(crate) async fn within<T>(
+    patience: Option<Duration>,
+    work: impl Future<Output = T>,
+) -> Result<T, BrokerError> {
+    match patience {
+        Some(patience) => timeout(patience, work).await.map_err(|_| BrokerError::Unconfirmed),
+        None => Ok(work.await),
+    }
+}
+
+/// Runs `work` after `first`, and from then on with a `pause` in between, until `owner` is dropped.
+pub(crate) fn periodically<T, F>(
+    owner: &Arc<T>,
+    first: Duration,
+    pause: Duration,
+    work: impl Fn(Arc<T>) -> F + Send + 'static,
+) where
+    T: Send + Sync + 'static,
+    F: Future<Output = ()> + Send,
+{
+    let owner = Arc::downgrade(owner);
+    tokio::spawn(async move {
+        sleep(first).await;
+        while let Some(owner) = owner.upgrade() {
+            let round = work(owner);
+            round.await;
+            sleep(pause).await;
+        }
+    });
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    fmt, io,
+    io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
@@ -16,11 +16,16 @@ use narad_backup::{
 use narad_core::{
     Error,
     disk::{Disk, Snapshot, SnapshotAbort, named},
+    runtime::Runtime,
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{Broker, BrokerError, tasks::blocking};
+use crate::{
+    BrokerError,
+    shard::{Shard, ShardApi},
+    tasks::blocking,
+};
 
 /// The maximum number of attempts to take a snapshot.
 const TRIES: u32 = 20;
@@ -33,19 +38,13 @@ const STOP_WAIT: Duration = Duration::from_secs(1);
 const CANCELLED: &str = "it was cancelled";
 
 /// Opens the target of a backup in an object store by its URL. Fails with the reason.
-struct OpenTarget(Box<OpenTargetFn>);
-
-type OpenTargetFn = dyn Fn(&str) -> Result<BackupDir, String> + Send + Sync;
-
-impl fmt::Debug for OpenTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OpenTarget")
-    }
-}
+type OpenTarget = Box<dyn Fn(&str) -> Result<BackupDir, String> + Send + Sync>;
 
 /// The backups since the broker started.
-#[derive(Debug, Default)]
 pub(crate) struct Backups {
+    runtime: Runtime,
+    shard: Arc<Shard>,
+    data_dir: PathBuf,
     open: OnceLock<OpenTarget>,
     jobs: Mutex<VecDeque<Arc<Job>>>,
 }
@@ -108,28 +107,31 @@ impl Job {
     }
 }
 
-impl Broker {
-    /// Lets backups go to object stores. `open` opens the target by its URL. It is called on a thread that may block,
-    /// within the tokio runtime of this call. Without this, backups go only to directories.
-    pub fn set_backup_stores(
+impl Backups {
+    pub(crate) fn new(runtime: &Runtime, shard: Arc<Shard>, data_dir: PathBuf) -> Self {
+        Self { runtime: runtime.clone(), shard, data_dir, open: OnceLock::new(), jobs: Mutex::default() }
+    }
+
+    /// Lets backups go to the object stores that `open` opens.
+    pub(crate) fn set_stores(
         &self,
         open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
     ) {
         // A second call has no effect.
-        _ = self.0.backups.open.set(OpenTarget(Box::new(open)));
+        _ = self.open.set(Box::new(open));
     }
 
     /// Starts a backup to a local directory or an object store. It includes every message accepted before this call.
     ///
     /// # Errors
     /// `Invalid` for a target that cannot be used; `BackupRuns`. Later errors are in the report.
-    pub(crate) fn begin_backup(&self, to: &str) -> Result<BackupReport, BrokerError> {
+    pub(crate) fn begin(self: &Arc<Self>, to: &str) -> Result<BackupReport, BrokerError> {
         let is_url = to.contains("://");
         let unfit = if without_password(to) != to {
             Some("give the password in the broker's environment, not in the URL")
         } else if is_url {
             let none = "this broker takes only directories";
-            self.0.backups.open.get().is_none().then_some(none)
+            self.open.get().is_none().then_some(none)
         } else {
             let reason = "give a URL or an absolute path without `..`, on the machine of the broker";
             (!is_full_path(Path::new(to))).then_some(reason)
@@ -137,7 +139,7 @@ impl Broker {
         if let Some(reason) = unfit {
             return Err(BrokerError::invalid("to", reason));
         }
-        let clock = self.0.runtime.clock();
+        let clock = self.runtime.clock();
         let job = Arc::new(Job {
             id: format!("{:016x}", rand::random::<u64>()),
             to: to.to_owned(),
@@ -149,7 +151,7 @@ impl Broker {
             has_stopped: watch::Sender::new(false),
         });
         {
-            let mut jobs = self.0.backups.jobs.lock();
+            let mut jobs = self.jobs.lock();
             // A cancelled backup that hangs removes the files of its target when it wakes up.
             let is_in_the_way = |job: &&Arc<Job>| match &*job.outcome.lock() {
                 None => true,
@@ -170,16 +172,17 @@ impl Broker {
             jobs.push_front(Arc::clone(&job));
         }
         let report = job.report(job.begun);
-        let (broker, running, runtime) = (self.clone(), Arc::clone(&job), tokio::runtime::Handle::current());
+        let (backups, running, runtime) =
+            (Arc::clone(self), Arc::clone(&job), tokio::runtime::Handle::current());
         // Use a dedicated thread: a hung target must not keep the process alive or block other work.
         let thread = std::thread::Builder::new().name("narad-backup".into()).spawn(move || {
             let _entered = runtime.enter();
             // Catch panics: a backup that never finishes would block all later ones.
-            let result = catch_unwind(AssertUnwindSafe(|| broker.back_up(&running)))
+            let result = catch_unwind(AssertUnwindSafe(|| backups.back_up(&running)))
                 .unwrap_or_else(|_| Err(io::Error::other("it panicked; the broker's log says where")))
                 .map_err(|error| error.to_string());
             if let Err(error) = result
-                && running.end(broker.0.runtime.clock().monotonic(), Err(error.clone()))
+                && running.end(backups.runtime.clock().monotonic(), Err(error.clone()))
             {
                 tracing::error!(to = running.to, error, "the backup failed");
             }
@@ -194,12 +197,12 @@ impl Broker {
 
     /// Writes the backup, and sets the outcome if it succeeds.
     fn back_up(&self, job: &Job) -> io::Result<()> {
-        let disk = Arc::clone(self.0.runtime.disk());
-        let target = match self.0.backups.open.get().filter(|_| job.to.contains("://")) {
-            Some(OpenTarget(open)) => open(&job.to).map_err(io::Error::other)?,
+        let disk = Arc::clone(self.runtime.disk());
+        let target = match self.open.get().filter(|_| job.to.contains("://")) {
+            Some(open) => open(&job.to).map_err(io::Error::other)?,
             None => BackupDir { disk: Arc::clone(&disk), dir: PathBuf::from(&job.to), can_link: true },
         };
-        if target.can_link && is_inside(&*disk, &target.dir, self.0.data_dir.path()) {
+        if target.can_link && is_inside(&*disk, &target.dir, &self.data_dir) {
             return Err(io::Error::other(format!("{} is in the data directory", job.to)));
         }
         target.claim().map_err(named(Path::new(&job.to)))?;
@@ -210,12 +213,12 @@ impl Broker {
             if job.outcome.lock().is_some() {
                 return Err(io::Error::other(CANCELLED));
             }
-            let topics = self.0.catalog.entries().iter().map(|entry| entry.topic.name.to_string()).collect();
-            let about = Manifest::new(self.0.runtime.clock().unix_ms(), topics);
+            let topics = self.shard.topics().iter().map(|hosted| hosted.topic.name.to_string()).collect();
+            let about = Manifest::new(self.runtime.clock().unix_ms(), topics);
             let paused = snapshot.paused();
             let Manifest { topics, left_out, .. } = write(snapshot, about, &target, reserve, &job.progress)?;
             let (topics, left_out) = (topics.len(), left_out.len());
-            if !job.end(self.0.runtime.clock().monotonic(), Ok(Written { topics, left_out, paused })) {
+            if !job.end(self.runtime.clock().monotonic(), Ok(Written { topics, left_out, paused })) {
                 return Err(io::Error::other(CANCELLED));
             }
             tracing::info!(to = job.to, topics, left_out, "the backup is complete");
@@ -228,7 +231,7 @@ impl Broker {
     fn snapshot(&self) -> io::Result<Snapshot> {
         let mut tries = 1;
         loop {
-            match self.0.store.snapshot() {
+            match self.shard.snapshot() {
                 Err(Error::Io { source, .. })
                     if source.kind() == io::ErrorKind::TimedOut && tries < TRIES =>
                 {
@@ -245,7 +248,7 @@ impl Broker {
     /// file system.
     fn reserve(&self, disk: &dyn Disk, target: &BackupDir) -> u64 {
         let device = |disk: &dyn Disk, path: &Path| disk.metadata(path).ok()?.id.map(|id| id.device);
-        let own = device(disk, self.0.data_dir.path());
+        let own = device(disk, &self.data_dir);
         if own.is_none() || device(&*target.disk, &target.dir) != own {
             return 0;
         }
@@ -253,19 +256,19 @@ impl Broker {
     }
 
     /// The backups since the start, the newest first.
-    pub(crate) fn backups(&self) -> Vec<BackupReport> {
-        let now = self.0.runtime.clock().monotonic();
-        self.0.backups.jobs.lock().iter().map(|job| job.report(now)).collect()
+    pub(crate) fn reports(&self) -> Vec<BackupReport> {
+        let now = self.runtime.clock().monotonic();
+        self.jobs.lock().iter().map(|job| job.report(now)).collect()
     }
 
     /// Cancels a backup, unless it has ended. The next one can begin at once, even if the target of this one hangs.
     ///
     /// # Errors
     /// `NoBackup`.
-    pub(crate) async fn cancel_backup(&self, id: &str) -> Result<BackupReport, BrokerError> {
-        let job = self.0.backups.jobs.lock().iter().find(|job| job.id == id).cloned();
+    pub(crate) async fn cancel(&self, id: &str) -> Result<BackupReport, BrokerError> {
+        let job = self.jobs.lock().iter().find(|job| job.id == id).cloned();
         let job = job.ok_or_else(|| BrokerError::NoBackup(id.to_owned()))?;
-        let now = self.0.runtime.clock().monotonic();
+        let now = self.runtime.clock().monotonic();
         if job.end(now, Err(CANCELLED.to_owned())) {
             tracing::info!(to = job.to, "the backup is cancelled");
             job.progress.is_cancelled.store(true, Relaxed);
@@ -279,8 +282,8 @@ impl Broker {
     }
 
     /// Asks a running backup to stop.
-    pub(crate) fn cancel_backups(&self) {
-        for job in &*self.0.backups.jobs.lock() {
+    pub(crate) fn cancel_all(&self) {
+        for job in &*self.jobs.lock() {
             job.progress.is_cancelled.store(true, Relaxed);
         }
     }

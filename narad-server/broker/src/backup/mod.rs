@@ -1,9 +1,8 @@
 //! Online backups of the broker, and support for restoring a single topic. narad-backup handles the backup files.
 
 mod job;
-mod separate;
 
 pub(crate) use self::job::Backups;
-pub use self::separate::separate_topic;
+pub use crate::shard::separate_topic;
 pub(crate) use narad_backup::without_password;
 pub use narad_backup::{BackupDir, BackupReport, BackupState, Manifest, Restored, damaged_segments, restore};

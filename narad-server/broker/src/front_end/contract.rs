@@ -1,7 +1,7 @@
 //! The trait that every front end implements.
 
 use super::{Address, Listener, Stop};
-use crate::Broker;
+use crate::broker::Broker;
 
 /// A protocol that clients speak with the broker. The value holds its settings.
 ///

@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::Stop;
-use crate::Broker;
+use crate::broker::Broker;
 
 /// How long to wait after an error, so that the loop does not spin.
 const REST: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ use std::{
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::{Address, ListenError, Listener};
-use crate::Broker;
+use crate::broker::Broker;
 
 /// How many connections may wait to be accepted.
 const BACKLOG: u32 = 1024;

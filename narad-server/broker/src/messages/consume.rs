@@ -1,26 +1,25 @@
 //! Leases messages to consumers and settles the leases.
 
 use std::{
-    borrow::Cow,
     pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use narad_core::{Error, clock::Clock};
+use narad_core::clock::Clock;
 use narad_meta::GroupStart;
 use narad_produce_log::spans::{self, Operation};
-use narad_queue::leases::{Consume, Delivery, QueueError, QueueTopic, Receipt, Settle};
+use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
 use tracing::Instrument;
 
+use super::{
+    Messages,
+    headers::{hide_own, trace_context},
+};
 use crate::{
-    Broker, BrokerError,
-    messages::{
-        headers::{hide_own, trace_context},
-        produce::check_partition,
-    },
-    shard::{catalog::TopicEntry, groups::InUse},
-    topics::counters::{Outcome, TopicLife},
+    BrokerError,
+    shard::ShardApi,
+    topics::{Outcome, TopicEntry, TopicLife, check_group_name},
 };
 
 /// The shortest lease that a consumer can ask for.
@@ -33,30 +32,38 @@ struct Waiting<'a> {
     life: &'a TopicLife,
     clock: &'a dyn Clock,
     since: Duration,
-    outcome: Outcome,
+    /// `None` if there is nothing to record.
+    outcome: Option<Outcome>,
+}
+
+impl<'a> Waiting<'a> {
+    fn begin(life: &'a TopicLife, clock: &'a dyn Clock) -> Self {
+        Self { life, clock, since: clock.monotonic(), outcome: Some(Outcome::Cancelled) }
+    }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let took = self.clock.monotonic().saturating_sub(self.since);
-        self.life.waits.of(self.outcome).observe(took);
+        if let Some(outcome) = self.outcome {
+            self.life.waits.of(outcome).observe(self.clock.monotonic().saturating_sub(self.since));
+        }
     }
 }
 
-impl Broker {
+impl Messages {
     /// Leases the next messages. Waits for the first one as long as `request` allows, and returns no messages on a
-    /// timeout. Dropping the future gives all leases back.
+    /// timeout. Dropping the future gives all leases back. Creates the group at its start if it does not exist.
     ///
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`, including when the topic was deleted during
     /// the wait; `Unserved`.
-    pub(crate) async fn consume_unchecked(
+    pub(crate) async fn consume(
         &self,
         topic: &str,
         group: Option<(&str, GroupStart)>,
         request: Consume,
     ) -> Result<Vec<Delivery>, BrokerError> {
-        let entry = self.0.catalog.topic(topic).await?;
+        let entry = self.topics.get(topic).await?;
         let span = spans::messaging(Operation::Receive, &entry.topic.name);
         let deliveries = pin!(self.consume_of(&entry, group, request)).instrument(span.clone()).await?;
         let sizes = deliveries.iter().map(|one| (one.partition.0, one.record.payload.len()));
@@ -82,27 +89,28 @@ impl Broker {
         request: Consume,
     ) -> Result<Vec<Delivery>, BrokerError> {
         if let Some(partition) = request.partition {
-            check_partition(partition, entry.topic.settings.partitions)?;
+            entry.hosted.check_partition(partition)?;
         }
-        let (queue, _in_use) = self.queue_of(entry, group.map(|(name, start)| (name, Some(start)))).await?;
-        let clock = self.0.runtime.clock();
-        let mut wait = Waiting {
-            life: &entry.life,
-            clock: &**clock,
-            since: clock.monotonic(),
-            outcome: Outcome::Cancelled,
+        entry.hosted.check_served()?;
+        let mut deliveries = loop {
+            let mut wait = Waiting::begin(&entry.life, &*self.clock);
+            match (self.shard.consume(&entry.hosted, group.map(|(name, _)| name), request).await, group) {
+                (Ok(deliveries), _) => {
+                    wait.outcome = Some(match (deliveries.is_empty(), request.wait.is_zero()) {
+                        (false, _) => Outcome::Hit,
+                        (true, false) => Outcome::Timeout,
+                        (true, true) => Outcome::NoWait,
+                    });
+                    break deliveries;
+                }
+                (Err(BrokerError::NoGroup { .. }), Some((name, start))) => {
+                    wait.outcome = None;
+                    // Boxed: this path is rare and would otherwise enlarge the future of every consume.
+                    Box::pin(self.topics.create_group(entry, name, start)).await?;
+                }
+                (Err(error), _) => return Err(error),
+            }
         };
-        let mut deliveries = match self.0.queues.consume(&queue, request).await {
-            Ok(deliveries) => deliveries,
-            Err(QueueError::Storage(error)) => return Err(self.failed(entry, error).await),
-            Err(error) => return Err(error.into()),
-        };
-        wait.outcome = match (deliveries.is_empty(), request.wait.is_zero()) {
-            (false, _) => Outcome::Hit,
-            (true, false) => Outcome::Timeout,
-            (true, true) => Outcome::NoWait,
-        };
-        drop(wait);
         if deliveries.is_empty() {
             self.still_there(entry).await?;
             entry.life.empty.fetch_add(1, Ordering::Relaxed);
@@ -120,20 +128,19 @@ impl Broker {
     ///
     /// # Errors
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
-    pub(crate) async fn settle_unchecked(
+    pub(crate) async fn settle(
         &self,
         topic: &str,
         group: Option<&str>,
         receipt: Receipt,
         how: Settle,
     ) -> Result<(), BrokerError> {
-        let entry = self.0.catalog.topic(topic).await?;
+        let entry = self.topics.get(topic).await?;
         if receipt.partition.0 >= entry.topic.settings.partitions {
             return Err(BrokerError::LeaseGone);
         }
         let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        let (queue, _in_use) = self.queue_for_ack(&entry, group).await?;
-        self.0.queues.settle(&queue, receipt, how).instrument(span).await?;
+        self.shard.settle(&entry.hosted, group, receipt, how).instrument(span).await.map_err(lease_error)?;
         match how {
             Settle::Extend => _ = entry.life.extended.fetch_add(1, Ordering::Relaxed),
             Settle::Release { .. } => _ = entry.life.released.fetch_add(1, Ordering::Relaxed),
@@ -142,52 +149,22 @@ impl Broker {
         Ok(())
     }
 
-    /// Returns the queue of the group that holds the lease. An ack never creates a group.
-    pub(crate) async fn queue_for_ack<'a>(
-        &self,
-        entry: &'a Arc<TopicEntry>,
-        group: Option<&str>,
-    ) -> Result<(Cow<'a, QueueTopic>, Option<InUse<'_>>), BrokerError> {
-        match self.queue_of(entry, group.map(|name| (name, None))).await {
-            Err(BrokerError::NoGroup { .. }) => Err(BrokerError::LeaseGone),
-            found => found,
-        }
-    }
-
-    /// Returns the queue of a group, or of the default group. Creates the group if it has a start and does not exist.
-    async fn queue_of<'a>(
-        &self,
-        entry: &'a Arc<TopicEntry>,
-        group: Option<(&str, Option<GroupStart>)>,
-    ) -> Result<(Cow<'a, QueueTopic>, Option<InUse<'_>>), BrokerError> {
-        let queue = entry.queue()?;
-        let Some((name, start)) = group else { return Ok((Cow::Borrowed(queue), None)) };
-        let (group, in_use) = self.use_group(entry, name, start).await?;
-        Ok((Cow::Owned(group.queue_of(queue)), Some(in_use)))
-    }
-
     /// Fails if the topic was deleted meanwhile. Ignores other failures of the lookup: the consume itself has
     /// succeeded.
     async fn still_there(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
-        match self.0.catalog.topic(&entry.topic.name).await {
-            Ok(current) if current.topic.id != entry.topic.id => {
-                Err(BrokerError::NoTopic(entry.topic.name.to_string()))
-            }
+        match self.topics.same(&entry.topic).await {
             Err(gone @ BrokerError::NoTopic(_)) => Err(gone),
             Ok(_) | Err(_) => Ok(()),
         }
     }
+}
 
-    /// Turns a failure of storage into the caller's error: `NoTopic` if the topic was deleted meanwhile.
-    pub(crate) async fn failed(&self, entry: &TopicEntry, error: Error) -> BrokerError {
-        match self.0.catalog.meta().topic(&entry.topic.name).await {
-            Ok(current) if current.as_ref().is_none_or(|topic| topic.id != entry.topic.id) => {
-                BrokerError::NoTopic(entry.topic.name.to_string())
-            }
-            _ if matches!(error, Error::Missing { .. }) => {
-                BrokerError::Missing(Arc::clone(&entry.topic.name))
-            }
-            _ => error.into(),
+/// Turns the error of a call about a lease into the caller's: a group that does not exist holds no leases.
+pub(super) fn lease_error(error: BrokerError) -> BrokerError {
+    match error {
+        BrokerError::NoGroup { group, .. } => {
+            check_group_name(&group).err().unwrap_or(BrokerError::LeaseGone)
         }
+        other => other,
     }
 }

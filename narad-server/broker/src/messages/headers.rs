@@ -38,7 +38,7 @@ pub fn check_headers<'h>(headers: impl IntoIterator<Item = Header<'h>>) -> Resul
 }
 
 /// Adds the request's trace headers, unless the message has its own `traceparent`.
-pub(crate) fn with_trace(headers: Headers, trace: Headers) -> Headers {
+pub(super) fn with_trace(headers: Headers, trace: Headers) -> Headers {
     let is = |name: &str, wanted: &str| name.eq_ignore_ascii_case(wanted);
     if trace.is_empty() || headers.iter().any(|(name, _)| is(name, TRACEPARENT)) {
         return headers;
@@ -53,7 +53,7 @@ pub(crate) fn with_trace(headers: Headers, trace: Headers) -> Headers {
 }
 
 /// Adds the time of delivery, in Unix milliseconds. `due` is the value of the header [`DUE`], if it needs one.
-pub(crate) fn with_delivery(headers: &Headers, at_ms: i64, due: Option<String>) -> Headers {
+pub(super) fn with_delivery(headers: &Headers, at_ms: i64, due: Option<String>) -> Headers {
     let at_ms = at_ms.to_string();
     let due = due.as_ref().map(|due| (DUE, Some(due.as_bytes())));
     // This fails only for empty names, and these headers have none.
@@ -61,7 +61,7 @@ pub(crate) fn with_delivery(headers: &Headers, at_ms: i64, due: Option<String>) 
 }
 
 /// Removes the header that only the broker reads, before a client gets the record.
-pub(crate) fn hide_own(record: &mut Record) {
+pub(super) fn hide_own(record: &mut Record) {
     if !record.headers.is_empty() && own(&record.headers, DUE).is_some() {
         // This fails only for empty names, and these headers have none.
         record.headers =
@@ -70,7 +70,7 @@ pub(crate) fn hide_own(record: &mut Record) {
 }
 
 /// Returns the trace context of a message, as W3C Trace Context writes it: `traceparent` and `tracestate`.
-pub(crate) fn trace_context(headers: &Headers) -> Option<(&str, Option<&str>)> {
+pub(super) fn trace_context(headers: &Headers) -> Option<(&str, Option<&str>)> {
     let find = |wanted: &str| {
         let (_, value) = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
         std::str::from_utf8(value?).ok()

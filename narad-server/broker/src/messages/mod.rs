@@ -1,9 +1,21 @@
-//! Produces, consumes and replays messages.
+//! Messages on their way into a shard and out of it.
+//!
+//! A message is checked and gets its partition in `staging.rs`, is counted against quotas in `quotas.rs`, and goes to
+//! the shard in `produce.rs`. It comes back in `consume.rs` with a lease, or in `replay.rs` without one.
 
-pub(crate) mod consume;
-pub(crate) mod dead_letters;
-pub(crate) mod headers;
-pub(crate) mod produce;
-pub(crate) mod quotas;
-pub(crate) mod redrive;
-pub(crate) mod replay;
+mod consume;
+mod dead_letters;
+mod headers;
+mod produce;
+mod quotas;
+mod redrive;
+mod replay;
+mod staging;
+mod state;
+
+pub use self::{
+    consume::{LONGEST_LEASE, SHORTEST_LEASE},
+    headers::{MAX_HEADER_BYTES, MAX_HEADERS, check_headers},
+    staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
+};
+pub(crate) use self::{dead_letters::Copies, quotas::Payer, state::Messages};

@@ -1,30 +1,74 @@
 //! Checks a produce against the quotas of its topic, of the topic's owner and of the caller.
+//!
+//! The broker's own copies, for child topics and dead letters, count against no quota: their messages were already
+//! accepted.
 
 use std::sync::Arc;
 
 use narad_produce_log::Staged;
 use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
 
-use crate::{Broker, BrokerError, shard::catalog::TopicEntry, users::limits::Payer};
+use super::Messages;
+use crate::{
+    BrokerError,
+    shard::{ShardApi, due_ms},
+    topics::TopicEntry,
+};
 
-impl Broker {
+/// The source of a produce. It decides which quotas apply.
+#[derive(Debug, Clone)]
+pub(crate) enum Payer {
+    /// The broker. No quota applies, not even that of the topic.
+    Broker,
+    /// The caller of a session, with its rate limits if it has any.
+    Caller(Option<Arc<RateLimits>>),
+}
+
+impl Messages {
+    /// Refuses messages that may have to wait in a partition where too many wait already.
+    ///
+    /// # Errors
+    /// `Quota`.
+    pub(super) fn refuse_more_waiting(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+    ) -> Result<(), BrokerError> {
+        let (most, mut checked) = (self.max_waiting, None);
+        for message in staged {
+            let may_wait =
+                entry.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
+            let partition = message.partition;
+            if may_wait
+                && checked.replace(partition) != Some(partition)
+                && self.shard.waiting(&entry.hosted, partition) >= most
+            {
+                let topic = Arc::clone(&entry.topic.name);
+                let exceeded = Exceeded::Waiting { topic, partition: partition.0, most };
+                entry.life.reject(exceeded.reason(), staged.len() as u64);
+                return Err(exceeded.into());
+            }
+        }
+        Ok(())
+    }
+
     /// Counts messages against the quotas, or refuses all of them. Call it after all other checks, so that messages
     /// refused for another reason are not counted.
     ///
     /// # Errors
     /// `Quota`.
-    pub(crate) async fn count_against_quotas(
+    pub(super) async fn count_against_quotas(
         &self,
         entry: &TopicEntry,
         staged: &[Staged],
         payer: &Payer,
     ) -> Result<(), BrokerError> {
         let Payer::Caller(caller) = payer else { return Ok(()) };
-        let owner = self.0.user_quotas.owner(entry.topic.owner.as_ref());
+        let owner = self.users.quotas.owner(entry.topic.owner.as_ref());
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {
             // A quota may have been lifted.
-            entry.life.refused_bytes.lock().take();
+            self.shard.want_room(&entry.hosted, None);
             return Ok(());
         }
         // Boxed: most topics have no quotas, and their futures should stay small.
@@ -41,19 +85,19 @@ impl Broker {
         caller: Option<&Arc<RateLimits>>,
         owner: Option<Owner>,
     ) -> Result<(), Exceeded> {
-        let (clock, amount) = (self.0.runtime.clock(), Amount::of(staged.iter().map(Staged::size)));
+        let (clock, amount) = (&self.clock, Amount::of(staged.iter().map(Staged::size)));
         let max_bytes = entry.topic.settings.max_bytes;
         let mut storages = Vec::new();
         if max_bytes > 0 {
-            let measure = async { self.stored_by(vec![Arc::clone(entry.spec().ok()?)]).await };
+            let measure = async { self.shard.stored_bytes(vec![Arc::clone(&entry.hosted)]).await };
             entry.life.storage.refresh(clock.monotonic(), measure).await;
             storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
         }
         if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
             let measure = async {
-                let mut topics = self.0.catalog.entries();
-                topics.retain(|entry| entry.topic.owner.as_ref() == Some(name));
-                self.stored_by(topics.iter().filter_map(|entry| entry.spec().ok().cloned()).collect()).await
+                let mut topics = self.shard.topics();
+                topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
+                self.shard.stored_bytes(topics).await
             };
             owner.storage.refresh(clock.monotonic(), measure).await;
             storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
@@ -66,13 +110,13 @@ impl Broker {
             if let Err(stored) = storage.check(amount.bytes, *most) {
                 *entry.life.full_at.lock() = Some(now);
                 if amount.bytes <= *most {
-                    *entry.life.refused_bytes.lock() = Some(amount.bytes);
+                    self.shard.want_room(&entry.hosted, Some(amount.bytes));
                 }
                 return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
             }
         }
         *entry.life.full_at.lock() = None;
-        *entry.life.refused_bytes.lock() = None;
+        self.shard.want_room(&entry.hosted, None);
         rates().for_each(|rates| rates.take(amount, now));
         storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
         Ok(())

@@ -10,18 +10,19 @@ use narad_meta::Action;
 use narad_produce_log::Staged;
 use narad_queue::{
     headers::{GROUP, own},
-    leases::{Delivery, QueueTopic, Receipt, Settle},
+    leases::{Delivery, Receipt, Settle},
 };
+use narad_security::Caller;
 
+use super::{
+    Messages, Payer,
+    dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
+    staging::check_takes_produce,
+};
 use crate::{
-    Broker, BrokerError,
-    messages::{
-        dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
-        produce::check_takes_produce,
-    },
-    security::Caller,
-    shard::catalog::TopicEntry,
-    users::limits::Payer,
+    BrokerError,
+    shard::{Hosted, ShardApi},
+    topics::TopicEntry,
 };
 
 /// How many messages are read and moved at a time.
@@ -45,14 +46,14 @@ struct Load {
 struct Redrive<'a> {
     caller: &'a Caller,
     payer: &'a Payer,
-    from: &'a QueueTopic,
+    from: &'a Hosted,
     to: Option<Arc<TopicEntry>>,
     moved: usize,
     /// Why the first message that a schema refused has stayed.
     refusal: Option<BrokerError>,
 }
 
-impl Broker {
+impl Messages {
     /// Moves up to `max` messages that wait in the default group of the topic `from`. Each copy is committed before its
     /// message is settled. Moves only messages that are there now, and that lie below the offset which `before` has for
     /// their partition.
@@ -68,12 +69,12 @@ impl Broker {
         max: usize,
         before: Option<&[Offset]>,
     ) -> Result<usize, BrokerError> {
-        let entry = self.0.catalog.topic(from).await?;
+        let entry = self.topics.get(from).await?;
         let to = match to {
             Some(to) if *to == *entry.topic.name => {
                 return Err(BrokerError::invalid("to", "the messages are in this topic already"));
             }
-            Some(to) => Some(self.0.catalog.topic(to).await?),
+            Some(to) => Some(self.topics.get(to).await?),
             None => None,
         };
         // A message that goes back to a child with a delay is not a new one, and has waited already.
@@ -81,13 +82,13 @@ impl Broker {
         // Each redrive stores the messages again. Only an admin who moves them back to their origin bypasses the
         // quotas.
         let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
-        let mut redrive = Redrive { caller, payer, from: entry.queue()?, to, moved: 0, refusal: None };
+        entry.hosted.check_served()?;
+        let mut redrive = Redrive { caller, payer, from: &entry.hosted, to, moved: 0, refusal: None };
         let mut ends = Vec::new();
-        for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
+        for partition in entry.hosted.partitions() {
             let given = before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
             // A partition that cannot be opened fails the redrive only when its turn comes.
-            let log = self.0.store.log_async(entry.spec()?, partition).await;
-            let end = log.map_or(Offset::MAX, |log| log.high_watermark());
+            let end = self.shard.end(&entry.hosted, partition).await.unwrap_or(Offset::MAX);
             ends.extend(given.map(|given| (partition, end.min(given))));
         }
         let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
@@ -109,7 +110,7 @@ impl Broker {
             let mut next = Offset::ZERO;
             while redrive.moved < max && next < end {
                 let most = BATCH.min(max - redrive.moved);
-                let mut waiting = self.0.queues.pick(redrive.from, partition, next, most).await?;
+                let mut waiting = self.shard.pick(redrive.from, partition, next, most).await?;
                 let Some(last) = waiting.last() else { break };
                 next = last.record.offset.saturating_add(1);
                 let later =
@@ -170,7 +171,7 @@ impl Broker {
         // This fails if the topic is not served now.
         let staged = restage(&topic, record, first.iter().chain(group)).ok()?;
         // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
-        if let Ok(Some((_, refusal))) = self.refused_by_schema(&topic, slice::from_ref(&staged)).await {
+        if let Ok(Some((_, refusal))) = self.topics.schemas.refusal(&topic, slice::from_ref(&staged)).await {
             redrive.refusal.get_or_insert(refusal);
             return None;
         }
@@ -183,15 +184,14 @@ impl Broker {
         messages: Vec<Staged>,
         payer: &Payer,
     ) -> Result<(), BrokerError> {
-        let _in_flight = topic.life.in_flight.begin();
-        self.admit(topic, &messages, payer, |_, refusal| refusal).await?;
-        self.take(topic, messages, None).await
+        self.admit(topic, &messages, payer).await.map_err(BrokerError::without_index)?;
+        self.store_copies(topic, messages).await
     }
 
-    async fn settle_all(&self, topic: &QueueTopic, leases: Vec<Receipt>, how: Settle) {
+    async fn settle_all(&self, topic: &Hosted, leases: Vec<Receipt>, how: Settle) {
         for lease in leases {
             // This fails only if the topic was deleted meanwhile.
-            _ = self.0.queues.settle(topic, lease, how).await;
+            _ = self.shard.settle(topic, None, lease, how).await;
         }
     }
 
@@ -201,8 +201,8 @@ impl Broker {
         let text = |name| own(headers, name).and_then(|value| std::str::from_utf8(value).ok());
         let name = text(DEAD_TOPIC)?;
         let group = text(DEAD_GROUP).unwrap_or_default();
-        let topic = self.0.catalog.topic(name).await.ok()?;
-        let has_group = group.is_empty() || self.0.groups.find(topic.topic.id, group).is_some();
+        let topic = self.topics.get(name).await.ok()?;
+        let has_group = group.is_empty() || self.shard.group(&topic.hosted, group).is_some();
         let is_possible = has_group && caller.may(Action::Produce, name);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
     }

@@ -5,21 +5,19 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use narad_core::identity::Incarnation;
+use narad_security::Caller;
 use parking_lot::Mutex;
 
+use super::Observer;
 use crate::{
-    Broker,
-    broker::Inner,
-    security::Caller,
-    shard::{
-        catalog::TopicEntry,
-        partition_gauges::{self, PartitionGauges},
-    },
+    shard::{PartitionGauges, ShardApi},
+    tasks::periodically,
+    topics::TopicEntry,
 };
 
 /// The time between two samples.
@@ -72,7 +70,7 @@ pub struct ActivitySample {
 
 /// The samples of the last hour.
 #[derive(Debug, Default)]
-pub(crate) struct ActivityLog {
+pub(super) struct ActivityLog {
     samples: Mutex<Samples>,
     /// The lags by topic, and when their scan began. Locked during a scan.
     last_scan: tokio::sync::Mutex<Option<(Instant, Arc<Lags>)>>,
@@ -147,39 +145,32 @@ impl TopicSamples {
     }
 }
 
-impl Broker {
+impl Observer {
     /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that `caller` may see.
     pub(crate) async fn activity(&self, caller: &Caller, since: i64) -> Activity {
         let mut topics = self.activity_now().await;
-        let seen = self.0.catalog.entries().into_iter().filter(|entry| caller.may_see(&entry.topic));
+        let seen = self.topics.all().into_iter().filter(|entry| caller.may_see(&entry.topic));
         let seen: HashSet<_> = seen.map(|entry| entry.topic.id).collect();
         topics.retain(|(id, _)| seen.contains(id));
-        let samples = self.0.activity.samples.lock();
+        let samples = self.activity.samples.lock();
         let count = samples.later_than(since);
         let times = samples.times.iter().skip(samples.times.len().saturating_sub(count)).copied().collect();
         for (id, topic) in &mut topics {
             topic.samples = samples.of(*id, count);
         }
-        let now = self.0.runtime.clock().unix_ms();
+        let now = self.runtime.clock().unix_ms();
         Activity { now, times, topics: topics.into_iter().map(|(_, topic)| topic).collect() }
     }
 
-    /// Takes a sample of each topic. The broker does this every 30 seconds by itself.
-    pub async fn sample_activity(&self) {
+    /// Takes a sample of each topic.
+    pub(crate) async fn sample_activity(&self) {
         let now = self.activity_now().await;
-        self.0.activity.samples.lock().add(self.0.runtime.clock().unix_ms(), &now);
+        self.activity.samples.lock().add(self.runtime.clock().unix_ms(), &now);
     }
 
-    /// Takes samples until the broker is dropped.
-    pub(crate) fn sample_periodically(&self) {
-        let broker: Weak<Inner> = Arc::downgrade(&self.0);
-        tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(INTERVAL).await;
-                let Some(broker) = broker.upgrade().map(Self) else { return };
-                broker.sample_activity().await;
-            }
-        });
+    /// Takes samples until the observer is dropped.
+    pub(super) fn sample_periodically(self: &Arc<Self>) {
+        periodically(self, INTERVAL, INTERVAL, |observer| async move { observer.sample_activity().await });
     }
 
     /// Returns the totals and the lag of each topic, without samples.
@@ -194,28 +185,27 @@ impl Broker {
             let lag = lags.get(&*topic).copied();
             (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
         };
-        self.0.catalog.entries().into_iter().map(of).collect()
+        self.topics.all().into_iter().map(of).collect()
     }
 
     /// Scans all partitions for their lags. Requests that wait share the next scan, so that many of them cannot keep
     /// a scrape of the metrics waiting.
     async fn lags(&self) -> Arc<Lags> {
         let asked = Instant::now();
-        let mut last_scan = self.0.activity.last_scan.lock().await;
+        let mut last_scan = self.activity.last_scan.lock().await;
         if let Some((_, lags)) = last_scan.as_ref().filter(|(begun, _)| *begun > asked) {
             return Arc::clone(lags);
         }
-        let (begun, entries, logs) =
-            (Instant::now(), self.0.catalog.entries(), self.0.runtime.metrics().logs());
+        let begun = Instant::now();
         // Ages are not needed, so no record is read.
-        let gauges = self.0.partition_gauges.look(&self.0, entries, &logs, Duration::ZERO).await;
+        let gauges = self.shard.partition_gauges(Duration::ZERO).await;
         Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
     }
 }
 
 /// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
 fn lags(gauges: &[PartitionGauges]) -> Lags {
-    let topics = partition_gauges::by_topic(gauges).filter_map(|(topic, partitions)| {
+    let topics = PartitionGauges::by_topic(gauges).filter_map(|(topic, partitions)| {
         let sum = partitions.iter().try_fold(0_u64, |sum, partition| {
             let of_default = if partition.uses_default_group { partition.lag? } else { 0 };
             let slowest =

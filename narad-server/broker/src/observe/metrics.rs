@@ -3,85 +3,68 @@
 
 use std::{
     collections::HashMap,
-    pin::Pin,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use narad_core::{
     identity::Incarnation,
     metrics::{
         LogMetrics, PluginCalls,
-        series::{Families, Labels, Source},
+        series::{Families, Labels},
     },
 };
 use narad_queue::fanout::LinkStats;
 use parking_lot::RwLock;
 
+use super::{Observer, group_series, metric_names};
 use crate::{
-    Broker, Gauges, metric_names,
-    observe::group_series,
-    shard::{
-        catalog::TopicEntry,
-        partition_gauges::{self, PartitionGauges},
-    },
-    topics::counters::Outcome,
+    shard::{Gauges, PartitionGauges, ShardApi},
+    topics::{Outcome, TopicEntry},
 };
 
 /// The `topic` label of the produce log: its directory. No topic can have this name.
 const PRODUCE_LOG: &str = "ingress/produce";
+/// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
+const READING: Duration = Duration::from_millis(200);
 
 type Collect = Box<dyn Fn(&mut Families) + Send + Sync>;
 
 /// Series from outside the broker.
 #[derive(Default)]
-pub(crate) struct ExtraSeries(RwLock<Vec<Collect>>);
+pub(super) struct ExtraSeries(RwLock<Vec<Collect>>);
 
-impl Source for Broker {
-    fn collect(&self) -> Pin<Box<dyn Future<Output = Families> + Send + '_>> {
-        Box::pin(async {
-            let mut families = Families::default();
-            self.add_all_series(&mut families).await;
-            families
-        })
-    }
-}
-
-impl Broker {
-    /// Registers `collect` as a source of extra series for `/metrics` and the export. Front ends use it to publish
-    /// their metrics.
-    ///
-    /// `collect` must not wait, and must not call this function. It must not hold a `Broker`, which could then never be
-    /// dropped.
-    pub fn add_series(&self, collect: impl Fn(&mut Families) + Send + Sync + 'static) {
-        self.0.extra_series.0.write().push(Box::new(collect));
+impl Observer {
+    /// Registers `collect` as a source of extra series.
+    pub(crate) fn add_series(&self, collect: impl Fn(&mut Families) + Send + Sync + 'static) {
+        self.extra_series.0.write().push(Box::new(collect));
     }
 
     /// Adds every series of this broker: those of each topic, those of the broker as a whole, and those of
     /// [`add_series`](Self::add_series).
-    pub async fn add_all_series(&self, out: &mut Families) {
-        let entries = self.0.catalog.entries();
+    pub(crate) async fn add_all_series(&self, out: &mut Families) {
+        let entries = self.topics.all();
         for entry in &entries {
             topic(entry, out);
         }
         out.add(metric_names::TOPICS, &Labels::none(), entries.len());
         let partitions: u64 = entries.iter().map(|entry| u64::from(entry.topic.settings.partitions)).sum();
         out.add(metric_names::PARTITIONS, &Labels::none(), partitions);
-        let engine = self.0.runtime.metrics();
+        let engine = self.runtime.metrics();
         let logs = engine.logs();
         engine_logs(&logs, &entries, out);
         for calls in engine.plugin_calls() {
             plugin(&calls, out);
         }
-        let gauges =
-            self.0.partition_gauges.look(&self.0, entries.clone(), &logs, partition_gauges::READING).await;
+        let gauges = self.shard.partition_gauges(READING).await;
         partition_gauges(&gauges, out);
-        let by_topic: HashMap<_, _> = partition_gauges::by_topic(&gauges).collect();
+        let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
         for entry in &entries {
             let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
-            group_series::add(entry, self.0.groups.of(entry.topic.id), partitions, out);
+            group_series::add(entry, self.shard.groups(&entry.hosted), partitions, out);
         }
-        self.whole(&self.gauges().await, out).await;
-        for collect in self.0.extra_series.0.read().iter() {
+        self.whole(&self.shard.gauges().await, out).await;
+        for collect in self.extra_series.0.read().iter() {
             collect(out);
         }
     }
@@ -92,8 +75,9 @@ impl Broker {
         out.add(metric_names::DISPATCH_BACKLOG, &none, gauges.backlog);
         out.add(metric_names::PRODUCE_LOG_FAILED, &none, u64::from(gauges.produce_log_failed));
         out.add_known(metric_names::DATA_DIR_AVAILABLE, &none, gauges.available_bytes);
-        out.add_known(metric_names::BOOT_DURATION, &none, self.0.startup.took());
-        if let Some(seen) = self.0.data_dir.look(&self.0.runtime).await {
+        let usage = self.shard.usage().await;
+        out.add_known(metric_names::BOOT_DURATION, &none, usage.startup);
+        if let Some(seen) = usage.files {
             out.add(metric_names::DATA_DIR_SIZE, &none, seen.bytes);
             out.add(metric_names::QUARANTINED, &none, seen.quarantined);
         }
@@ -102,7 +86,7 @@ impl Broker {
         out.add(metric_names::IDLE_LOGS_EVICTED, &none, store.evicted);
         out.add(metric_names::COLD_RETENTION_SWEPT, &none, store.cold_swept);
         out.add(metric_names::COLD_RETENTION_PANICS, &none, store.cold_panics);
-        let cache = self.0.runtime.cache_stats();
+        let cache = self.runtime.cache_stats();
         out.add(metric_names::CACHE_HITS, &none, cache.hits);
         out.add(metric_names::CACHE_MISSES, &none, cache.misses);
         out.add(metric_names::REAPER_RESTARTS, &none, store.reaper_restarts);
@@ -201,7 +185,8 @@ fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
             out.add(metric_names::CORRUPT_SKIPPED, labels, queue.skipped);
         }
     }
-    for (topic, bytes) in partition_gauges::bytes_by_topic(gauges) {
+    for (topic, partitions) in PartitionGauges::by_topic(gauges) {
+        let bytes = partitions.iter().map(|partition| partition.bytes).fold(0, u64::saturating_add);
         out.add(metric_names::TOPIC_BYTES, &Labels::shared([("topic", topic)]), bytes);
     }
 }

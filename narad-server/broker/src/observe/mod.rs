@@ -1,6 +1,12 @@
-//! What the broker reports.
+//! What the broker reports about itself: metrics, recent activity, readiness, and the audit log.
 
-pub(crate) mod activity;
-pub(crate) mod group_series;
+mod activity;
+mod audit_log;
+mod group_series;
 pub mod metric_names;
-pub(crate) mod metrics;
+mod metrics;
+mod readiness;
+mod state;
+
+pub use self::activity::{Activity, ActivitySample, TopicActivity};
+pub(crate) use self::{audit_log::AuditLog, state::Observer};

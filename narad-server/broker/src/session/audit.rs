@@ -1,7 +1,9 @@
 //! Records each change that a session makes in the audit log.
 
+use narad_security::audit::Change;
+
 use super::Session;
-use crate::{BrokerError, Message, security::audit::Change, tasks::run_to_completion, users::limits::Payer};
+use crate::{BrokerError, tasks::run_to_completion};
 
 impl Session {
     /// Runs a change, and records its outcome in the log and in the audit topic, if there is one. Both finish even if
@@ -33,10 +35,15 @@ impl Session {
         let (session, run) = (self.clone(), Box::pin(run(self.clone())));
         run_to_completion(async move {
             let outcome = run.await;
-            match &outcome {
-                Ok(result) => session.record(describe(change, result), None).await,
-                Err(error) => session.record(change, Some(error)).await,
-            }
+            let change = match &outcome {
+                Ok(result) => describe(change, result),
+                Err(_) => change,
+            };
+            session
+                .parts
+                .audit_log
+                .record(change, &session.caller, session.address, outcome.as_ref().err())
+                .await;
             outcome
         })
         .await
@@ -51,24 +58,6 @@ impl Session {
         match checked {
             refused @ Err(BrokerError::Forbidden(_)) => self.audited(change, |_| async { refused }).await,
             other => other,
-        }
-    }
-
-    async fn record(&self, change: Change, error: Option<&BrokerError>) {
-        let error = error.map(ToString::to_string);
-        let line = change.log(self.broker.now(), &self.caller, self.address, error.as_deref());
-        let Some(topic) = &self.broker.0.audit_topic else { return };
-        if error.is_some()
-            && !self.broker.0.audited_refusals.admits(self.broker.0.runtime.clock().monotonic())
-        {
-            return tracing::warn!(
-                topic,
-                "too many refused changes for the audit topic; some are only in this log"
-            );
-        }
-        let message = Message { payload: line.into(), ..Message::default() };
-        if let Err(error) = self.broker.produce_unchecked(topic, message, None, Payer::Broker).await {
-            tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");
         }
     }
 }

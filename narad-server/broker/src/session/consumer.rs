@@ -9,14 +9,16 @@ use narad_core::{
 };
 use narad_meta::{Action, GroupStart, Topic};
 use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
+use narad_security::{
+    audit::Change,
+    quotas::{Amount, Slot, UserRates},
+};
 
 use super::Session;
 use crate::{
-    BrokerError, ConsumerGroup, ReadRun, Replayed, Run,
-    security::{
-        audit::Change,
-        quotas::{Amount, Slot, UserRates},
-    },
+    BrokerError,
+    shard::{ReadRun, Replayed, Run},
+    topics::ConsumerGroup,
 };
 
 /// Consumes from one topic. Counts as one consume in flight from its first [`consume`](Self::consume) or
@@ -30,11 +32,18 @@ pub struct Consumer<'a> {
     slot: OnceLock<Slot>,
 }
 
-impl<'a> Consumer<'a> {
-    pub(super) fn new(session: &'a Session, topic: &'a str) -> Self {
-        Self { session, topic, group: None, slot: OnceLock::new() }
+impl Session {
+    /// Begins to consume from `topic`.
+    ///
+    /// # Errors
+    /// `Forbidden`.
+    pub fn consumer<'a>(&'a self, topic: &'a str) -> Result<Consumer<'a>, BrokerError> {
+        self.check(Action::Consume, topic)?;
+        Ok(Consumer { session: self, topic, group: None, slot: OnceLock::new() })
     }
+}
 
+impl<'a> Consumer<'a> {
     /// Consumes for a group. If the topic has no such group, the first consume creates it, and it begins at `start`.
     #[must_use]
     pub fn in_group(self, name: &'a str, start: GroupStart) -> Self {
@@ -51,7 +60,7 @@ impl<'a> Consumer<'a> {
         name: &str,
         start: GroupStart,
     ) -> Result<(ConsumerGroup, bool), BrokerError> {
-        self.session.broker.ensure_group(self.topic, name, start).await
+        self.session.parts.topics.ensure_group(self.topic, name, start).await
     }
 
     /// Returns the named groups of the topic, sorted by name.
@@ -59,7 +68,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `NoTopic`.
     pub async fn groups(&self) -> Result<Vec<ConsumerGroup>, BrokerError> {
-        self.session.broker.groups(self.topic).await
+        self.session.parts.topics.groups(self.topic).await
     }
 
     /// Deletes a consumer group. Its leases end, and waiting consumers get an empty answer.
@@ -70,7 +79,7 @@ impl<'a> Consumer<'a> {
         let change = Change::new("topic.delete_group", self.topic).with("group", name);
         let (topic, name) = (self.topic.to_owned(), name.to_owned());
         self.session
-            .audited(change, |session| async move { session.broker.delete_group(&topic, &name).await })
+            .audited(change, |session| async move { session.parts.topics.delete_group(&topic, &name).await })
             .await
     }
 
@@ -80,7 +89,7 @@ impl<'a> Consumer<'a> {
     /// `LeaseGone`; `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the lease stays; `Waiting` if the
     /// message is moved later; `Invalid` for a reason of more than 1 KiB.
     pub async fn reject(&self, receipt: Receipt, reason: Option<&str>) -> Result<(), BrokerError> {
-        self.session.broker.reject(self.topic, self.group_name(), receipt, reason).await
+        self.session.parts.messages.reject(self.topic, self.group_name(), receipt, reason).await
     }
 
     /// Moves messages that wait in the default group of this dead-letter topic back to their original topics, or to the
@@ -114,7 +123,8 @@ impl<'a> Consumer<'a> {
                 session.check(Action::Produce, to)?;
             }
             session
-                .broker
+                .parts
+                .messages
                 .redrive((&session.caller, &session.payer()), &topic, to.as_deref(), max, before.as_deref())
                 .await
         };
@@ -133,7 +143,7 @@ impl<'a> Consumer<'a> {
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
-        let consume = self.session.broker.consume_unchecked(self.topic, self.group, request);
+        let consume = self.session.parts.messages.consume(self.topic, self.group, request);
         self.metered(consume, |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size()))).await
     }
 
@@ -142,7 +152,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
     pub async fn settle(&self, receipt: Receipt, how: Settle) -> Result<(), BrokerError> {
-        self.session.broker.settle_unchecked(self.topic, self.group_name(), receipt, how).await
+        self.session.parts.messages.settle(self.topic, self.group_name(), receipt, how).await
     }
 
     /// Reads one message without leasing it.
@@ -150,7 +160,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `Quota`; `Expired` if retention deleted it, `Unreadable` if it is damaged or its codec is unknown.
     pub async fn replay(&self, partition: PartitionId, offset: Offset) -> Result<Replayed, BrokerError> {
-        let replay = self.session.broker.replay_unchecked(self.topic, partition, offset);
+        let replay = self.session.parts.messages.replay(self.topic, partition, offset);
         let amount = |found: &Replayed| match found {
             Replayed::Record(record) => Amount::of([record.size()].into_iter()),
             Replayed::PastTheEnd => Amount::default(),
@@ -166,7 +176,7 @@ impl<'a> Consumer<'a> {
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn read_run(&self, request: ReadRun) -> Result<Run, BrokerError> {
         self.take_slot()?;
-        let read = self.session.broker.read_run(self.topic, request);
+        let read = self.session.parts.messages.read_run(self.topic, request);
         self.metered(read, |run| Amount::of(run.records.iter().map(Record::size))).await
     }
 
@@ -176,8 +186,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`; `Unserved`.
     pub async fn offset_at(&self, partition: PartitionId, unix_ms: i64) -> Result<OffsetAt, BrokerError> {
-        let unix_ms = crate::messages::produce::check_time("time", unix_ms)?;
-        self.session.broker.offset_at(self.topic, partition, unix_ms).await
+        self.session.parts.messages.offset_at(self.topic, partition, unix_ms).await
     }
 
     /// Returns the topic.
@@ -185,7 +194,7 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `TopicName`, `NoTopic`.
     pub async fn topic(&self) -> Result<Topic, BrokerError> {
-        self.session.broker.topic_unchecked(self.topic).await
+        Ok(self.session.parts.topics.get(self.topic).await?.record())
     }
 
     /// Runs `read` unless the caller has used up a quota, and counts the result against the quotas. The size is known
@@ -195,20 +204,20 @@ impl<'a> Consumer<'a> {
         read: impl Future<Output = Result<T, BrokerError>>,
         amount: impl FnOnce(&T) -> Amount,
     ) -> Result<T, BrokerError> {
-        let broker = &self.session.broker.0;
-        let Some(UserRates { consumed, .. }) = broker.user_quotas.rates_of(&self.session.caller) else {
+        let parts = &self.session.parts;
+        let Some(UserRates { consumed, .. }) = parts.users.quotas.rates_of(&self.session.caller) else {
             return read.await;
         };
-        consumed.check(broker.runtime.clock().monotonic())?;
+        consumed.check(parts.runtime.clock().monotonic())?;
         let found = read.await?;
-        consumed.take(amount(&found), broker.runtime.clock().monotonic());
+        consumed.take(amount(&found), parts.runtime.clock().monotonic());
         Ok(found)
     }
 
     /// Counts this as a consume in flight, unless it is counted already.
     fn take_slot(&self) -> Result<(), BrokerError> {
         if self.slot.get().is_none() {
-            let slot = self.session.broker.0.consumes.take(self.session.identity())?;
+            let slot = self.session.parts.users.consumes.take(self.session.identity())?;
             // Another call may have set a slot meanwhile; this one is then released.
             drop(self.slot.set(slot));
         }

@@ -1,28 +1,40 @@
 //! Produces messages for one caller.
 
+use std::iter;
+
+use narad_meta::Action;
+use narad_security::quotas::Slot;
+
+use super::Session;
 use crate::{
-    Broker, BrokerError, Message,
-    security::quotas::Slot,
-    shard::idempotency::{FirstRun, IdempotencyKey},
-    tasks::run_to_completion,
-    users::limits::Payer,
+    BrokerError,
+    messages::{Message, Payer},
+    shard::IdempotencyKey,
 };
 
 /// Produces to one topic. Counts as one produce in flight until it is dropped.
 #[derive(Debug)]
 pub struct Producer<'a> {
-    broker: &'a Broker,
+    session: &'a Session,
     topic: &'a str,
     request: Option<IdempotencyKey>,
     payer: Payer,
     _slot: Slot,
 }
 
-impl<'a> Producer<'a> {
-    pub(super) fn new(broker: &'a Broker, topic: &'a str, payer: Payer, slot: Slot) -> Self {
-        Self { broker, topic, request: None, payer, _slot: slot }
+impl Session {
+    /// Begins to produce to `topic`.
+    ///
+    /// # Errors
+    /// `Forbidden`; `TooManyInFlight`.
+    pub fn producer<'a>(&'a self, topic: &'a str) -> Result<Producer<'a>, BrokerError> {
+        self.check(Action::Produce, topic)?;
+        let slot = self.parts.users.produces.take(self.identity())?;
+        Ok(Producer { session: self, topic, request: None, payer: self.payer(), _slot: slot })
     }
+}
 
+impl<'a> Producer<'a> {
     /// Makes the next produce idempotent. If the same request was accepted in the last 10 minutes, the produce stores
     /// nothing and returns the original result.
     #[must_use]
@@ -35,15 +47,7 @@ impl<'a> Producer<'a> {
     /// # Errors
     /// `Quota` if a quota of the topic or of a user is used up. After an error, nothing of the message is kept.
     pub async fn produce(&self, message: Message) -> Result<(), BrokerError> {
-        let payer = self.payer.clone();
-        let Some(request) = &self.request else {
-            return self.broker.produce_unchecked(self.topic, message, None, payer).await;
-        };
-        // Most requests have no key. Without the box, their futures would be larger, and each is moved several times.
-        let store = |broker: Broker, topic: String, first_run| async move {
-            broker.produce_unchecked(&topic, message, Some(first_run), payer).await
-        };
-        Box::pin(self.once(request, store)).await.map(drop)
+        self.send(iter::once(message)).await.map_err(BrokerError::without_index)
     }
 
     /// Stores 1 to 1000 messages in order, all or none. Returns how many, once they are synced to disk.
@@ -51,28 +55,19 @@ impl<'a> Producer<'a> {
     /// # Errors
     /// `Quota`, as for one message. `Message` names the first refused message. Nothing of the batch is kept then.
     pub async fn produce_batch(&self, messages: Vec<Message>) -> Result<usize, BrokerError> {
-        let payer = self.payer.clone();
-        let Some(request) = &self.request else {
-            return self.broker.produce_batch_unchecked(self.topic, messages, None, payer).await;
-        };
         let count = messages.len();
-        let store = |broker: Broker, topic: String, first_run| async move {
-            broker.produce_batch_unchecked(&topic, messages, Some(first_run), payer).await
-        };
-        Ok(self.once(request, store).await?.unwrap_or(count))
+        self.send(messages.into_iter()).await.map(|()| count)
     }
 
-    /// Runs `store` to its end, even if the caller stops waiting. Returns `None` if the request was stored before.
-    async fn once<T: Send + 'static, F: Future<Output = Result<T, BrokerError>> + Send + 'static>(
+    async fn send(
         &self,
-        request: &IdempotencyKey,
-        store: impl FnOnce(Broker, String, Box<FirstRun>) -> F,
-    ) -> Result<Option<T>, BrokerError> {
-        let work = async {
-            let Some(first_run) = self.broker.first_run(self.topic, request).await? else { return Ok(None) };
-            run_to_completion(store(self.broker.clone(), self.topic.to_owned(), first_run)).await.map(Some)
-        };
-        // It can wait for a bucket twice: before it stores the messages, and after.
-        self.broker.in_time(2, work).await?
+        batch: impl ExactSizeIterator<Item = Message> + Send + 'static,
+    ) -> Result<(), BrokerError> {
+        let messages = &self.session.parts.messages;
+        match &self.request {
+            None => messages.produce(self.topic, batch, &self.payer, None).await,
+            // Most requests have no key. Without the box, their futures would be larger, and each is moved several times.
+            Some(key) => Box::pin(messages.produce_once(self.topic, batch, &self.payer, key)).await,
+        }
     }
 }

@@ -1,13 +1,11 @@
 //! The session's calls to create, list and delete API tokens.
 
 use narad_core::units::secret::Secret;
-use narad_meta::Token;
+use narad_meta::{Token, User};
+use narad_security::{audit::Change, token_id};
 
-use super::Session;
-use crate::{
-    BrokerError, NewToken,
-    security::{audit::Change, token_id},
-};
+use super::{Session, users::forbid_if};
+use crate::{BrokerError, users::NewToken};
 
 impl Session {
     /// Creates an API token for the user `name`. Returns the token, which cannot be read again, and its record. Tokens
@@ -23,7 +21,9 @@ impl Session {
             change.with("id", token.id()).with("expires_at_ms", token.expires_at_ms)
         };
         self.audited_with(change, describe, |session| async move {
-            session.broker.create_token(&session.caller, &user, new).await
+            let user = session.token_owner(&user).await?;
+            session.check_may_let_in(&user)?;
+            session.parts.users.create_token(user, new).await
         })
         .await
     }
@@ -33,7 +33,7 @@ impl Session {
     /// # Errors
     /// `Forbidden` for another user unless the caller is an admin, and for root unless the caller is root; `NoUser`.
     pub async fn tokens(&self, name: &str) -> Result<Vec<Token>, BrokerError> {
-        self.broker.tokens(&self.caller, name).await
+        Ok(self.token_owner(name).await?.tokens)
     }
 
     /// Deletes an API token, given by its id or as the full token. The next request that uses it is refused.
@@ -43,8 +43,16 @@ impl Session {
     pub async fn delete_token(&self, name: &str, id: &str) -> Result<(), BrokerError> {
         let (user, id) = (name.to_owned(), token_id(id));
         self.audited(Change::new("user.delete_token", name).with("id", &id), |session| async move {
-            session.broker.delete_token(&session.caller, &user, &id).await
+            session.parts.users.delete_token(session.token_owner(&user).await?, &id).await
         })
         .await
+    }
+
+    /// Returns the user `name`, if the caller may manage its tokens.
+    async fn token_owner(&self, name: &str) -> Result<User, BrokerError> {
+        self.check_self_or_admin(name)?;
+        let user = self.parts.users.get(name).await?;
+        forbid_if(user.root && !self.caller.is_root(), "only root manages its tokens")?;
+        Ok(user)
     }
 }

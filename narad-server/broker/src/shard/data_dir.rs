@@ -21,7 +21,7 @@ const QUARANTINED: &str = ".stale-";
 
 /// The data directory and its last measurement.
 #[derive(Debug)]
-pub(crate) struct DataDir {
+pub(super) struct DataDir {
     dir: PathBuf,
     looked: Arc<Mutex<Looked>>,
 }
@@ -43,16 +43,12 @@ pub(crate) struct Seen {
 }
 
 impl DataDir {
-    pub(crate) fn new(dir: PathBuf) -> Self {
+    pub(super) fn new(dir: PathBuf) -> Self {
         Self { dir, looked: Arc::default() }
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.dir
-    }
-
     /// Returns the latest measurement, and measures first if one is due. `None` until the first measurement finishes.
-    pub(crate) async fn look(&self, runtime: &Runtime) -> Option<Seen> {
+    pub(super) async fn look(&self, runtime: &Runtime) -> Option<Seen> {
         let now = runtime.clock().monotonic();
         let due = {
             let mut looked = self.looked.lock();

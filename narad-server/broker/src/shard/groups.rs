@@ -1,4 +1,6 @@
-//! Keeps the consumer groups in memory.
+//! Keeps the consumer groups in memory, because every consume and every retention sweep needs them.
+//!
+//! The metastore says which groups exist. The queues own their positions.
 
 use std::{
     collections::BTreeMap,
@@ -11,30 +13,32 @@ use std::{
 
 use dashmap::DashMap;
 use narad_core::{clock::Clock, identity::Incarnation, units::duration::millis};
-use narad_meta::Group;
+use narad_meta::{Group, Topic};
 use narad_queue::leases::{self, QueueTopic};
+
+use crate::BrokerError;
 
 /// The minimum time for which groups that exist at startup are kept.
 const KEPT_AFTER_START: Duration = Duration::from_secs(3600);
 
 /// A group in memory.
 #[derive(Debug)]
-pub(crate) struct KnownGroup {
-    pub(crate) record: Group,
+pub(super) struct KnownGroup {
+    pub(super) record: Group,
     queue: leases::Group,
     /// Running consumes and acks.
     uses: AtomicUsize,
     /// When the last use ended, in milliseconds of the monotonic clock. Negative if that was before the process began.
     idle_since: AtomicI64,
     /// It is not removed before this time.
-    pub(crate) kept_until: Duration,
+    pub(super) kept_until: Duration,
     /// The stored time of its last use.
-    pub(crate) stored_active_ms: AtomicI64,
+    pub(super) stored_active_ms: AtomicI64,
 }
 
 /// A guard that marks a group as in use until it is dropped.
 #[derive(Debug)]
-pub(crate) struct InUse<'a> {
+pub(super) struct InUse<'a> {
     group: Arc<KnownGroup>,
     clock: &'a dyn Clock,
 }
@@ -47,7 +51,7 @@ impl Drop for InUse<'_> {
 }
 
 impl KnownGroup {
-    pub(crate) fn new(record: Group, clock: &dyn Clock, kept_until: Duration) -> Self {
+    fn new(record: Group, clock: &dyn Clock, kept_until: Duration) -> Self {
         let queue = leases::Group {
             id: record.id,
             name: Arc::clone(&record.name),
@@ -64,83 +68,97 @@ impl KnownGroup {
         }
     }
 
-    pub(crate) fn queue(&self) -> &leases::Group {
+    pub(super) fn queue(&self) -> &leases::Group {
         &self.queue
     }
 
     /// Returns the topic as the queue of this group sees it.
-    pub(crate) fn queue_of(&self, topic: &QueueTopic) -> QueueTopic {
+    pub(super) fn queue_of(&self, topic: &QueueTopic) -> QueueTopic {
         QueueTopic { group: self.queue.clone(), ..topic.clone() }
     }
 
-    pub(crate) fn begin<'a>(self: &Arc<Self>, clock: &'a dyn Clock) -> InUse<'a> {
+    pub(super) fn begin<'a>(self: &Arc<Self>, clock: &'a dyn Clock) -> InUse<'a> {
         self.uses.fetch_add(1, Ordering::Relaxed);
         InUse { group: Arc::clone(self), clock }
     }
 
     /// Returns how long the group has not been used, in milliseconds.
-    pub(crate) fn idle_ms(&self, clock: &dyn Clock) -> i64 {
+    pub(super) fn idle_ms(&self, clock: &dyn Clock) -> i64 {
         if self.uses.load(Ordering::Relaxed) > 0 {
             return 0;
         }
         millis(clock.monotonic()).saturating_sub(self.idle_since.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn last_active_ms(&self, clock: &dyn Clock) -> i64 {
+    pub(super) fn last_active_ms(&self, clock: &dyn Clock) -> i64 {
         clock.unix_ms().saturating_sub(self.idle_ms(clock))
     }
 
     /// Returns the record with the time of the last use.
-    pub(crate) fn record_now(&self, clock: &dyn Clock) -> Group {
+    pub(super) fn record_now(&self, clock: &dyn Clock) -> Group {
         Group { last_active_ms: self.last_active_ms(clock), ..self.record.clone() }
     }
 }
 
+/// What [`Groups::set`] has changed.
+pub(super) struct GroupChanges {
+    pub(super) has_new: bool,
+    pub(super) deleted: Vec<Arc<KnownGroup>>,
+}
+
 /// The groups of all topics.
 #[derive(Debug, Default)]
-pub(crate) struct Groups(DashMap<Incarnation, BTreeMap<Arc<str>, Arc<KnownGroup>>>);
+pub(super) struct Groups(DashMap<Incarnation, BTreeMap<Arc<str>, Arc<KnownGroup>>>);
 
 impl Groups {
     /// Adds the groups that exist at startup.
-    pub(crate) fn load(&self, groups: Vec<Group>, clock: &dyn Clock) {
+    pub(super) fn load(&self, groups: Vec<Group>, clock: &dyn Clock) {
         let kept_until = clock.monotonic().saturating_add(KEPT_AFTER_START);
         for group in groups {
-            self.insert(KnownGroup::new(group, clock, kept_until));
+            let mut known = self.0.entry(group.topic).or_default();
+            known.insert(Arc::clone(&group.name), Arc::new(KnownGroup::new(group, clock, kept_until)));
         }
     }
 
-    pub(crate) fn insert(&self, group: KnownGroup) -> Arc<KnownGroup> {
-        let group = Arc::new(group);
-        let mut topic = self.0.entry(group.record.topic).or_default();
-        // Another request may have created it first, or created a later one of this name.
-        let known = topic.entry(Arc::clone(&group.record.name)).or_insert_with(|| Arc::clone(&group));
-        if known.record.id < group.record.id {
-            *known = group;
+    /// Makes `stored` the groups of a topic. Those that are known already keep their state.
+    pub(super) fn set(&self, topic: Incarnation, stored: Vec<Group>, clock: &dyn Clock) -> GroupChanges {
+        let mut known = self.0.entry(topic).or_default();
+        let (mut before, mut has_new) = (std::mem::take(&mut *known), false);
+        for group in stored {
+            let name = Arc::clone(&group.name);
+            let is_known = before.get(&name).is_some_and(|known| known.record.id == group.id);
+            let kept = if is_known { before.remove(&name) } else { None };
+            known.insert(
+                name,
+                kept.unwrap_or_else(|| Arc::new(KnownGroup::new(group, clock, Duration::ZERO))),
+            );
+            has_new |= !is_known;
         }
-        Arc::clone(known)
+        drop(known);
+        self.0.remove_if(&topic, |_, groups| groups.is_empty());
+        GroupChanges { has_new, deleted: before.into_values().collect() }
     }
 
-    pub(crate) fn find(&self, topic: Incarnation, name: &str) -> Option<Arc<KnownGroup>> {
+    /// # Errors
+    /// `NoGroup`.
+    pub(super) fn get(&self, topic: &Topic, name: &str) -> Result<Arc<KnownGroup>, BrokerError> {
+        self.find(topic.id, name).ok_or_else(|| BrokerError::no_group(topic, name))
+    }
+
+    pub(super) fn find(&self, topic: Incarnation, name: &str) -> Option<Arc<KnownGroup>> {
         self.0.get(&topic)?.get(name).cloned()
     }
 
     /// Returns the groups of a topic, sorted by name.
-    pub(crate) fn of(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
+    pub(super) fn of(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
         self.0.get(&topic).map(|groups| groups.values().cloned().collect()).unwrap_or_default()
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<KnownGroup>> {
+    pub(super) fn all(&self) -> Vec<Arc<KnownGroup>> {
         self.0.iter().flat_map(|groups| groups.values().cloned().collect::<Vec<_>>()).collect()
     }
 
-    pub(crate) fn remove(&self, group: &Group) {
-        if let Some(mut topic) = self.0.get_mut(&group.topic) {
-            topic.retain(|_, known| known.record.id != group.id);
-        }
-        self.0.remove_if(&group.topic, |_, groups| groups.is_empty());
-    }
-
-    pub(crate) fn forget_topic(&self, topic: Incarnation) {
+    pub(super) fn forget_topic(&self, topic: Incarnation) {
         self.0.remove(&topic);
     }
 }

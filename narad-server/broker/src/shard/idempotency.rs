@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use narad_core::{
     Error,
+    clock::Clock,
     format::Headers,
     identity::{Incarnation, PartitionId},
     log::Log,
@@ -32,7 +33,8 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{Broker, BrokerError, shard::catalog::TopicEntry};
+use super::{Hosted, Shard, durability};
+use crate::BrokerError;
 
 /// How long a request is remembered.
 const KEPT: Duration = Duration::from_secs(600);
@@ -43,7 +45,7 @@ const NOTES: &str = "idempotency keys";
 /// The directory of the notes for topics that are only on this disk.
 const LOCAL_NOTES: &str = "idempotency keys (local)";
 /// The incarnation of both note logs.
-pub(crate) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
+pub(super) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
 /// How long the first request after a start waits until the notes can be read.
 const PATIENCE: Duration = Duration::from_secs(10);
 const READ_RECORDS: usize = 4096;
@@ -107,7 +109,7 @@ struct Place {
 }
 
 impl Place {
-    fn now(entry: &TopicEntry, partition: Option<u32>) -> Self {
+    fn now(entry: &Hosted, partition: Option<u32>) -> Self {
         let starts = match partition {
             Some(partition) => entry.history.of(PartitionId(partition)).start.get(),
             None => entry.history.all().iter().map(|one| one.start.get()).fold(0, u64::wrapping_add),
@@ -115,14 +117,14 @@ impl Place {
         Self { partition, starts }
     }
 
-    fn is_lost(self, entry: &TopicEntry) -> bool {
+    fn is_lost(self, entry: &Hosted) -> bool {
         self != Self::now(entry, self.partition)
     }
 }
 
 /// The recent requests.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub(super) struct Requests {
     known: Mutex<Known>,
     loaded: OnceCell<()>,
 }
@@ -164,16 +166,16 @@ impl Known {
 /// The first attempt of a request. If this is dropped before [`accepted`](Self::accepted), the next request with the
 /// same key runs as a first attempt.
 pub(crate) struct FirstRun {
-    broker: Broker,
+    requests: Arc<Requests>,
     note: Note,
     _ended: watch::Sender<()>,
 }
 
 impl FirstRun {
     /// Returns the note to store with the messages in `staged`.
-    pub(crate) fn note(
+    pub(super) fn note(
         &mut self,
-        entry: &TopicEntry,
+        entry: &Hosted,
         staged: &[Staged],
         is_local: bool,
     ) -> Result<Staged, BrokerError> {
@@ -200,94 +202,92 @@ impl FirstRun {
     }
 
     /// Called once the messages and the note are stored.
-    pub(crate) fn accepted(self) {
-        let now_ms = millis(self.broker.0.runtime.clock().monotonic());
-        self.broker.0.requests.known.lock().accept(self.note, now_ms);
+    pub(super) fn accepted(self, clock: &dyn Clock) {
+        self.requests.known.lock().accept(self.note, millis(clock.monotonic()));
     }
 }
 
 impl Drop for FirstRun {
     fn drop(&mut self) {
-        let by_name = &mut self.broker.0.requests.known.lock().by_name;
+        let by_name = &mut self.requests.known.lock().by_name;
         if matches!(by_name.get(&self.note.name), Some(Request::Running(_))) {
             by_name.remove(&self.note.name);
         }
     }
 }
 
-impl Broker {
-    /// Returns `None` if the messages of this request are stored already. Waits while the same request runs.
-    ///
-    /// # Errors
-    /// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
-    pub(crate) async fn first_run(
-        &self,
-        topic: &str,
-        request: &IdempotencyKey,
-    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
-        let entry = self.0.catalog.topic(topic).await?;
-        self.0.requests.loaded.get_or_try_init(|| self.load_requests()).await?;
-        let (name, content) = (request.name(&entry.topic), request.content);
-        loop {
-            let mut running = {
-                let mut known = self.0.requests.known.lock();
-                let clock = self.0.runtime.clock();
-                known.forget_old(millis(clock.monotonic()));
-                let is_lost = |known: &&Request| matches!(known, Request::Accepted { place, .. } if place.is_lost(&entry));
-                match known.by_name.get(&name).filter(|known| !is_lost(known)) {
-                    Some(Request::Accepted { content: before, .. }) if *before == content => break,
-                    Some(Request::Accepted { .. }) => {
-                        return Err(BrokerError::KeyReused(request.key.clone()));
-                    }
-                    Some(Request::Running(ended)) => ended.clone(),
-                    None => {
-                        let (ending, ended) = watch::channel(());
-                        known.by_name.insert(name, Request::Running(ended));
-                        let note = Note { name, content, at_ms: clock.unix_ms(), place: Place::default() };
-                        return Ok(Some(Box::new(FirstRun { broker: self.clone(), note, _ended: ending })));
-                    }
+/// Returns `None` if the messages of this request are stored already. Waits while the same request runs.
+///
+/// # Errors
+/// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
+pub(super) async fn first_run(
+    shard: &Shard,
+    entry: &Hosted,
+    request: &IdempotencyKey,
+) -> Result<Option<Box<FirstRun>>, BrokerError> {
+    shard.requests.loaded.get_or_try_init(|| load(shard)).await?;
+    let (name, content) = (request.name(&entry.topic), request.content);
+    loop {
+        let mut running = {
+            let mut known = shard.requests.known.lock();
+            let clock = shard.runtime.clock();
+            known.forget_old(millis(clock.monotonic()));
+            let is_lost =
+                |known: &&Request| matches!(known, Request::Accepted { place, .. } if place.is_lost(entry));
+            match known.by_name.get(&name).filter(|known| !is_lost(known)) {
+                Some(Request::Accepted { content: before, .. }) if *before == content => break,
+                Some(Request::Accepted { .. }) => {
+                    return Err(BrokerError::KeyReused(request.key.clone()));
                 }
-            };
-            // This fails once the request has an answer.
-            _ = running.changed().await;
-        }
-        // The first answer may have failed because the bucket did not confirm the messages.
-        self.settled().await?;
-        Ok(None)
+                Some(Request::Running(ended)) => ended.clone(),
+                None => {
+                    let (ending, ended) = watch::channel(());
+                    known.by_name.insert(name, Request::Running(ended));
+                    let note = Note { name, content, at_ms: clock.unix_ms(), place: Place::default() };
+                    let requests = Arc::clone(&shard.requests);
+                    return Ok(Some(Box::new(FirstRun { requests, note, _ended: ending })));
+                }
+            }
+        };
+        // This fails once the request has an answer.
+        _ = running.changed().await;
     }
+    // The first answer may have failed because the bucket did not confirm the messages.
+    shard.bucket.settled().await?;
+    Ok(None)
+}
 
-    /// Reads the notes of an earlier process.
-    async fn load_requests(&self) -> Result<(), BrokerError> {
-        let not_yet =
-            || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
-        timeout(PATIENCE, self.0.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
-        if self.0.runtime.disk().replica().is_some() {
-            match self.place(LOCAL_NOTES, Some(Durability::Local)).await {
-                // A new bucket gets the whole of a restored directory.
-                Ok(()) | Err(BrokerError::InBucket(_)) => {}
-                Err(error) => return Err(error),
-            }
+/// Reads the notes of an earlier process.
+async fn load(shard: &Shard) -> Result<(), BrokerError> {
+    let not_yet =
+        || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
+    timeout(PATIENCE, shard.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
+    if shard.bucket.replica().is_some() {
+        match durability::place(shard, LOCAL_NOTES, Some(Durability::Local)).await {
+            // A new bucket gets the whole of a restored directory.
+            Ok(()) | Err(BrokerError::InBucket(_)) => {}
+            Err(error) => return Err(error),
         }
-        let mut notes = Vec::new();
-        for name in [NOTES, LOCAL_NOTES] {
-            if self.0.store.has_files(name)? {
-                read_notes(&open(&self.0.store, name).await?, &mut notes).await?;
-            }
-        }
-        notes.sort_by_key(|note| note.at_ms);
-        let mut known = self.0.requests.known.lock();
-        let clock = self.0.runtime.clock();
-        let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
-        for note in notes {
-            let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
-            known.accept(note, now_ms.saturating_sub(age_ms));
-        }
-        Ok(())
     }
+    let mut notes = Vec::new();
+    for name in [NOTES, LOCAL_NOTES] {
+        if shard.store.has_files(name)? {
+            read_notes(&open(&shard.store, name).await?, &mut notes).await?;
+        }
+    }
+    notes.sort_by_key(|note| note.at_ms);
+    let mut known = shard.requests.known.lock();
+    let clock = shard.runtime.clock();
+    let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
+    for note in notes {
+        let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
+        known.accept(note, now_ms.saturating_sub(age_ms));
+    }
+    Ok(())
 }
 
 /// Like [`open`], but returns only when a crash can no longer take the directory away.
-pub(crate) async fn open_for_commit(runtime: &Runtime, store: &Store, name: &str) -> Result<Log, Error> {
+pub(super) async fn open_for_commit(runtime: &Runtime, store: &Store, name: &str) -> Result<Log, Error> {
     let log = open(store, name).await?;
     // A start sets aside a local directory that the bucket has not heard of.
     if let Some(replica) =

@@ -7,17 +7,23 @@ use narad_core::plugin::RegistryError;
 use narad_meta::Topic;
 use serde_json::Value;
 
-use crate::{Broker, BrokerError, tasks::blocking};
+use super::catalog::Catalog;
+use crate::{BrokerError, tasks::blocking};
 
-impl Broker {
-    /// Checks the keys of `codec` against those that `topic` has used.
+impl Catalog {
+    /// Checks the keys of `codec`, or of the default codec, against those that other topics and `topic` have used.
     ///
     /// # Errors
     /// `Invalid` names the key.
-    pub(crate) async fn check_keys_for(&self, topic: &Topic, codec: &Value) -> Result<(), BrokerError> {
-        self.check_keys_of_others(Some(codec))?;
-        let (plugins, mut changed) = (Arc::clone(self.0.catalog.plugins()), topic.clone());
-        (changed.settings.codec, changed.former_codecs) = (Some(codec.clone()), Vec::new());
+    pub(super) async fn check_keys(
+        &self,
+        codec: Option<&Value>,
+        topic: Option<&Topic>,
+    ) -> Result<(), BrokerError> {
+        self.check_keys_of_others(codec)?;
+        let Some(mut changed) = topic.cloned() else { return Ok(()) };
+        (changed.settings.codec, changed.former_codecs) = (codec.cloned(), Vec::new());
+        let plugins = Arc::clone(self.plugins());
         match blocking(move || plugins.spec(&changed, None)).await? {
             Err(error @ RegistryError::WrongKey { .. }) => {
                 Err(BrokerError::invalid("codec", error.to_string()))
@@ -32,12 +38,11 @@ impl Broker {
     ///
     /// # Errors
     /// `Invalid` names the key.
-    pub(crate) fn check_keys_of_others(&self, codec: Option<&Value>) -> Result<(), BrokerError> {
-        let catalog = &self.0.catalog;
-        let codec = codec.unwrap_or(catalog.plugins().default_codec());
+    fn check_keys_of_others(&self, codec: Option<&Value>) -> Result<(), BrokerError> {
+        let codec = codec.unwrap_or(self.plugins().default_codec());
         let mut wrong = None;
-        let has_served = catalog.any(|entry| {
-            if catalog.plugins().codec_of(&entry.topic) != codec {
+        let has_served = self.any(|entry| {
+            if self.plugins().codec_of(&entry.topic) != codec {
                 return false;
             }
             match entry.queue() {

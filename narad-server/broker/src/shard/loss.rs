@@ -9,22 +9,22 @@ use narad_core::{
     format::Offset,
     identity::PartitionId,
     log::Log,
-    store::{OpenFailure, PartitionHistory, TopicHistory, TopicSpec},
+    store::{OpenFailure, PartitionHistory, Store, TopicHistory, TopicSpec},
 };
 use narad_meta::{Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;
 use parking_lot::Mutex;
 
-use crate::{
-    Broker, BrokerError,
-    shard::catalog::{Catalog, TopicEntry, unavailable},
-    tasks::blocking,
+use super::{
+    Hosted, Shard,
+    catalog::{Catalog, unavailable},
 };
+use crate::{BrokerError, tasks::blocking};
 
 /// Group commit for the records of partitions that get their first message. With a bucket, each transaction of the
 /// metastore waits for several writes to it.
 #[derive(Debug, Default)]
-pub(crate) struct FirstMessages {
+pub(super) struct FirstMessages {
     /// The records that are not stored yet. Only the caller whose turn it is removes any.
     waiting: Mutex<Vec<Arc<Learned>>>,
     turn: tokio::sync::Mutex<()>,
@@ -47,7 +47,7 @@ impl FirstMessages {
 
 impl Catalog {
     /// Loads the partition history from the topic's record. Call it before any file of the topic is opened.
-    pub(crate) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
+    pub(super) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
         // No log is opened under a name that the store refuses.
         let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
         let partitions = (0..topic.settings.partitions).map(PartitionId);
@@ -69,7 +69,7 @@ impl Catalog {
 
     /// Records durably that the partition has messages. Call it before each commit: it writes only when the log nears
     /// the recorded limit.
-    pub(crate) async fn before_commit(
+    pub(super) async fn before_commit(
         &self,
         spec: &Arc<TopicSpec>,
         partition: PartitionId,
@@ -91,7 +91,7 @@ impl Catalog {
     }
 
     /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.
-    pub(crate) async fn learn(&self, entries: &[Arc<TopicEntry>], failures: &[OpenFailure]) {
+    pub(super) async fn learn(&self, entries: &[Arc<Hosted>], failures: &[OpenFailure]) {
         let learned = entries.iter().filter_map(|entry| {
             let spec = entry.spec().ok()?;
             // A partition that could not be opened may have messages. The next start looks again.
@@ -118,56 +118,43 @@ impl Catalog {
     }
 }
 
-fn learned(entry: &TopicEntry, is_complete: bool) -> Learned {
+fn learned(entry: &Hosted, is_complete: bool) -> Learned {
     let partitions = (0..).map(PartitionId).zip(entry.history.all()).collect();
     Learned { topic: Arc::clone(&entry.topic.name), id: entry.topic.id, partitions, is_complete }
 }
 
-impl Broker {
-    /// Accepts the loss of the messages in partitions whose files are missing. These partitions are served again, and
-    /// their next messages get offsets starting at the next multiple of 2^32. Changes nothing when no files are
-    /// missing.
-    ///
-    /// # Errors
-    /// `NoTopic`, `Unserved`; a failure of the disk or the metastore, after which the call can be repeated.
-    pub(crate) async fn accept_loss(&self, topic: &Topic) -> Result<Topic, BrokerError> {
-        let entry = self.0.catalog.same(topic).await?;
-        let (broker, spec) = (self.clone(), Arc::clone(entry.spec()?));
-        self.change(async move {
-            let (store, lost) = (broker.0.store.clone(), Arc::clone(&spec));
-            let given_up = blocking(move || store.accept_loss(&lost)).await??;
-            // Do this even if no files are missing: an earlier attempt may have failed here.
-            broker.0.catalog.meta().remember(vec![learned(&entry, false)]).await?;
-            for partition in given_up {
-                broker.0.store.log_async(&spec, partition).await?;
-            }
-            Ok(entry.topic.clone())
-        })
-        .await
+/// Gives up the messages in partitions whose files are missing, and serves these partitions again.
+pub(super) async fn accept(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
+    let spec = hosted.spec()?;
+    let (store, lost) = (shard.store.clone(), Arc::clone(spec));
+    let given_up = blocking(move || store.accept_loss(&lost)).await??;
+    // Do this even if no files are missing: an earlier attempt may have failed here.
+    shard.meta.remember(vec![learned(hosted, false)]).await?;
+    for partition in given_up {
+        shard.store.log_async(spec, partition).await?;
     }
+    Ok(())
+}
 
-    /// Refuses messages that would have to wait for missing files. These are messages whose producer named such a
-    /// partition, or all messages if the files of every partition are missing.
-    pub(crate) async fn refuse_missing_partitions(
-        &self,
-        entry: &TopicEntry,
-        staged: &[Staged],
-    ) -> Result<(), BrokerError> {
-        let (store, spec) = (&self.0.store, entry.spec()?);
-        if !staged.iter().any(|message| store.is_missing(spec, message.partition)) {
-            return Ok(());
-        }
-        let has_others =
-            (0..spec.partitions).any(|partition| !store.is_missing(spec, PartitionId(partition)));
-        for message in staged.iter().filter(|message| message.pinned || !has_others) {
-            // The files may be back.
-            if store.is_missing(spec, message.partition)
-                && let Err(Error::Missing { .. }) = store.log_async(spec, message.partition).await
-            {
-                entry.life.reject("unserved", staged.len() as u64);
-                return Err(BrokerError::Missing(Arc::clone(&spec.name)));
-            }
-        }
-        Ok(())
+/// Refuses messages that would have to wait for missing files. These are messages whose producer named such a
+/// partition, or all messages if the files of every partition are missing.
+pub(super) async fn check_present(
+    store: &Store,
+    hosted: &Hosted,
+    staged: &[Staged],
+) -> Result<(), BrokerError> {
+    let spec = hosted.spec()?;
+    if !staged.iter().any(|message| store.is_missing(spec, message.partition)) {
+        return Ok(());
     }
+    let has_others = hosted.partitions().any(|partition| !store.is_missing(spec, partition));
+    for message in staged.iter().filter(|message| message.pinned || !has_others) {
+        // The files may be back.
+        if store.is_missing(spec, message.partition)
+            && let Err(Error::Missing { .. }) = store.log_async(spec, message.partition).await
+        {
+            return Err(BrokerError::Missing(Arc::clone(&spec.name)));
+        }
+    }
+    Ok(())
 }

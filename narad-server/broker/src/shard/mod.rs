@@ -1,21 +1,60 @@
-//! One data directory: its partitions and its files.
+//! A shard owns one data directory: its store, produce logs, queues, fan-out and idempotency keys.
+//!
+//! The rest of the broker calls [`ShardApi`]. Nothing else of a [`Shard`] is visible outside this folder, except how
+//! to open and close it. A shard checks no rights and no quotas. It is never told what has changed in the metadata:
+//! it follows them (`follow.rs`).
+//!
+//! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
 
-pub(crate) mod bucket;
-pub(crate) mod catalog;
-pub(crate) mod data_dir;
-pub(crate) mod durability;
-pub(crate) mod former_codecs;
-pub(crate) mod groups;
-pub(crate) mod health;
-pub(crate) mod idempotency;
-pub(crate) mod keys;
-pub(crate) mod loss;
-pub(crate) mod partition_gauges;
-pub(crate) mod plugins;
-pub(crate) mod retention;
-pub(crate) mod reused_offsets;
-pub(crate) mod running_calls;
-pub(crate) mod stats;
-pub(crate) mod stored;
-pub(crate) mod upgrade;
-pub(crate) mod waiting;
+mod api;
+mod bucket;
+mod catalog;
+mod data_dir;
+mod directories;
+mod durability;
+mod follow;
+mod former_codecs;
+mod group_expiry;
+mod groups;
+mod health;
+mod hosted;
+mod idempotency;
+mod keys;
+mod leases;
+mod local;
+mod loss;
+mod metadata;
+mod open;
+mod partition_gauges;
+mod plugins;
+mod produce_logs;
+mod reads;
+mod retention;
+mod reused_offsets;
+mod running_calls;
+mod separate;
+mod startup;
+mod state;
+mod stats;
+mod upgrade;
+mod waiting;
+mod writes;
+
+pub(crate) use self::{
+    api::ShardApi,
+    hosted::Hosted,
+    idempotency::FirstRun,
+    metadata::Metadata,
+    partition_gauges::{GroupGauges, PartitionGauges},
+    state::Shard,
+    stats::total_lag,
+    waiting::due_ms,
+};
+pub use self::{
+    health::Readiness,
+    idempotency::IdempotencyKey,
+    plugins::check_plugins,
+    reads::{ReadRun, Replayed, Run},
+    separate::separate_topic,
+    stats::{Gauges, PartitionReport, PartitionStatus},
+};

@@ -12,25 +12,19 @@ use std::{
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    metrics::{LogMetrics, series::Labels},
+    metrics::series::Labels,
     store::{PartitionStats, Store, TopicSpec},
 };
 use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
-use crate::{
-    broker::Inner,
-    observe::group_series::GroupGauges,
-    shard::{
-        catalog::TopicEntry,
-        groups::{Groups, KnownGroup},
-    },
+use super::{
+    Hosted, Shard,
+    groups::{Groups, KnownGroup},
 };
 
 /// The timeout of a scan. After a timeout, the partition series are omitted.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
-pub(crate) const READING: Duration = Duration::from_millis(200);
 
 /// The series of one partition.
 #[derive(Debug)]
@@ -62,11 +56,50 @@ impl PartitionGauges {
         let slowest = self.groups.values().copied().reduce(|worst, one| worst.and(one, u64::max));
         slowest.map_or((None, None), |group| (group.lag, group.oldest_age))
     }
+
+    /// Returns each topic with its partitions. The partitions of a topic must follow each other in `gauges`.
+    pub(crate) fn by_topic(gauges: &[Self]) -> impl Iterator<Item = (&Arc<str>, &[Self])> {
+        let topics = gauges.chunk_by(|one, next| one.topic == next.topic);
+        topics.filter_map(|partitions| Some((&partitions.first()?.topic, partitions)))
+    }
+}
+
+/// The state of a group in one partition, or in several.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GroupGauges {
+    /// `None` stands for unknown, here and in the next two fields.
+    pub(crate) lag: Option<u64>,
+    pub(crate) oldest_age: Option<Duration>,
+    pub(crate) lost: Option<u64>,
+    pub(crate) in_flight: usize,
+    pub(crate) waiting: usize,
+    pub(crate) skipped: u64,
+}
+
+impl GroupGauges {
+    pub(crate) const UNKNOWN: Self =
+        Self { lag: None, oldest_age: None, lost: None, in_flight: 0, waiting: 0, skipped: 0 };
+
+    /// Adds up the counts, and keeps the greater age. `lags` combines the lags.
+    pub(crate) fn and(self, other: Self, lags: fn(u64, u64) -> u64) -> Self {
+        Self {
+            lag: self.lag.zip(other.lag).map(|(one, other)| lags(one, other)),
+            // A partition without an answer must not hide that another one is far behind.
+            oldest_age: match (self.oldest_age, other.oldest_age) {
+                (Some(one), Some(other)) => Some(one.max(other)),
+                (one, other) => one.or(other).filter(|age| !age.is_zero()),
+            },
+            lost: self.lost.zip(other.lost).map(|(one, other)| one.saturating_add(other)),
+            in_flight: self.in_flight.saturating_add(other.in_flight),
+            waiting: self.waiting.saturating_add(other.waiting),
+            skipped: self.skipped.saturating_add(other.skipped),
+        }
+    }
 }
 
 /// Values cached between scans, for partitions that still exist.
 #[derive(Debug, Default)]
-pub(crate) struct PartitionGaugeCache(Arc<Mutex<Known>>);
+pub(super) struct PartitionGaugeCache(Arc<Mutex<Known>>);
 
 type Known = HashMap<(Incarnation, PartitionId), Seen>;
 
@@ -86,23 +119,18 @@ struct Seen {
 }
 
 impl PartitionGaugeCache {
-    /// Scans every partition of `entries`, which must list all topics. Reads records for up to `reading` to find their
-    /// age. Returns nothing if the disk does not respond.
-    pub(crate) async fn look(
-        &self,
-        broker: &Inner,
-        entries: Vec<Arc<TopicEntry>>,
-        logs: &[Arc<LogMetrics>],
-        reading: Duration,
-    ) -> Vec<PartitionGauges> {
+    /// Scans every partition. Reads records for up to `reading` to find their age. Returns nothing if the disk does not
+    /// respond.
+    pub(super) async fn look(&self, shard: &Shard, reading: Duration) -> Vec<PartitionGauges> {
+        let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
         let opens = logs.iter().filter_map(|log| {
             let identity = log.identity();
             Some(((identity.incarnation?, identity.partition), log.recovered().opens))
         });
         let opens: HashMap<_, _> = opens.collect();
-        let (store, queues, known) = (broker.store.clone(), Arc::clone(&broker.queues), Arc::clone(&self.0));
-        let groups = Arc::clone(&broker.groups);
-        let now_ms = broker.runtime.clock().unix_ms();
+        let (store, queues, known) = (shard.store.clone(), Arc::clone(&shard.queues), Arc::clone(&self.0));
+        let groups = Arc::clone(&shard.groups);
+        let now_ms = shard.runtime.clock().unix_ms();
         let look = move |known: &mut Known| {
             let until = Instant::now() + reading;
             let mut look = Look { store: &store, queues: &queues, groups: &groups, now_ms, opens, until };
@@ -116,7 +144,7 @@ impl PartitionGaugeCache {
         let looked = async {
             // Locked before a worker is asked, so that scans take at most one worker, even if the disk hangs.
             let mut known = known.lock_owned().await;
-            broker.runtime.run_blocking("broker/metrics", move || look(&mut known)).await
+            shard.runtime.run_blocking("broker/metrics", move || look(&mut known)).await
         };
         timeout(PATIENCE, looked).await.unwrap_or_default()
     }
@@ -136,13 +164,7 @@ struct Look<'a> {
 }
 
 impl Look<'_> {
-    fn topic(
-        &mut self,
-        entry: &TopicEntry,
-        before: &Known,
-        after: &mut Known,
-        found: &mut Vec<PartitionGauges>,
-    ) {
+    fn topic(&mut self, entry: &Hosted, before: &Known, after: &mut Known, found: &mut Vec<PartitionGauges>) {
         let mut queues: HashMap<PartitionId, QueueStats> =
             self.queues.stats(entry.topic.id).into_iter().map(|stats| (stats.partition, stats)).collect();
         let with_queues = |group: Arc<KnownGroup>| {
@@ -161,7 +183,7 @@ impl Look<'_> {
             partitions.extend(gauges);
         }
         let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
-        let is_topic_whole = partitions.len() == entry.counters.len();
+        let is_topic_whole = partitions.len() == entry.topic.settings.partitions as usize;
         found.extend(partitions.into_iter().map(|one| PartitionGauges {
             uses_default_group,
             is_topic_whole,
@@ -171,7 +193,7 @@ impl Look<'_> {
 
     fn partition(
         &self,
-        entry: &TopicEntry,
+        entry: &Hosted,
         partition: PartitionId,
         queue: Option<QueueStats>,
         groups: &[GroupQueues],
@@ -281,22 +303,4 @@ fn head(frontier: Option<Offset>, stats: &PartitionStats) -> Offset {
 
 fn after(frontier: Option<Offset>) -> Offset {
     frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1))
-}
-
-/// Returns each topic with its partitions. The partitions of a topic must follow each other in `gauges`.
-pub(crate) fn by_topic(gauges: &[PartitionGauges]) -> impl Iterator<Item = (&Arc<str>, &[PartitionGauges])> {
-    let topics = gauges.chunk_by(|one, next| one.topic == next.topic);
-    topics.filter_map(|partitions| Some((&partitions.first()?.topic, partitions)))
-}
-
-/// Adds up the bytes of each topic. The partitions of a topic must follow each other in `gauges`.
-pub(crate) fn bytes_by_topic(gauges: &[PartitionGauges]) -> Vec<(&Arc<str>, u64)> {
-    let mut topics: Vec<(&Arc<str>, u64)> = Vec::new();
-    for partition in gauges {
-        match topics.last_mut().filter(|(topic, _)| **topic == partition.topic) {
-            Some((_, bytes)) => *bytes = bytes.saturating_add(partition.bytes),
-            None => topics.push((&partition.topic, partition.bytes)),
-        }
-    }
-    topics
 }

@@ -10,21 +10,18 @@ use narad_core::{
 };
 use narad_queue::leases::KEPT_AFTER_DUE;
 
-use crate::shard::{
-    catalog::{Catalog, TopicEntry},
-    groups::KnownGroup,
-};
+use super::{Hosted, catalog::Catalog, groups::KnownGroup};
 
 /// Answers the store's questions before a sweep.
 #[derive(Debug)]
-pub(crate) struct Needs {
-    pub(crate) children: Arc<dyn Followers>,
-    pub(crate) catalog: Weak<Catalog>,
+pub(super) struct Needs {
+    pub(super) children: Arc<dyn Followers>,
+    pub(super) catalog: Weak<Catalog>,
 }
 
 impl Needs {
     /// Returns the first offset that may be waiting for its copy to a child with a delay.
-    fn hold_for_children(&self, entry: &TopicEntry, expired: &Expired<'_>, now_ms: i64) -> Option<Offset> {
+    fn hold_for_children(&self, entry: &Hosted, expired: &Expired<'_>, now_ms: i64) -> Option<Offset> {
         let delay_ms = entry.topic.children.iter().map(|child| child.delay_ms).max().filter(|&ms| ms > 0)?;
         let kept_ms = millis(KEPT_AFTER_DUE).saturating_add_unsigned(delay_ms);
         let young = expired.segments.iter().find(|one| now_ms.saturating_sub(one.last_write_ms) < kept_ms)?;
@@ -79,7 +76,7 @@ impl Followers for Needs {
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {
         let entry = self.catalog.upgrade()?.cached(topic, incarnation)?;
-        let refused = (*entry.life.refused_bytes.lock())?;
+        let refused = (*entry.state.wanted_bytes.lock())?;
         Some(refused.div_ceil(entry.topic.settings.partitions.max(1).into()))
     }
 

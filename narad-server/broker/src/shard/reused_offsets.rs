@@ -6,33 +6,39 @@
 use std::sync::Arc;
 
 use narad_core::{identity::PartitionId, log::Log, store::TopicSpec};
+use narad_meta::Topic;
 use narad_queue::{fanout, leases::Queues};
 
-use crate::shard::{
-    catalog::{Catalog, TopicEntry},
-    groups::Groups,
-};
+use super::{Hosted, catalog::Catalog, groups::Groups};
 
-/// The parts of the broker that remember offsets.
+/// The parts of a shard that remember offsets.
 #[derive(Debug)]
-pub(crate) struct Readers {
-    pub(crate) queues: Arc<Queues>,
-    pub(crate) groups: Arc<Groups>,
+pub(super) struct Readers {
+    pub(super) queues: Arc<Queues>,
+    pub(super) groups: Arc<Groups>,
 }
 
-impl TopicEntry {
+impl Readers {
+    /// Ends the leases of a deleted topic, and forgets its groups.
+    pub(super) fn forget(&self, topic: &Topic) {
+        self.queues.forget(&topic.name, topic.id);
+        self.groups.forget_topic(topic.id);
+    }
+}
+
+impl Hosted {
     /// Returns true once [`Catalog::cut_readers`] has run for a partition.
-    pub(crate) fn has_cut_readers(&self, partition: PartitionId) -> bool {
-        self.counters(partition).is_none_or(|counters| counters.readers_cut.initialized())
+    pub(super) fn has_cut_readers(&self, partition: PartitionId) -> bool {
+        self.partition(partition).is_none_or(|state| state.readers_cut.initialized())
     }
 }
 
 impl Catalog {
     /// Moves the groups and children of a partition back to the end of its log, if they are beyond it. Call it before
     /// each commit: it looks only before the first one of this process.
-    pub(crate) async fn cut_readers(&self, spec: &Arc<TopicSpec>, partition: PartitionId, log: &Log) {
+    pub(super) async fn cut_readers(&self, spec: &Arc<TopicSpec>, partition: PartitionId, log: &Log) {
         let Some(entry) = self.cached(&spec.name, spec.incarnation) else { return };
-        let Some(counters) = entry.counters(partition) else { return };
+        let Some(state) = entry.partition(partition) else { return };
         let cut = async || {
             let groups = self.readers.groups.of(entry.topic.id);
             let groups: Vec<_> = groups.iter().map(|group| group.queue().clone()).collect();
@@ -49,11 +55,11 @@ impl Catalog {
                 tracing::warn!(topic = %spec.name, %partition, %error, "the positions of readers could not be checked");
             }
         };
-        counters.readers_cut.get_or_init(cut).await;
+        state.readers_cut.get_or_init(cut).await;
     }
 
     /// Returns the links to the children of a topic. Only a child's record has the offsets at which it was attached.
-    async fn links_of(&self, parent: &TopicEntry) -> Vec<fanout::Link> {
+    async fn links_of(&self, parent: &Hosted) -> Vec<fanout::Link> {
         let (topic, mut links) = (&parent.topic, Vec::new());
         for child in &topic.children {
             let link = self.meta().topic(&child.name).await.ok().flatten().and_then(|child| child.parent);

@@ -8,22 +8,22 @@ use tokio::sync::watch;
 
 /// The running calls of one kind.
 #[derive(Debug, Default)]
-pub(crate) struct RunningCalls(Mutex<Arc<watch::Sender<()>>>);
+pub(super) struct RunningCalls(Mutex<Arc<watch::Sender<()>>>);
 
 /// A running call. It ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Running {
+pub(super) struct Running {
     _generation: Arc<watch::Sender<()>>,
 }
 
 impl RunningCalls {
     /// Begins a call.
-    pub(crate) fn begin(&self) -> Running {
+    pub(super) fn begin(&self) -> Running {
         Running { _generation: Arc::clone(&self.0.lock()) }
     }
 
     /// Waits for every call that is already running.
-    pub(crate) fn settled(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(super) fn settled(&self) -> impl Future<Output = ()> + Send + use<> {
         let generation = mem::take(&mut *self.0.lock());
         let mut ended = generation.subscribe();
         drop(generation);

@@ -1,4 +1,4 @@
-//! Reports the state of partitions and of the whole broker. Opens a log only if its files do not say where it ends.
+//! Reports the state of partitions and of the whole shard. Opens a log only if its files do not say where it ends.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,14 +6,15 @@ use narad_core::{
     Error,
     format::Offset,
     identity::PartitionId,
-    store::{PartitionStats, StoreCounts, TopicSpec},
+    store::{PartitionStats, Store, StoreCounts, TopicSpec},
 };
-use narad_meta::Topic;
 use narad_queue::fanout::LinkStats;
+use tokio::time::timeout;
 
-use crate::{Broker, BrokerError, messages::produce::check_partition, shard::groups::KnownGroup};
+use super::{Hosted, Shard, data_dir::Seen, leases};
+use crate::BrokerError;
 
-/// How long a scrape waits for the disk.
+/// How long a measurement waits for the disk.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The state of a partition.
@@ -88,83 +89,80 @@ pub struct Gauges {
     pub errors: Vec<((&'static str, &'static str), u64)>,
 }
 
-/// A topic, its schema, and what its partitions hold.
-#[derive(Debug, Clone)]
-pub struct Description {
-    /// The topic.
-    pub topic: Topic,
-    /// The current schema as the client sent it; `None` if the topic has none.
-    pub schema: Option<Arc<str>>,
-    /// The requested partitions.
-    pub partitions: Vec<PartitionReport>,
+/// What a shard has measured about itself.
+#[derive(Debug)]
+pub(crate) struct Usage {
+    /// How long it took until every partition was open or found to be damaged; `None` until then.
+    pub(crate) startup: Option<Duration>,
+    /// What the data directory holds; `None` until it was measured.
+    pub(crate) files: Option<Seen>,
 }
 
-impl Broker {
-    pub(crate) async fn describe_unchecked(
-        &self,
-        topic: &Topic,
-        only: Option<PartitionId>,
-        group: Option<&str>,
-    ) -> Result<Description, BrokerError> {
-        let group = group.map(|group| self.existing_group(topic, group)).transpose()?;
-        let (topic, partitions) = self.look_at(topic, only, group.as_deref()).await?;
-        let schema = self.current_schema_unchecked(&topic).await?;
-        Ok(Description { topic, schema, partitions })
-    }
+/// Adds up the lags of partitions; `None` if one of them is unknown.
+pub(crate) fn total_lag(reports: &[PartitionReport]) -> Option<u64> {
+    reports.iter().map(|report| report.stats.is_some().then(|| report.lag())).sum()
+}
 
-    /// Reports the partitions of a topic with the positions of `group`, or of the default group.
-    pub(crate) async fn look_at(
-        &self,
-        topic: &Topic,
-        only: Option<PartitionId>,
-        group: Option<&KnownGroup>,
-    ) -> Result<(Topic, Vec<PartitionReport>), BrokerError> {
-        let entry = self.0.catalog.same(topic).await?;
-        let count = entry.topic.settings.partitions;
-        let wanted = match only {
-            Some(partition) => vec![check_partition(partition, count)?],
-            None => (0..count).map(PartitionId).collect(),
-        };
-        let spec = match entry.spec() {
-            Ok(spec) => spec,
-            Err(error) => {
-                let reason = Some(error.to_string());
-                let report = |partition| PartitionReport { reason: reason.clone(), ..unavailable(partition) };
-                return Ok((entry.topic.clone(), wanted.into_iter().map(report).collect()));
-            }
-        };
-        let (store, spec) = (self.0.store.clone(), Arc::clone(spec));
-        let look = move || wanted.into_iter().map(|partition| report(&store, &spec, partition)).collect();
-        let mut reports: Vec<PartitionReport> = self.0.runtime.run_blocking(&topic.name, look).await;
-        if let Some(group) = group {
-            self.load_positions(&entry).await?;
-            for report in &mut reports {
-                report.frontier = self.0.queues.frontier(topic.id, group.queue(), report.partition).flatten();
-            }
+pub(super) async fn partitions(
+    shard: &Shard,
+    hosted: &Hosted,
+    only: Option<PartitionId>,
+    group: Option<&str>,
+) -> Result<Vec<PartitionReport>, BrokerError> {
+    let group = group.map(|name| shard.groups.get(&hosted.topic, name)).transpose()?;
+    let wanted = match only {
+        Some(partition) => vec![hosted.check_partition(partition)?],
+        None => hosted.partitions().collect(),
+    };
+    let spec = match hosted.spec() {
+        Ok(spec) => spec,
+        Err(error) => {
+            let reason = Some(error.to_string());
+            let report = |partition| PartitionReport { reason: reason.clone(), ..unavailable(partition) };
+            return Ok(wanted.into_iter().map(report).collect());
         }
-        Ok((entry.topic.clone(), reports))
-    }
-
-    /// Returns numbers for the metrics. Answers within seconds, even if the disk hangs.
-    pub async fn gauges(&self) -> Gauges {
-        Gauges {
-            backlog: self.0.produce_logs.backlog(),
-            produce_log_failed: self.0.produce_logs.failure().is_some(),
-            available_bytes: self.available_bytes().await,
-            links: tokio::time::timeout(PATIENCE, self.0.fanout.stats()).await.unwrap_or_default(),
-            store: self.0.store.counts(),
-            errors: self.0.runtime.metrics().errors(),
+    };
+    let (store, spec) = (shard.store.clone(), Arc::clone(spec));
+    let look = move || wanted.into_iter().map(|partition| report(&store, &spec, partition)).collect();
+    let mut reports: Vec<PartitionReport> = shard.runtime.run_blocking(&hosted.topic.name, look).await;
+    if let Some(group) = group {
+        leases::load_positions(shard, hosted).await?;
+        for report in &mut reports {
+            report.frontier =
+                shard.queues.frontier(hosted.topic.id, group.queue(), report.partition).flatten();
         }
     }
+    Ok(reports)
+}
 
-    async fn available_bytes(&self) -> Option<u64> {
-        let (disk, dir) = (Arc::clone(self.0.runtime.disk()), self.0.store.meta_dir());
-        let look = self.0.runtime.run_blocking("broker/metrics", move || disk.available_bytes(&dir));
-        tokio::time::timeout(PATIENCE, look).await.ok()?.ok()
+pub(super) async fn stored_bytes(shard: &Shard, topics: Vec<Arc<Hosted>>) -> Option<u64> {
+    let store = shard.store.clone();
+    let look = move || {
+        // A topic that cannot be measured cannot accept messages either.
+        let stored = topics.iter().filter_map(|hosted| store.stored_bytes(hosted.spec().ok()?).ok());
+        stored.fold(0, u64::saturating_add)
+    };
+    timeout(PATIENCE, shard.runtime.run_blocking("broker/quotas", look)).await.ok()
+}
+
+pub(super) async fn gauges(shard: &Shard) -> Gauges {
+    Gauges {
+        backlog: shard.produce_logs.backlog(),
+        produce_log_failed: shard.produce_logs.failure().is_some(),
+        available_bytes: available_bytes(shard).await,
+        links: timeout(PATIENCE, shard.fanout.stats()).await.unwrap_or_default(),
+        store: shard.store.counts(),
+        errors: shard.runtime.metrics().errors(),
     }
 }
 
-fn report(store: &narad_core::store::Store, spec: &TopicSpec, partition: PartitionId) -> PartitionReport {
+async fn available_bytes(shard: &Shard) -> Option<u64> {
+    let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.meta_dir());
+    let look = shard.runtime.run_blocking("broker/metrics", move || disk.available_bytes(&dir));
+    timeout(PATIENCE, look).await.ok()?.ok()
+}
+
+fn report(store: &Store, spec: &TopicSpec, partition: PartitionId) -> PartitionReport {
     let looked = store.stats(spec, partition).and_then(|mut stats| {
         if stats.high_watermark.is_none() {
             // Without its end, the partition would look empty.

@@ -13,14 +13,15 @@ use narad_core::{disk::Disk, format::Offset, identity::PartitionId, store::Parti
 use narad_meta::{Learned, Topic};
 use narad_produce_log::Dispatched;
 
-use crate::{BrokerError, shard::catalog::Catalog, tasks::blocking};
+use super::catalog::Catalog;
+use crate::{BrokerError, tasks::blocking};
 
 /// Topics that are read at a time.
 const PAGE: usize = 1000;
 
 /// What a data directory shows of its last run. The names of the files are those of the releases.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LastRun {
+pub(super) struct LastRun {
     /// True if a release after 4db3d01 has used the directory.
     is_later_release: bool,
     /// When the first and the last run began, in Unix milliseconds, if the files still have their times.
@@ -29,7 +30,7 @@ pub(crate) struct LastRun {
 
 impl LastRun {
     /// Call it before the store opens, because each start writes to `LOCK`. Blocking.
-    pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> Self {
+    pub(super) fn read(disk: &dyn Disk, data_dir: &Path) -> Self {
         let modified_ms =
             |name: &str| disk.metadata(&data_dir.join(name)).ok().map(|entry| entry.modified_ms);
         // A bucket does not keep the times of directories, and some archives give all files the same time.
@@ -64,7 +65,7 @@ impl LastRun {
 impl Catalog {
     /// Gives topics without a history the one that the data directory proves. Call it before the produce log opens and any
     /// topic is looked up. After a failure, topics without a directory count as missing until the next start.
-    pub(crate) async fn recognize_unused_topics(&self, last_run: LastRun) {
+    pub(super) async fn recognize_unused_topics(&self, last_run: LastRun) {
         if let Err(error) = self.try_to_recognize_unused_topics(last_run).await {
             tracing::warn!(%error, "unused topics of an earlier release could not be recognized; the next start tries again");
         }

@@ -1,22 +1,19 @@
-//! Bounds how many messages wait in a partition, for their time or for an earlier one of their key.
+//! Counts the messages that wait in a partition, for their time or for an earlier one of their key.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use narad_core::identity::PartitionId;
 use narad_produce_log::Staged;
 use narad_queue::headers::{DELIVER_AT, own};
-use narad_security::quotas::Exceeded;
 
-use crate::{Broker, BrokerError, shard::catalog::TopicEntry};
+use super::{Hosted, Shard};
 
-/// The default limit.
-pub(crate) const MAX_WAITING: u64 = 10_000_000;
 /// A message counts as due early by at most its delay divided by this. That keeps the number of times small.
 const PRECISION: i64 = 64;
 
 /// Counts the delayed messages that this process has accepted for a partition. It needs no consumer to find them.
 #[derive(Debug, Default)]
-pub(crate) struct Delayed {
+pub(super) struct Delayed {
     /// How many are due at each time, in Unix milliseconds.
     by_time: BTreeMap<i64, u64>,
     count: u64,
@@ -37,7 +34,8 @@ impl Delayed {
     }
 }
 
-fn due_ms(message: &Staged) -> Option<i64> {
+/// Returns when a delayed message is due, in Unix milliseconds.
+pub(crate) fn due_ms(message: &Staged) -> Option<i64> {
     if message.headers.is_empty() {
         return None;
     }
@@ -45,58 +43,22 @@ fn due_ms(message: &Staged) -> Option<i64> {
 }
 
 /// Returns the partition and the time of each delayed message.
-pub(crate) fn delays(staged: &[Staged]) -> Vec<(PartitionId, i64)> {
+pub(super) fn delays(staged: &[Staged]) -> Vec<(PartitionId, i64)> {
     staged.iter().filter_map(|message| Some((message.partition, due_ms(message)?))).collect()
 }
 
-impl Broker {
-    /// Refuses messages that may have to wait in a partition where too many wait already.
-    ///
-    /// # Errors
-    /// `Quota`.
-    pub(crate) fn refuse_more_waiting(
-        &self,
-        entry: &TopicEntry,
-        staged: &[Staged],
-    ) -> Result<(), BrokerError> {
-        let (most, mut checked) = (self.0.max_waiting, None);
-        for message in staged {
-            let may_wait =
-                entry.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
-            let partition = message.partition;
-            if !may_wait || checked.replace(partition) == Some(partition) {
-                continue;
-            }
-            let now_ms = self.0.runtime.clock().unix_ms();
-            let accepted =
-                entry.counters(partition).map_or(0, |counters| counters.delayed.lock().count(now_ms));
-            if accepted.max(self.0.queues.parked(entry.topic.id, partition) as u64) >= most {
-                let topic = Arc::clone(&entry.topic.name);
-                let exceeded = Exceeded::Waiting { topic, partition: partition.0, most };
-                entry.life.reject(exceeded.reason(), staged.len() as u64);
-                return Err(exceeded.into());
-            }
-        }
-        Ok(())
-    }
-
-    /// Counts the [`delays`] of messages that were accepted.
-    pub(crate) fn count_delays(&self, entry: &TopicEntry, delays: Vec<(PartitionId, i64)>) {
-        for (partition, due_ms) in delays {
-            if let Some(counters) = entry.counters(partition) {
-                counters.delayed.lock().add(due_ms, self.0.runtime.clock().unix_ms());
-            }
+/// Counts the [`delays`] of messages that were accepted.
+pub(super) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)>) {
+    for (partition, due_ms) in delays {
+        if let Some(state) = hosted.partition(partition) {
+            state.delayed.lock().add(due_ms, shard.runtime.clock().unix_ms());
         }
     }
+}
 
-    /// Describes each partition that gives out nothing new because too many of its messages have failed.
-    pub(crate) fn crowded_partitions(&self) -> impl Iterator<Item = String> {
-        let reason = "more than a million messages wait for a retry or for the dead-letter topic, and their consumers get \
-                      no new ones";
-        self.0
-            .queues
-            .crowded()
-            .into_iter()
-            .map(move |(topic, partition)| format!("{topic}/{partition}: {reason}"))
-    }
+/// Returns how many messages are known to wait in a partition.
+pub(super) fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
+    let now_ms = shard.runtime.clock().unix_ms();
+    let accepted = hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms));
+    accepted.max(shard.queues.parked(hosted.topic.id, partition) as u64)
 }

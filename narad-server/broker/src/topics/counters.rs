@@ -2,10 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU32, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -13,22 +10,14 @@ use narad_core::{
     identity::PartitionId,
     metrics::{Histogram, WAIT_BOUNDS},
 };
+use narad_security::quotas::StoredBytes;
 use parking_lot::Mutex;
-
-use crate::{
-    security::quotas::StoredBytes,
-    shard::{running_calls::RunningCalls, waiting::Delayed},
-};
 
 /// Counters of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionCounters {
     produced: Flow,
     consumed: Flow,
-    /// The accepted messages that are not due yet.
-    pub(crate) delayed: Mutex<Delayed>,
-    /// Set once no group and no child is beyond the end of the log.
-    pub(crate) readers_cut: tokio::sync::OnceCell<()>,
 }
 
 /// Messages, and the bytes of their payloads.
@@ -120,7 +109,7 @@ impl Waits {
 #[derive(Debug, Default)]
 pub(crate) struct TopicLife {
     /// Picks the partition of the next message without a key.
-    pub(crate) round_robin: AtomicU32,
+    round_robin: AtomicU32,
     /// Consumes that returned no message.
     pub(crate) empty: AtomicU64,
     /// Leases renewed.
@@ -129,18 +118,10 @@ pub(crate) struct TopicLife {
     pub(crate) released: AtomicU64,
     /// How long consumes took.
     pub(crate) waits: Waits,
-    /// Produces that have not been answered yet.
-    pub(crate) in_flight: RunningCalls,
-    /// Each produce holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
-    /// the other produce log.
-    pub(crate) turns: Arc<tokio::sync::RwLock<()>>,
     /// The bytes that the topic stores, if there is a limit.
     pub(crate) storage: StoredBytes,
     /// When a storage quota last refused a produce, by the monotonic clock. Reset to `None` when a produce is accepted.
     pub(crate) full_at: Mutex<Option<Duration>>,
-    /// The size of the last produce that a storage quota refused, until one is accepted. Retention makes room for it.
-    pub(crate) refused_bytes: Mutex<Option<u64>>,
-    partitions: Mutex<Vec<Arc<PartitionCounters>>>,
     rejections: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -152,16 +133,6 @@ impl TopicLife {
 
     pub(crate) fn rejections(&self) -> BTreeMap<&'static str, u64> {
         self.rejections.lock().clone()
-    }
-
-    /// Returns the counters of the first `partitions` partitions. Creates those that do not exist yet.
-    pub(crate) fn counters(&self, partitions: u32) -> Vec<Arc<PartitionCounters>> {
-        let mut counters = self.partitions.lock();
-        let wanted = partitions as usize;
-        if counters.len() < wanted {
-            counters.resize_with(wanted, Arc::default);
-        }
-        counters.iter().take(wanted).cloned().collect()
     }
 
     pub(crate) fn next_partition(&self, partitions: u32) -> PartitionId {

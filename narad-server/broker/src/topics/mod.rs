@@ -1,8 +1,26 @@
 //! Topics, with their links, schemas and consumer groups.
+//!
+//! A change has three steps: check it, store it in the metastore, and wait until the shard has caught up. Nothing here
+//! touches a file.
 
-pub(crate) mod adoption;
-pub(crate) mod counters;
-pub(crate) mod groups;
-pub(crate) mod links;
-pub(crate) mod manage;
-pub(crate) mod schemas;
+mod adoption;
+mod counters;
+mod groups;
+mod links;
+mod manage;
+mod routes;
+mod schemas;
+mod settings;
+mod state;
+
+pub(crate) use self::{
+    counters::{Outcome, TopicLife},
+    groups::check_group_name,
+    state::{TopicEntry, Topics},
+};
+pub use self::{
+    groups::ConsumerGroup,
+    links::Child,
+    manage::{ChildOf, Description, NewTopic, Page, TopicEdit},
+    schemas::MAX_SCHEMA_VERSIONS,
+};

@@ -1,5 +1,9 @@
-//! Users, their tokens and their limits.
+//! Users, their passwords and tokens, and what they have used of their limits. The session checks who may change them.
 
-pub(crate) mod accounts;
-pub(crate) mod limits;
-pub(crate) mod tokens;
+mod accounts;
+mod limits;
+mod state;
+mod tokens;
+
+pub use self::{accounts::NewUser, tokens::NewToken};
+pub(crate) use self::{accounts::check_password, state::Users};

@@ -1,6 +1,9 @@
-//! The plugins of the logs.
+//! Builds and checks the plugins of a shard's logs.
 
-pub(crate) mod configured;
-pub(crate) mod of_topic;
-pub(crate) mod stored_sizes;
-pub(crate) mod wake;
+mod configured;
+mod of_topic;
+mod stored_sizes;
+mod wake;
+
+pub use self::configured::check_plugins;
+pub(super) use self::{of_topic::Plugins, wake::WakeRelay};

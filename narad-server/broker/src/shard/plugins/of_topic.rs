@@ -20,14 +20,11 @@ use narad_core::{
 use narad_meta::{GivenSettings, Topic, TopicName, TopicSettings, checked_retention, plugin_name};
 use serde_json::{Value, json};
 
-use crate::{
-    BrokerError,
-    settings::Storage,
-    shard::plugins::{
-        configured::{AGE, retention_of},
-        stored_sizes,
-    },
+use super::{
+    configured::{AGE, retention_of},
+    stored_sizes,
 };
+use crate::{BrokerError, settings::Storage};
 
 /// The largest plugin configuration that a topic can have, in bytes as JSON.
 const MAX_SPEC_BYTES: usize = 16 << 10;
@@ -191,12 +188,31 @@ impl Plugins {
         &self.settings.codec
     }
 
+    /// Checks the plugins in `given`, and returns the settings as a topic stores them. `current` holds the topic's
+    /// present settings.
+    ///
+    /// # Errors
+    /// `Invalid` says what is wrong.
+    pub(crate) fn check(
+        &self,
+        given: GivenSettings,
+        current: &TopicSettings,
+        by_admin: bool,
+    ) -> Result<GivenSettings, BrokerError> {
+        // Any caller may resend the topic's current settings, even if only an admin could set them.
+        let codec_by_admin = by_admin || given.codec == current.codec;
+        let retention_by_admin = by_admin || given.retention == current.retention;
+        let given = self.own_retention(given, retention_by_admin)?;
+        self.check_codec(given.codec.as_ref(), codec_by_admin)?;
+        Ok(given)
+    }
+
     /// Checks that a topic can have this codec. Unless an admin asks for it, the plugin may not look at files or
     /// addresses that `spec` names.
     ///
     /// # Errors
     /// `Invalid` says what is wrong.
-    pub(crate) fn check_codec(&self, spec: Option<&Value>, by_admin: bool) -> Result<(), BrokerError> {
+    fn check_codec(&self, spec: Option<&Value>, by_admin: bool) -> Result<(), BrokerError> {
         let Some(spec) = spec else { return Ok(()) };
         check_size("codec", spec)?;
         let built = self.registry.build_codec(spec, &probe(by_admin));
@@ -209,11 +225,7 @@ impl Plugins {
     ///
     /// # Errors
     /// `Invalid` says what is wrong.
-    pub(crate) fn own_retention(
-        &self,
-        mut given: GivenSettings,
-        by_admin: bool,
-    ) -> Result<GivenSettings, BrokerError> {
+    fn own_retention(&self, mut given: GivenSettings, by_admin: bool) -> Result<GivenSettings, BrokerError> {
         let policy = match (given.retention_ms, given.retention.take()) {
             (Some(_), Some(_)) => {
                 let reason =

@@ -1,6 +1,6 @@
 //! Extracts one topic from a data directory, so that another broker can adopt it.
 //!
-//! Some of its messages may still be only in the produce log. A broker that knows no other topic moves them to their
+//! Some of its messages may still be only in the produce log. A shard that knows no other topic moves them to their
 //! partitions.
 
 use std::{sync::Arc, time::Duration};
@@ -16,11 +16,15 @@ use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::{Broker, BrokerError, settings::BrokerSettings, tasks::blocking};
+use super::{
+    Shard,
+    produce_logs::{LOOK, stuck},
+    startup,
+};
+use crate::{BrokerError, settings::BrokerSettings, tasks::blocking};
 
 /// How long messages may wait for a partition that fails.
 const PATIENCE: Duration = Duration::from_secs(10);
-const LOOK: Duration = Duration::from_millis(10);
 /// How many topics are read from the metastore at a time.
 const PAGE: usize = 1000;
 
@@ -33,7 +37,7 @@ const PAGE: usize = 1000;
 ///
 /// # Errors
 /// `NoTopic`; `Waiting` if messages do not reach their partitions, for example because an encryption key is missing;
-/// any error of [`Broker::open`].
+/// any error of [`Broker::open`](crate::Broker::open).
 pub async fn separate_topic(
     registry: Registry,
     mut settings: BrokerSettings,
@@ -50,16 +54,16 @@ pub async fn separate_topic(
     };
     // Send no notifications for restored messages.
     settings.storage.wake = Value::from("silent");
-    settings.audit_topic = None;
-    let broker = Broker::open(runtime, registry, settings).await?;
-    let spec = broker.0.catalog.topic(name).await?.spec().ok().map(|spec| TopicSpec::clone(spec));
-    let (store, opened) = (broker.0.store.clone(), spec.clone());
+    let (shard, _) = Shard::open(runtime, registry, &settings, |_| ()).await?;
+    startup::open_partitions(&shard);
+    let spec = shard.catalog.topic(name).await?.spec().ok().map(|spec| TopicSpec::clone(spec));
+    let (store, opened) = (shard.store.clone(), spec.clone());
     // The files state a partition's high watermark only after it was opened and closed.
     blocking(move || store.open_all(opened.as_slice(), None)).await?;
-    let moved = broker.empty_produce_logs().await;
-    let store = broker.0.store.clone();
+    let moved = empty_produce_logs(&shard).await;
+    let store = shard.store.clone();
     let is_plain = blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await;
-    broker.close(PATIENCE).await?;
+    shard.close(PATIENCE).await?;
     moved?;
     let dir = data_dir.join("topics").join(name);
     let write = move || {
@@ -97,19 +101,15 @@ async fn keep_only(meta: &RedbMetaStore, name: &str) -> Result<TopicRecord, Brok
     Ok(record)
 }
 
-impl Broker {
-    /// Waits until every message is in its partition.
-    async fn empty_produce_logs(&self) -> Result<(), BrokerError> {
-        let begun = Instant::now();
-        while self.0.produce_logs.backlog() > 0 {
-            if let Some(one) = self.0.produce_logs.failing().first()
-                && begun.elapsed() > PATIENCE
-            {
-                let reason = format!("messages wait for {}/{}: {}", one.topic, one.partition, one.error);
-                return Err(BrokerError::Waiting(reason));
-            }
-            sleep(LOOK).await;
+/// Waits until every message is in its partition.
+async fn empty_produce_logs(shard: &Shard) -> Result<(), BrokerError> {
+    let begun = Instant::now();
+    while shard.produce_logs.backlog() > 0 {
+        let failing = shard.produce_logs.failing();
+        if !failing.is_empty() && begun.elapsed() > PATIENCE {
+            return Err(stuck(&failing));
         }
-        Ok(())
+        sleep(LOOK).await;
     }
+    Ok(())
 }

@@ -1,0 +1,151 @@
+//! Checks the messages of a producer, and gives each its partition: by number, by key or round-robin.
+
+use std::{cell::LazyCell, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use narad_core::{
+    format::Headers,
+    identity::PartitionId,
+    units::duration::{millis, shown},
+};
+use narad_meta::{MAX_DELAY_MS, TopicSettings};
+use narad_produce_log::{Staged, partitioner};
+
+use super::{Messages, headers};
+use crate::{BrokerError, error::check_time, shard::ShardApi, topics::TopicEntry};
+
+/// The largest payload of a message, in bytes.
+pub const MAX_PAYLOAD_BYTES: usize = 1 << 20;
+/// The largest key of a message, in bytes. It keeps a single-message response within the size limit, however JSON
+/// encodes the key and the payload.
+pub const MAX_KEY_BYTES: usize = 64 << 10;
+/// The maximum number of messages in a batch.
+pub const MAX_BATCH_MESSAGES: usize = 1000;
+
+/// A message to produce.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Message {
+    /// Picks the partition if `partition` is `None`. Empty if there is no key; at most 64 KiB.
+    pub key: Bytes,
+    /// The content: 1 byte to 1 MiB.
+    pub payload: Bytes,
+    /// The partition, which takes precedence over the key. The message is never rerouted: it waits while this partition
+    /// accepts no messages.
+    pub partition: Option<PartitionId>,
+    /// When consumers may get it; at once if `None`. At most a year ahead.
+    pub deliver: Option<DeliverTime>,
+    /// At most 64 headers, with 16 KiB of names and values. Names that begin with `narad-` belong to the broker.
+    pub headers: Headers,
+    /// The headers `traceparent` and `tracestate` of the request. The message gets them if it has no `traceparent` of
+    /// its own.
+    pub trace: Headers,
+}
+
+/// When consumers may get a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeliverTime {
+    /// In Unix milliseconds.
+    At(i64),
+    /// Counted from now. While the broker runs, setting its clock does not change this time.
+    After(Duration),
+}
+
+impl Messages {
+    /// Checks a batch and gives each message its partition. Messages without key and partition all go to the same one:
+    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit.
+    ///
+    /// # Errors
+    /// `Message` names the first refused message.
+    pub(super) fn stage(
+        &self,
+        entry: &TopicEntry,
+        messages: impl ExactSizeIterator<Item = Message>,
+    ) -> Result<Vec<Staged>, BrokerError> {
+        let count = messages.len();
+        check_takes_produce(entry, count)?;
+        if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
+            return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
+        }
+        let turn = LazyCell::new(|| entry.life.next_partition(entry.topic.settings.partitions));
+        let mut staged = Vec::with_capacity(count);
+        for (index, message) in messages.enumerate() {
+            staged.push(self.stage_one(entry, message, &turn).map_err(|refusal| refusal.at(index))?);
+        }
+        Ok(staged)
+    }
+
+    /// Checks a message and gives it its partition: `turn` if it has neither key nor partition.
+    fn stage_one(
+        &self,
+        entry: &TopicEntry,
+        message: Message,
+        turn: &LazyCell<PartitionId, impl FnOnce() -> PartitionId>,
+    ) -> Result<Staged, BrokerError> {
+        let Message { key, payload, partition, deliver, headers, trace } = message;
+        headers::check_headers(headers.iter())?;
+        let deliver_at = match deliver {
+            Some(time) => deliver_at(entry, time, self.clock.unix_ms())?,
+            None => None,
+        };
+        if payload.is_empty() {
+            return Err(BrokerError::invalid("payload", "a message has at least one byte"));
+        }
+        if payload.len() > MAX_PAYLOAD_BYTES {
+            return Err(BrokerError::MessageTooLarge { bytes: payload.len(), limit: MAX_PAYLOAD_BYTES });
+        }
+        if key.len() > MAX_KEY_BYTES {
+            let reason = format!("{} bytes; at most {MAX_KEY_BYTES} are taken", key.len());
+            return Err(BrokerError::invalid("key", reason));
+        }
+        let TopicSettings { partitions, ordered, .. } = entry.topic.settings;
+        // Another partition would break the order.
+        let pinned = partition.is_some() || ordered;
+        let partition = match partition {
+            Some(partition) => entry.hosted.check_partition(partition)?,
+            None if key.is_empty() => **turn,
+            None => partitioner::of_key(&key, partitions),
+        };
+        let mut headers = if self.trace_headers { headers::with_trace(headers, trace) } else { headers };
+        if let Some(at_ms) = deliver_at {
+            let due = match deliver {
+                Some(DeliverTime::After(pause)) => Some(self.shard.due_after(pause)),
+                _ => None,
+            };
+            headers = headers::with_delivery(&headers, at_ms, due);
+        }
+        Ok(Staged { pinned, ..entry.hosted.staged(partition, key, payload, headers)? })
+    }
+}
+
+/// Fails if the topic takes no new messages from callers.
+pub(super) fn check_takes_produce(entry: &TopicEntry, messages: usize) -> Result<(), BrokerError> {
+    // Messages of a topic that is not served would wait in the produce log until its plugins can be built.
+    entry.hosted.check_served().inspect_err(|_| entry.life.reject("unserved", messages as u64))?;
+    match &entry.topic.parent {
+        Some(link) if link.delay_ms > 0 => {
+            entry.life.reject("delayed_child", messages as u64);
+            let (topic, parent) = (Arc::clone(&entry.topic.name), Arc::clone(&link.name));
+            Err(BrokerError::DelayedChild { topic, parent })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns when a message is to be delivered, in Unix milliseconds. `None` for a time that has passed.
+fn deliver_at(entry: &TopicEntry, time: DeliverTime, now_ms: i64) -> Result<Option<i64>, BrokerError> {
+    let at = match time {
+        DeliverTime::At(at) => check_time("deliver_at", at)?,
+        DeliverTime::After(pause) => now_ms.saturating_add(millis(pause)),
+    };
+    let Ok(ahead @ 1..) = u64::try_from(at.saturating_sub(now_ms)) else { return Ok(None) };
+    if ahead > MAX_DELAY_MS {
+        return Err(BrokerError::invalid("deliver_at", "at most a year ahead"));
+    }
+    let kept_ms = entry.topic.settings.retention_ms;
+    if kept_ms > 0 && ahead >= kept_ms {
+        let reason =
+            format!("the topic keeps messages for {}, so this one would be deleted first", shown(kept_ms));
+        return Err(BrokerError::invalid("deliver_at", reason));
+    }
+    Ok(Some(at))
+}

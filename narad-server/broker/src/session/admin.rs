@@ -1,0 +1,76 @@
+//! The session's calls for the data directory, which only admins may make: directories and backups.
+
+use narad_core::store::TopicDirectory;
+use narad_meta::{GivenSettings, Topic};
+use narad_security::audit::Change;
+
+use super::Session;
+use crate::{
+    BrokerError,
+    backup::{BackupReport, without_password},
+    shard::ShardApi,
+};
+
+impl Session {
+    /// Returns the directories below `topics/` that belong to no topic, sorted by name. Some were copied from
+    /// elsewhere, some are quarantined.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; a failure of the disk or the metastore.
+    pub async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
+        self.check_admin()?;
+        self.parts.shard.directories().await
+    }
+
+    /// Adopts a directory as a topic, with the messages and consumer positions in it. Unless `settings` says otherwise,
+    /// the topic keeps its messages forever and has the partitions of the directory.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoDirectory`; `NameTaken` if another topic has the name; `Invalid`
+    /// for settings that do not fit.
+    pub async fn adopt_topic(&self, directory: &str, settings: GivenSettings) -> Result<Topic, BrokerError> {
+        let name = directory.to_owned();
+        self.audited(Change::new("topic.adopt", directory).with_settings(&settings), |session| async move {
+            session.check_admin()?;
+            session.parts.topics.adopt(&session.caller, &name, settings).await
+        })
+        .await
+    }
+
+    /// Starts a backup of the whole data directory. `to` is an empty or missing directory on the broker's machine, or
+    /// the URL of an object store. The backup includes every message accepted before this call.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `Invalid`; `BackupRuns`. Later errors are in the report.
+    pub async fn begin_backup(&self, to: &str) -> Result<BackupReport, BrokerError> {
+        let target = to.to_owned();
+        self.audited(Change::new("backup.begin", &without_password(to)), |session| async move {
+            session.check_admin()?;
+            session.parts.backups.begin(&target)
+        })
+        .await
+    }
+
+    /// Returns the backups since the broker started, newest first. Only the most recent ones are kept.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin.
+    pub fn backups(&self) -> Result<Vec<BackupReport>, BrokerError> {
+        self.check_admin()?;
+        Ok(self.parts.backups.reports())
+    }
+
+    /// Cancels the backup `id`: it fails, and its files are removed. A backup that has ended stays as it is. Returns
+    /// the report.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoBackup`.
+    pub async fn cancel_backup(&self, id: &str) -> Result<BackupReport, BrokerError> {
+        let backup = id.to_owned();
+        self.audited(Change::new("backup.cancel", id), |session| async move {
+            session.check_admin()?;
+            session.parts.backups.cancel(&backup).await
+        })
+        .await
+    }
+}

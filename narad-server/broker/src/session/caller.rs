@@ -1,0 +1,71 @@
+//! The session, and the checks of rights that its calls share.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
+
+use narad_meta::Action;
+use narad_security::{Caller, quotas::Identity};
+
+use crate::{BrokerError, messages::Payer, parts::Parts};
+
+/// One caller's handle to the broker. Cheap to clone.
+///
+/// A missing topic is `NoTopic` for every caller. Produce, consume and create first need a grant that matches the name:
+/// without one they return `Forbidden`, whether the topic exists or not.
+#[derive(Debug, Clone)]
+pub struct Session {
+    pub(super) parts: Arc<Parts>,
+    pub(super) caller: Caller,
+    pub(super) address: IpAddr,
+}
+
+impl Session {
+    pub(crate) fn new(parts: Arc<Parts>, caller: Caller) -> Self {
+        Self { parts, caller, address: Ipv4Addr::UNSPECIFIED.into() }
+    }
+
+    /// Sets the caller's address. While security is off, requests in flight are counted by address.
+    #[must_use]
+    pub fn at(self, address: IpAddr) -> Self {
+        Self { address, ..self }
+    }
+
+    /// Replaces the caller.
+    #[must_use]
+    pub fn with_caller(self, caller: Caller) -> Self {
+        Self { caller, ..self }
+    }
+
+    /// Returns the caller.
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Returns the identity that this session's requests are attributed to.
+    pub fn identity(&self) -> Identity {
+        Identity::of(&self.caller, self.address)
+    }
+
+    /// Returns whose quotas the caller's produces count against.
+    pub(super) fn payer(&self) -> Payer {
+        Payer::Caller(self.parts.users.quotas.rates_of(&self.caller).map(|rates| rates.produced))
+    }
+
+    pub(super) fn check(&self, action: Action, topic: &str) -> Result<(), BrokerError> {
+        if self.caller.may(action, topic) {
+            Ok(())
+        } else {
+            Err(BrokerError::forbidden(self.caller.lacks(action, topic)))
+        }
+    }
+
+    pub(super) fn check_admin(&self) -> Result<(), BrokerError> {
+        if self.caller.is_admin() {
+            Ok(())
+        } else {
+            Err(BrokerError::forbidden("this needs the grant admin"))
+        }
+    }
+}

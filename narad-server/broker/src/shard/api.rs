@@ -1,0 +1,244 @@
+//! Everything that the rest of the broker can ask of a shard.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_backup::TopicRecord;
+use narad_core::{
+    disk::Snapshot,
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+    log::OffsetAt,
+    store::TopicDirectory,
+};
+use narad_meta::{GivenSettings, Group, GroupStart, Topic, TopicSettings};
+use narad_produce_log::Staged;
+use narad_queue::{
+    fanout::{Lag, Linking},
+    leases::{Consume, Delivery, Receipt, Settle},
+};
+use serde_json::Value;
+use tokio::sync::OwnedRwLockWriteGuard;
+
+use super::{
+    FirstRun, Gauges, Hosted, IdempotencyKey, PartitionGauges, PartitionReport, ReadRun, Readiness, Replayed,
+    Run, stats::Usage,
+};
+use crate::BrokerError;
+
+/// The calls of a shard. They check no rights and no quotas.
+///
+/// No call takes a closure or hands out a log, a queue or the store, so a client for a shard on another node can
+/// implement them too. [`Hosted`] then stands for the name, id and version of a topic, and a guard or a snapshot for
+/// something that the other node holds. A call that is not `async` needs no round trip, unless it says that it blocks.
+pub(crate) trait ShardApi {
+    // Topics
+
+    /// Returns the topic called `name` as the metadata have it now.
+    async fn topic(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError>;
+
+    /// Returns true if [`topic`](Self::topic) would find `hosted` again.
+    fn is_current(&self, hosted: &Hosted) -> bool;
+
+    /// Returns every known topic, sorted by name: those found at the start and those used since.
+    fn topics(&self) -> Vec<Arc<Hosted>>;
+
+    /// Returns a named group of a topic, with the time of its last use.
+    fn group(&self, hosted: &Hosted, name: &str) -> Option<Group>;
+
+    /// Returns the named groups of a topic, sorted by name.
+    fn groups(&self, hosted: &Hosted) -> Vec<Group>;
+
+    /// Waits until the shard runs a topic as the metadata have it: with its settings, groups and links, or not at all.
+    /// `before` was looked up before the change that the caller waits for.
+    async fn catch_up(&self, before: &Hosted) -> Result<(), BrokerError>;
+
+    // Writes
+
+    /// Fails with `Missing` if messages would have to wait for a partition whose files are missing.
+    async fn check_present(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError>;
+
+    /// Returns how many messages are known to wait in a partition, for their time or for an earlier one of their key.
+    fn waiting(&self, hosted: &Hosted, partition: PartitionId) -> u64;
+
+    /// Returns the header value that makes a message due after `pause`, by the shard's monotonic clock.
+    fn due_after(&self, pause: Duration) -> String;
+
+    /// Returns true if the data directory is kept in a bucket.
+    fn has_bucket(&self) -> bool {
+        self.patience().is_some()
+    }
+
+    /// Returns how long a call waits for the bucket; `None` if there is no bucket.
+    fn patience(&self) -> Option<Duration>;
+
+    /// Claims an idempotency key for a write. Returns `None` if the messages of this request are stored already, and
+    /// `KeyReused` if another request had the key. Waits while the same request runs.
+    async fn first_run(
+        &self,
+        hosted: &Hosted,
+        key: &IdempotencyKey,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError>;
+
+    /// Stores messages in order, all or none, and with them the key of `first_run`. When this returns `Ok`, they survive
+    /// a power loss, and the bucket has them unless the topic is local. They may reach their partitions later.
+    async fn store(
+        &self,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+        first_run: Option<Box<FirstRun>>,
+    ) -> Result<(), BrokerError>;
+
+    /// Asks the topic's retention to make room for `bytes` that a quota has refused. `None` takes that back.
+    fn want_room(&self, hosted: &Hosted, bytes: Option<u64>);
+
+    // Leases. Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.
+
+    /// Leases the next messages. Waits for the first one as long as `request` allows. Dropping the future gives all
+    /// leases back.
+    async fn consume(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+    ) -> Result<Vec<Delivery>, BrokerError>;
+
+    /// Leases up to `most` waiting messages of the default group, from the offset `from` on. Never waits for one.
+    async fn pick(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        from: Offset,
+        most: usize,
+    ) -> Result<Vec<Delivery>, BrokerError>;
+
+    /// Acknowledges, renews or gives back one lease.
+    async fn settle(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        how: Settle,
+    ) -> Result<(), BrokerError>;
+
+    /// Moves a leased message to the dead-letter topic at once.
+    async fn reject(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        reason: &str,
+    ) -> Result<(), BrokerError>;
+
+    // Reads
+
+    /// Reads one record.
+    async fn read(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<Replayed, BrokerError>;
+
+    /// Reads consecutive records. Waits for the first one as long as `request` says, but not once consumes are stopped.
+    async fn read_run(&self, hosted: &Hosted, request: ReadRun) -> Result<Run, BrokerError>;
+
+    /// Finds the first message of a partition that was committed at or after `unix_ms`.
+    async fn offset_at(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        unix_ms: i64,
+    ) -> Result<OffsetAt, BrokerError>;
+
+    /// Returns the high watermark of a partition.
+    async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError>;
+
+    /// Returns the end of each partition. Every message that is acknowledged after this returns lies at or after it.
+    async fn ends(&self, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError>;
+
+    /// Returns where a new group begins in each partition.
+    async fn starts(&self, hosted: &Hosted, start: GroupStart) -> Result<Arc<[Offset]>, BrokerError>;
+
+    // Steps in a change of a topic
+
+    /// Checks the plugins in `given`, and returns the settings as a topic stores them. `current` holds its present
+    /// settings. A plugin may access files or addresses that its settings name only if an admin asks.
+    async fn check_plugins(
+        &self,
+        given: GivenSettings,
+        current: TopicSettings,
+        by_admin: bool,
+    ) -> Result<GivenSettings, BrokerError>;
+
+    /// Refuses a codec, or the default codec, whose keys are wrong for `topic` or for the other topics that have it.
+    async fn check_keys(&self, codec: Option<&Value>, topic: Option<&Topic>) -> Result<(), BrokerError>;
+
+    /// Prepares the directory of a new topic. Call it before the metastore gets the topic: otherwise a crash in between
+    /// could leave a topic that accepts messages but delivers none.
+    async fn prepare(&self, topic: &Topic) -> Result<(), BrokerError>;
+
+    /// Keeps retention from counting messages of a topic as settled, until the guard is dropped. Hold it until the shard
+    /// has caught up with a new child or group.
+    async fn hold_retention(&self, topic: Incarnation) -> Linking;
+
+    /// Copies a local topic to the bucket. Its writes wait until the guard is dropped, so hold it until the metastore
+    /// has the new durability.
+    async fn move_to_bucket(&self, topic: &Topic) -> Result<OwnedRwLockWriteGuard<()>, BrokerError>;
+
+    /// Gives up the messages in partitions whose files are missing, and serves these partitions again.
+    async fn accept_loss(&self, hosted: &Hosted) -> Result<(), BrokerError>;
+
+    /// Removes the files of a topic that the metastore has deleted. Unlike the rest of a delete, this cannot be undone,
+    /// so the shard waits to be asked.
+    async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError>;
+
+    // Directories that belong to no topic
+
+    /// Returns these directories, sorted by name.
+    async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError>;
+
+    /// Returns the topic record that a restore left, if the directory comes from a backup.
+    async fn restored_record(&self, directory: &TopicDirectory) -> Result<Option<TopicRecord>, BrokerError>;
+
+    /// Makes `directory` the directory of `topic`. Call it before the metastore gets the topic.
+    async fn adopt(&self, directory: &TopicDirectory, topic: &Topic) -> Result<(), BrokerError>;
+
+    /// Ends an adoption, once the metastore has the topic and its groups. `is_restored` is true if there was a record.
+    async fn finish_adoption(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        is_restored: bool,
+    ) -> Result<(), BrokerError>;
+
+    // Reports
+
+    /// Reports all partitions of a topic, or just `only`, with the positions of `group` or of the default group.
+    async fn stats(
+        &self,
+        hosted: &Hosted,
+        only: Option<PartitionId>,
+        group: Option<&str>,
+    ) -> Result<Vec<PartitionReport>, BrokerError>;
+
+    /// Returns what each child of a topic has not received yet, in the order of the topic's record.
+    async fn lags(&self, hosted: &Hosted) -> Vec<Lag>;
+
+    /// Returns how many bytes the topics store; `None` if the disk does not answer.
+    async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64>;
+
+    /// Reports every partition, sorted by topic. Reads records for up to `reading` to find their age. Returns nothing if
+    /// the disk does not answer.
+    async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges>;
+
+    /// Reports the shard as a whole. Answers within seconds, even if the disk hangs.
+    async fn gauges(&self) -> Gauges;
+
+    /// Returns how long the start took, and what the data directory holds.
+    async fn usage(&self) -> Usage;
+
+    /// Returns whether the start has finished, and what does not work.
+    async fn readiness(&self) -> Readiness;
+
+    /// Returns all files as they are at one instant. Blocks.
+    fn snapshot(&self) -> narad_core::Result<Snapshot>;
+}

@@ -1,0 +1,214 @@
+//! The directories below `topics/`: prepares, adopts and removes them.
+//!
+//! Unless the metastore is sure that its topic was deleted, a directory stays: its data may come from another
+//! installation, or the metadata from an old backup.
+
+use std::{
+    slice,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use narad_backup::TopicRecord;
+use narad_core::{Error, format::Offset, identity::Incarnation, store::TopicDirectory};
+use narad_meta::Topic;
+use tokio::time::timeout;
+
+use super::{Hosted, Shard, durability, former_codecs, idempotency, leases, writes};
+use crate::{
+    BrokerError,
+    tasks::{blocking, periodically},
+};
+
+/// How long a delete waits until the topic's files are removed. After that, it answers while the removal goes on.
+const FILES_WAIT: Duration = Duration::from_secs(2);
+/// How often the shard looks for quarantined directories that it can delete.
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Batch limits for the scan that finds out which kinds of records an adopted topic has.
+const READ_RECORDS: usize = 4096;
+const READ_BYTES: usize = 4 << 20;
+
+/// Moves aside anything that would keep the partitions of a new topic from opening, and includes its directory in the
+/// bucket or excludes it.
+pub(super) async fn prepare(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
+    if shard.meta.topic(&topic.name).await?.is_some() {
+        // The creation is about to be refused. Nothing of the existing topic may be moved.
+        return Ok(());
+    }
+    let (store, name) = (shard.store.clone(), Arc::clone(&topic.name));
+    blocking(move || store.free_name(&name)).await??;
+    durability::place(shard, &topic.name, topic.settings.durability).await
+}
+
+/// Returns the directories that belong to no topic.
+pub(super) async fn unused(shard: &Shard) -> Result<Vec<TopicDirectory>, BrokerError> {
+    let store = shard.store.clone();
+    let mut found = Vec::new();
+    for directory in blocking(move || store.directories()).await?? {
+        if directory.incarnation == Some(idempotency::ID) {
+            continue;
+        }
+        let topic = shard.meta.topic(&directory.topic).await?;
+        let is_served = !directory.quarantined
+            && topic.is_some_and(|topic| directory.incarnation.is_none_or(|id| id == topic.id));
+        if !is_served {
+            found.push(directory);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the topic record that a restore left, if the directory comes from a backup.
+pub(super) async fn restored_record(
+    shard: &Shard,
+    directory: &TopicDirectory,
+) -> Result<Option<TopicRecord>, BrokerError> {
+    let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.topic_dir(&directory.entry));
+    let read = {
+        let dir = dir.clone();
+        blocking(move || TopicRecord::read(&*disk, &dir)).await?
+    };
+    Ok(read.map_err(|error| Error::io("read", dir, error))?)
+}
+
+/// Makes `directory` the directory of `topic`, which is not in the metastore yet.
+pub(super) async fn adopt(
+    shard: &Shard,
+    directory: &TopicDirectory,
+    topic: &Topic,
+) -> Result<(), BrokerError> {
+    // The topic may have been deleted here. The catalog must have seen that, or it would end the new leases later.
+    shard.catalog.read(&topic.name).await?;
+    durability::place(shard, &directory.entry, topic.settings.durability).await?;
+    let (store, directory, id) = (shard.store.clone(), directory.clone(), topic.id);
+    blocking(move || store.adopt(&directory, id)).await??;
+    shard.queues.restore(id);
+    Ok(())
+}
+
+/// Removes the record that a restore left, if there is one, and starts to look at the topic's messages.
+pub(super) async fn finish_adoption(
+    shard: &Arc<Shard>,
+    hosted: &Arc<Hosted>,
+    is_restored: bool,
+) -> Result<(), BrokerError> {
+    if is_restored {
+        leases::load_positions(shard, hosted).await?;
+        let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.topic_dir(&hosted.topic.name));
+        if let Err(error) = blocking(move || TopicRecord::remove(&*disk, &dir)).await? {
+            tracing::debug!(%error, "the record of a restored topic stays in its directory");
+        }
+    }
+    let (shard, hosted) = (Arc::downgrade(shard), Arc::clone(hosted));
+    tokio::spawn(async move {
+        if let Some(shard) = shard.upgrade() {
+            note_partitions_with_messages(&shard, &hosted).await;
+        }
+        find_full_records(shard, hosted).await;
+    });
+    Ok(())
+}
+
+/// Records which partitions of a restored topic have messages, so that the next start notices missing files.
+async fn note_partitions_with_messages(shard: &Shard, hosted: &Arc<Hosted>) {
+    // A directory that comes from no backup is judged by the next start.
+    if hosted.topic.history.is_none() {
+        return;
+    }
+    let Ok(spec) = hosted.spec().map(Arc::clone) else { return };
+    let store = shard.store.clone();
+    if let Ok(failures) = blocking(move || store.open_all(slice::from_ref(&*spec), None)).await {
+        shard.catalog.learn(slice::from_ref(hosted), &failures).await;
+    }
+}
+
+/// Scans an adopted topic, and marks it if it has records that older programs cannot read. Opens every partition in
+/// any case, because the files of a killed broker do not state where it ends.
+async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
+    let Ok(spec) = hosted.spec() else { return };
+    let mut is_marked = false;
+    for partition in hosted.partitions() {
+        let mut next = Offset::ZERO;
+        while let Some(shard) = shard.upgrade() {
+            let Ok(log) = shard.store.log_async(spec, partition).await else { break };
+            if is_marked {
+                break;
+            }
+            match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
+                Ok(batch) if batch.records.iter().any(|record| record.parts().is_full()) => {
+                    if let Err(error) = writes::note_record_version(&shard, &hosted).await {
+                        tracing::warn!(topic = %spec.name, %error, "the version of its records is not noted");
+                    }
+                    is_marked = true;
+                }
+                Ok(batch) if batch.next > next => next = batch.next,
+                Err(Error::Expired { oldest, .. }) if oldest > next => next = oldest,
+                _ => break,
+            }
+        }
+    }
+}
+
+/// Removes the files of a topic that the metastore no longer has. Waits, so that the space is free when this returns,
+/// unless there are very many files or the disk hangs.
+pub(super) async fn remove(shard: &Arc<Shard>, topic: &Topic) -> Result<(), BrokerError> {
+    let removal = tokio::spawn(delete_files(Arc::clone(shard), Arc::clone(&topic.name), topic.id));
+    match timeout(FILES_WAIT, removal).await {
+        Ok(Ok(outcome)) => outcome,
+        // The removal is still running. Creating a new topic of that name waits for the move and reports its failure.
+        _ => Ok(()),
+    }
+}
+
+async fn delete_files(shard: Arc<Shard>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
+    let (store, deleted) = (shard.store.clone(), Arc::clone(&name));
+    match shard.runtime.run_blocking(&name, move || store.delete_topic(&deleted, id)).await {
+        // More directories of this topic may have been quarantined earlier.
+        Ok(()) => {
+            reclaim(&shard, |directory| directory.topic == name).await;
+            Ok(())
+        }
+        Err(source) => {
+            shard.runtime.metrics().error("broker", "delete_files");
+            tracing::error!(topic = %name, %id, error = %source, "the files of a deleted topic could not be removed");
+            match source {
+                // The server is shutting down. The next process moves what is left when a new topic gets the name.
+                Error::Closed => Ok(()),
+                source => Err(BrokerError::FilesRemain { topic: name, source }),
+            }
+        }
+    }
+}
+
+/// Deletes the quarantined directories that `which` selects, if the metastore knows that their topic was deleted.
+async fn reclaim(shard: &Shard, which: impl Fn(&TopicDirectory) -> bool) {
+    let store = shard.store.clone();
+    let directories = match blocking(move || store.quarantined()).await {
+        Ok(Ok(directories)) => directories,
+        Ok(Err(error)) => return tracing::warn!(%error, "quarantined directories could not be listed"),
+        Err(_) => return,
+    };
+    for directory in directories.into_iter().filter(|one| which(one)) {
+        let Some(id) = directory.incarnation else { continue };
+        match shard.meta.is_deleted(id).await {
+            Ok(true) => {
+                let store = shard.store.clone();
+                if let Ok(Err(error)) = blocking(move || store.reclaim(&directory)).await {
+                    tracing::warn!(%id, %error, "a quarantined directory could not be reclaimed");
+                }
+            }
+            Ok(false) => {}
+            Err(error) => {
+                tracing::warn!(%id, %error, "whether a quarantined topic was deleted is not known")
+            }
+        }
+    }
+}
+
+/// Deletes quarantined directories and forgets unused codecs, now and every few minutes until the shard is dropped.
+pub(super) fn tidy_periodically(shard: &Arc<Shard>) {
+    periodically(shard, Duration::ZERO, RECLAIM_INTERVAL, |shard| async move {
+        reclaim(&shard, |_| true).await;
+        former_codecs::forget_unused(&shard).await;
+    });
+}

@@ -1,0 +1,135 @@
+//! These tests change the metastore behind the back of a broker, as another node would.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::{
+    origin,
+    plugin::{BatchedSync, NoConfig, Registry, SilentWake},
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{SimDisk, seed},
+};
+use narad_meta::{Group, GroupStart, NewLink, TopicChange, UserChange};
+use narad_security::Caller;
+use serde_json::{from_value, json};
+use tokio::time::{sleep, timeout};
+
+use crate::{Broker, Consume, Message, NewTopic, NewUser, Session, Topic, settings::BrokerSettings};
+
+/// Longer than anything takes unless it is stuck.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+async fn start() -> (Broker, Session) {
+    let mut registry = Registry::new();
+    narad_codecs::register(&mut registry).unwrap();
+    narad_retention::register(&mut registry).unwrap();
+    registry.sync(origin!(), "batched", |NoConfig {}, _| Ok(Arc::new(BatchedSync::default()))).unwrap();
+    registry.wake(origin!(), "silent", |NoConfig {}, _| Ok(Arc::new(SilentWake))).unwrap();
+    let mut options = RuntimeOptions::default();
+    options.disk = Arc::new(SimDisk::new(seed()));
+    let mut settings = BrokerSettings::default();
+    settings.storage.data_dir = "/data".into();
+    let broker = Broker::open(Runtime::new(options), registry, settings).await.unwrap();
+    let session = broker.session(Caller::anybody());
+    (broker, session)
+}
+
+/// Creates a topic that gives out one message at a time.
+async fn create(session: &Session, name: &str) -> Topic {
+    let settings = from_value(json!({"partitions": 1, "max_in_flight_per_partition": 1})).unwrap();
+    session.create_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() }).await.unwrap()
+}
+
+async fn produce(session: &Session, topic: &str) {
+    let message = Message { payload: "x".into(), ..Message::default() };
+    session.producer(topic).unwrap().produce(message).await.unwrap();
+}
+
+/// Waits for a message for longer than the tests wait, so only the broker can end it in time.
+fn long_poll() -> Consume {
+    Consume { wait: 2 * PATIENCE, max: 1, ..Consume::default() }
+}
+
+async fn until(is_so: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !is_so().await {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, wait).await.expect("the broker does not follow");
+}
+
+#[tokio::test]
+async fn a_raised_limit_serves_a_waiting_consumer() {
+    let (broker, session) = start().await;
+    let topic = create(&session, "orders").await;
+    let consumer = session.consumer("orders").unwrap();
+    produce(&session, "orders").await;
+    produce(&session, "orders").await;
+    consumer.consume(long_poll()).await.unwrap();
+
+    let settings: crate::GivenSettings = from_value(json!({"max_in_flight_per_partition": 2})).unwrap();
+    let change = broker.0.shard.meta.update_topic("orders", topic.id, TopicChange::from(settings));
+    let (second, _) = tokio::join!(biased; timeout(PATIENCE, consumer.consume(long_poll())), change);
+
+    assert_eq!(second.unwrap().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_delete_answers_a_waiting_consumer() {
+    let (broker, session) = start().await;
+    let topic = create(&session, "orders").await;
+    let consumer = session.consumer("orders").unwrap();
+    consumer.consume(Consume::default()).await.unwrap();
+
+    let delete = broker.0.shard.meta.delete_topic("orders", topic.id);
+    let (answer, _) = tokio::join!(biased; timeout(PATIENCE, consumer.consume(long_poll())), delete);
+
+    assert_eq!(answer.unwrap().unwrap_err().to_string(), "there is no topic orders");
+}
+
+#[tokio::test]
+async fn a_new_child_gets_copies() {
+    let (broker, session) = start().await;
+    let (parent, child) = (create(&session, "orders").await, create(&session, "copies").await);
+
+    let link = NewLink { parent: parent.name, parent_id: parent.id, delay_ms: 0, offsets: Arc::default() };
+    broker.0.shard.meta.attach("copies", child.id, link).await.unwrap();
+    produce(&session, "orders").await;
+
+    let copy = timeout(PATIENCE, session.consumer("copies").unwrap().consume(long_poll())).await;
+    assert_eq!(copy.unwrap().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn groups_come_and_go_only_in_their_topic() {
+    let (broker, session) = start().await;
+    let (topic, _) = (create(&session, "orders").await, create(&session, "other").await);
+    session.consumer("other").unwrap().create_group("old", GroupStart::Latest).await.unwrap();
+    let consumer = session.consumer("orders").unwrap();
+    consumer.create_group("old", GroupStart::Latest).await.unwrap();
+
+    let meta = &broker.0.shard.meta;
+    let old = meta.groups_of(topic.id).await.unwrap().remove(0);
+    meta.create_group("orders", Group { name: "new".into(), id: 0, ..old.clone() }).await.unwrap();
+    meta.delete_group(old).await.unwrap();
+
+    until(async || consumer.groups().await.unwrap().iter().map(|group| &*group.name).eq(["new"])).await;
+    assert_eq!(session.consumer("other").unwrap().groups().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn the_storage_limit_of_a_user_comes_and_goes() {
+    let (broker, session) = start().await;
+    let (password, limits) = ("secret".to_owned().into(), Default::default());
+    let new = NewUser { name: "ada".to_owned(), password, grants: Vec::new(), limits };
+    let name = session.create_user(new).await.unwrap().name;
+    let limit = || broker.0.users.quotas.owner(Some(&name)).map(|owner| owner.most);
+
+    let change =
+        UserChange { limits: from_value(json!({"max_bytes": 5000})).unwrap(), ..UserChange::default() };
+    broker.0.shard.meta.update_user(&name, change).await.unwrap();
+    until(async || limit() == Some(5000)).await;
+
+    broker.0.shard.meta.delete_user(&name).await.unwrap();
+    until(async || limit().is_none()).await;
+}

@@ -1,0 +1,180 @@
+//! A topic as a shard hosts it: one version of its record, with its plugins.
+
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use narad_core::{
+    format::Headers,
+    identity::PartitionId,
+    plugin::RegistryError,
+    store::{TopicHistory, TopicSpec},
+};
+use narad_meta::Topic;
+use narad_produce_log::Staged;
+use narad_queue::leases::{Group, QueueTopic};
+use parking_lot::Mutex;
+
+use super::{running_calls::RunningCalls, waiting::Delayed};
+use crate::BrokerError;
+
+/// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
+const TRY_AGAIN: Duration = Duration::from_secs(1);
+
+/// A topic that a shard has looked up. It names the topic in the calls of the shard, and saves them a second lookup.
+#[derive(Debug)]
+pub(crate) struct Hosted {
+    pub(crate) topic: Arc<Topic>,
+    /// The version of the metadata at which `topic` was last known to be current.
+    pub(super) checked: AtomicU64,
+    served: Result<QueueTopic, Unserved>,
+    /// The recorded history of its partitions, shared with the store.
+    pub(super) history: Arc<TopicHistory>,
+    pub(super) state: Arc<TopicState>,
+    partitions: Vec<Arc<PartitionState>>,
+}
+
+/// Why a topic is not served.
+#[derive(Debug)]
+pub(super) struct Unserved {
+    pub(super) why: Arc<RegistryError>,
+    /// When the plugins could not be built, by the monotonic clock.
+    pub(super) since: Duration,
+}
+
+/// The state of a topic that survives a change of its record.
+#[derive(Debug)]
+pub(super) struct TopicState {
+    /// The record that the queues have. Locked while the shard catches up with the topic.
+    pub(super) followed: tokio::sync::Mutex<Arc<Topic>>,
+    /// Writes that have not been answered yet.
+    pub(super) writes: RunningCalls,
+    /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
+    /// the other produce log.
+    pub(super) turns: Arc<tokio::sync::RwLock<()>>,
+    /// How many bytes retention should make room for.
+    pub(super) wanted_bytes: Mutex<Option<u64>>,
+}
+
+/// The state of a partition that survives a change of its topic's record.
+#[derive(Debug, Default)]
+pub(super) struct PartitionState {
+    /// The accepted messages that are not due yet.
+    pub(super) delayed: Mutex<Delayed>,
+    /// Set once no group and no child is beyond the end of the log.
+    pub(super) readers_cut: tokio::sync::OnceCell<()>,
+}
+
+impl Hosted {
+    /// `topic` was read at `version` of the metadata. It takes over the state of `before`, an earlier version of it.
+    pub(super) fn new(
+        topic: Topic,
+        version: u64,
+        spec: Result<TopicSpec, Unserved>,
+        history: Arc<TopicHistory>,
+        before: Option<&Self>,
+    ) -> Self {
+        let topic = Arc::new(topic);
+        let served = spec.map(|spec| QueueTopic {
+            version: topic.version,
+            spec: Arc::new(spec),
+            visibility: Duration::from_millis(topic.settings.visibility_timeout_ms),
+            max_in_flight: topic.settings.max_in_flight_per_partition,
+            max_acked_ahead: topic.settings.max_acked_ahead_per_partition,
+            has_dead_letter: topic.settings.dead_letter.is_some(),
+            max_deliveries: topic.settings.max_deliveries,
+            ordered: topic.settings.ordered,
+            group: Group::default(),
+        });
+        let state = match before {
+            Some(before) => Arc::clone(&before.state),
+            None => Arc::new(TopicState {
+                followed: Arc::clone(&topic).into(),
+                writes: RunningCalls::default(),
+                turns: Arc::default(),
+                wanted_bytes: Mutex::default(),
+            }),
+        };
+        let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
+        partitions.resize_with(topic.settings.partitions as usize, Arc::default);
+        Self { topic, checked: version.into(), served, history, state, partitions }
+    }
+
+    /// # Errors
+    /// `Unserved` if a plugin that the topic needs is missing or cannot be built.
+    pub(crate) fn check_served(&self) -> Result<(), BrokerError> {
+        self.queue().map(drop)
+    }
+
+    /// # Errors
+    /// `Invalid` if the topic has no such partition.
+    pub(crate) fn check_partition(&self, partition: PartitionId) -> Result<PartitionId, BrokerError> {
+        let partitions = self.topic.settings.partitions;
+        if partition.0 < partitions {
+            return Ok(partition);
+        }
+        Err(BrokerError::invalid(
+            "partition",
+            format!("{partition} is not there; the topic has {partitions}"),
+        ))
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.topic.settings.partitions).map(PartitionId)
+    }
+
+    /// Prepares a message for a partition of this topic. On an ordered topic, it goes to no other partition.
+    #[inline]
+    pub(crate) fn staged(
+        &self,
+        partition: PartitionId,
+        key: Bytes,
+        payload: Bytes,
+        headers: Headers,
+    ) -> Result<Staged, BrokerError> {
+        let spec = self.spec()?;
+        Ok(Staged {
+            topic: Arc::clone(&self.topic.name),
+            id: self.topic.id,
+            partition,
+            pinned: self.topic.settings.ordered,
+            encrypt_for: spec.codec.encrypts().then(|| Arc::clone(spec)),
+            key,
+            payload,
+            headers,
+            created_at_ms: None,
+            null_key: false,
+            null_payload: false,
+        })
+    }
+
+    /// Returns the topic as the queue of its default group sees it.
+    ///
+    /// # Errors
+    /// As [`check_served`](Self::check_served).
+    pub(super) fn queue(&self) -> Result<&QueueTopic, BrokerError> {
+        self.served.as_ref().map_err(|unserved| BrokerError::Unserved {
+            topic: Arc::clone(&self.topic.name),
+            source: Arc::clone(&unserved.why),
+        })
+    }
+
+    /// Returns the topic as the store sees it.
+    ///
+    /// # Errors
+    /// As [`check_served`](Self::check_served).
+    pub(super) fn spec(&self) -> Result<&Arc<TopicSpec>, BrokerError> {
+        self.queue().map(|queue| &queue.spec)
+    }
+
+    pub(super) fn partition(&self, partition: PartitionId) -> Option<&PartitionState> {
+        self.partitions.get(partition.0 as usize).map(|state| &**state)
+    }
+
+    /// Returns false if it is time to try again to build the topic's plugins.
+    pub(super) fn is_settled_at(&self, now: Duration) -> bool {
+        self.served.as_ref().err().is_none_or(|unserved| now < unserved.since.saturating_add(TRY_AGAIN))
+    }
+}

@@ -1,0 +1,85 @@
+//! Leases messages from the queue of a group, and settles the leases.
+
+use std::{borrow::Cow, sync::Arc};
+
+use narad_core::identity::PartitionId;
+use narad_queue::leases::{Consume, Delivery, QueueError, QueueTopic, Receipt, Settle};
+
+use super::{Hosted, Shard, groups::InUse, reads};
+use crate::BrokerError;
+
+pub(super) async fn consume(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    request: Consume,
+) -> Result<Vec<Delivery>, BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    match shard.queues.consume(&queue, request).await {
+        Ok(deliveries) => Ok(deliveries),
+        Err(QueueError::Storage(error)) => Err(reads::failed(shard, hosted, error).await),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn settle(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    receipt: Receipt,
+    how: Settle,
+) -> Result<(), BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    Ok(shard.queues.settle(&queue, receipt, how).await?)
+}
+
+pub(super) async fn reject(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    receipt: Receipt,
+    reason: &str,
+) -> Result<(), BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    Ok(shard.queues.reject(&queue, receipt, reason.into()).await?)
+}
+
+/// Returns the queue of a group, or of the default group. The group counts as used while the guard lives.
+fn queue_of<'a>(
+    shard: &'a Shard,
+    hosted: &'a Hosted,
+    group: Option<&str>,
+) -> Result<(Cow<'a, QueueTopic>, Option<InUse<'a>>), BrokerError> {
+    let queue = hosted.queue()?;
+    let Some(name) = group else { return Ok((Cow::Borrowed(queue), None)) };
+    let group = shard.groups.get(&hosted.topic, name)?;
+    Ok((Cow::Owned(group.queue_of(queue)), Some(group.begin(&**shard.runtime.clock()))))
+}
+
+/// Loads the positions of a topic's groups, which retention needs. A partition that fails stops no other.
+pub(super) async fn load_positions(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
+    let (queues, spec) = (Arc::clone(&shard.queues), Arc::clone(hosted.spec()?));
+    let load = move || {
+        let mut outcome = Ok(());
+        for partition in (0..spec.partitions).map(PartitionId) {
+            outcome = outcome.and(queues.load(&spec, partition));
+        }
+        outcome
+    };
+    Ok(shard.runtime.run_blocking(&hosted.topic.name, load).await?)
+}
+
+/// Loads the state of the topic's groups, so that dead letters move and retention goes on even without consumers.
+pub(super) async fn watch_dead_letters(shard: &Shard, hosted: &Hosted) {
+    let groups = shard.groups.of(hosted.topic.id);
+    let Some(queue) = hosted.queue().ok().filter(|queue| queue.has_dead_letter || !groups.is_empty()) else {
+        return;
+    };
+    if let Err(error) = load_positions(shard, hosted).await {
+        tracing::warn!(topic = %hosted.topic.name, %error, "dead letters and retention wait until a consumer comes");
+    }
+    if queue.has_dead_letter {
+        shard.queues.watch(queue);
+        groups.iter().for_each(|group| shard.queues.watch(&group.queue_of(queue)));
+    }
+}

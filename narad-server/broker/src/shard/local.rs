@@ -1,0 +1,267 @@
+//! The calls of a shard in this process, each passed to the module that does its work.
+//!
+//! Calls on the way of a message return the future of that module. A future around it would be copied in each request.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_backup::TopicRecord;
+use narad_core::{
+    disk::Snapshot,
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+    log::OffsetAt,
+    store::TopicDirectory,
+};
+use narad_meta::{GivenSettings, Group, GroupStart, Topic, TopicSettings};
+use narad_produce_log::Staged;
+use narad_queue::{
+    fanout::{Lag, Linking},
+    leases::{Consume, Delivery, Receipt, Settle},
+};
+use serde_json::Value;
+use tokio::sync::OwnedRwLockWriteGuard;
+
+use super::{
+    FirstRun, Gauges, Hosted, IdempotencyKey, PartitionGauges, PartitionReport, ReadRun, Readiness, Replayed,
+    Run, Shard, ShardApi, directories, durability, follow, health, idempotency, leases, loss, reads,
+    stats::{self, Usage},
+    waiting, writes,
+};
+use crate::{BrokerError, tasks::blocking};
+
+impl ShardApi for Shard {
+    async fn topic(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError> {
+        self.catalog.find(name).await
+    }
+
+    fn is_current(&self, hosted: &Hosted) -> bool {
+        self.catalog.is_current(hosted)
+    }
+
+    fn topics(&self) -> Vec<Arc<Hosted>> {
+        self.catalog.entries()
+    }
+
+    fn group(&self, hosted: &Hosted, name: &str) -> Option<Group> {
+        Some(self.groups.find(hosted.topic.id, name)?.record_now(&**self.runtime.clock()))
+    }
+
+    fn groups(&self, hosted: &Hosted) -> Vec<Group> {
+        self.groups
+            .of(hosted.topic.id)
+            .iter()
+            .map(|group| group.record_now(&**self.runtime.clock()))
+            .collect()
+    }
+
+    async fn catch_up(&self, before: &Hosted) -> Result<(), BrokerError> {
+        follow::topic(self, before).await
+    }
+
+    fn check_present(
+        &self,
+        hosted: &Hosted,
+        staged: &[Staged],
+    ) -> impl Future<Output = Result<(), BrokerError>> {
+        loss::check_present(&self.store, hosted, staged)
+    }
+
+    fn waiting(&self, hosted: &Hosted, partition: PartitionId) -> u64 {
+        waiting::count(self, hosted, partition)
+    }
+
+    fn due_after(&self, pause: Duration) -> String {
+        self.queues.due_after(pause)
+    }
+
+    fn patience(&self) -> Option<Duration> {
+        self.bucket.patience()
+    }
+
+    async fn first_run(
+        &self,
+        hosted: &Hosted,
+        key: &IdempotencyKey,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        idempotency::first_run(self, hosted, key).await
+    }
+
+    fn store(
+        &self,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+        first_run: Option<Box<FirstRun>>,
+    ) -> impl Future<Output = Result<(), BrokerError>> {
+        writes::store(self, hosted, staged, first_run)
+    }
+
+    fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) {
+        *hosted.state.wanted_bytes.lock() = bytes;
+    }
+
+    fn consume(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+    ) -> impl Future<Output = Result<Vec<Delivery>, BrokerError>> {
+        leases::consume(self, hosted, group, request)
+    }
+
+    async fn pick(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        from: Offset,
+        most: usize,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        Ok(self.queues.pick(hosted.queue()?, partition, from, most).await?)
+    }
+
+    fn settle(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        how: Settle,
+    ) -> impl Future<Output = Result<(), BrokerError>> {
+        leases::settle(self, hosted, group, receipt, how)
+    }
+
+    async fn reject(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        reason: &str,
+    ) -> Result<(), BrokerError> {
+        leases::reject(self, hosted, group, receipt, reason).await
+    }
+
+    fn read(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> impl Future<Output = Result<Replayed, BrokerError>> {
+        reads::one(self, hosted, partition, offset)
+    }
+
+    fn read_run(&self, hosted: &Hosted, request: ReadRun) -> impl Future<Output = Result<Run, BrokerError>> {
+        reads::run(self, hosted, request)
+    }
+
+    async fn offset_at(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        unix_ms: i64,
+    ) -> Result<OffsetAt, BrokerError> {
+        reads::offset_at(self, hosted, partition, unix_ms).await
+    }
+
+    async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError> {
+        reads::end(self, hosted, partition).await
+    }
+
+    async fn ends(&self, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
+        reads::ends(self, hosted).await
+    }
+
+    async fn starts(&self, hosted: &Hosted, start: GroupStart) -> Result<Arc<[Offset]>, BrokerError> {
+        reads::starts(self, hosted, start).await
+    }
+
+    async fn check_plugins(
+        &self,
+        given: GivenSettings,
+        current: TopicSettings,
+        by_admin: bool,
+    ) -> Result<GivenSettings, BrokerError> {
+        let plugins = Arc::clone(self.catalog.plugins());
+        // Plugins may read files.
+        blocking(move || plugins.check(given, &current, by_admin)).await?
+    }
+
+    async fn check_keys(&self, codec: Option<&Value>, topic: Option<&Topic>) -> Result<(), BrokerError> {
+        self.catalog.check_keys(codec, topic).await
+    }
+
+    async fn prepare(&self, topic: &Topic) -> Result<(), BrokerError> {
+        directories::prepare(self, topic).await
+    }
+
+    async fn hold_retention(&self, topic: Incarnation) -> Linking {
+        self.fanout.linking(topic)
+    }
+
+    async fn move_to_bucket(&self, topic: &Topic) -> Result<OwnedRwLockWriteGuard<()>, BrokerError> {
+        durability::move_to_bucket(self, topic).await
+    }
+
+    async fn accept_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        loss::accept(self, hosted).await
+    }
+
+    async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
+        directories::remove(self, topic).await
+    }
+
+    async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
+        directories::unused(self).await
+    }
+
+    async fn restored_record(&self, directory: &TopicDirectory) -> Result<Option<TopicRecord>, BrokerError> {
+        directories::restored_record(self, directory).await
+    }
+
+    async fn adopt(&self, directory: &TopicDirectory, topic: &Topic) -> Result<(), BrokerError> {
+        directories::adopt(self, directory, topic).await
+    }
+
+    async fn finish_adoption(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        is_restored: bool,
+    ) -> Result<(), BrokerError> {
+        directories::finish_adoption(self, hosted, is_restored).await
+    }
+
+    async fn stats(
+        &self,
+        hosted: &Hosted,
+        only: Option<PartitionId>,
+        group: Option<&str>,
+    ) -> Result<Vec<PartitionReport>, BrokerError> {
+        stats::partitions(self, hosted, only, group).await
+    }
+
+    async fn lags(&self, hosted: &Hosted) -> Vec<Lag> {
+        let epochs: Vec<u64> = hosted.topic.children.iter().map(|link| link.epoch).collect();
+        self.fanout.lags(&epochs).await
+    }
+
+    async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64> {
+        stats::stored_bytes(self, topics).await
+    }
+
+    async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges> {
+        self.partition_gauges.look(self, reading).await
+    }
+
+    async fn gauges(&self) -> Gauges {
+        stats::gauges(self).await
+    }
+
+    async fn usage(&self) -> Usage {
+        Usage { startup: self.startup.took(), files: self.data_dir.look(&self.runtime).await }
+    }
+
+    async fn readiness(&self) -> Readiness {
+        health::readiness(self).await
+    }
+
+    fn snapshot(&self) -> narad_core::Result<Snapshot> {
+        self.store.snapshot()
+    }
+}

@@ -1,0 +1,217 @@
+//! Opens, starts and closes a shard.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use narad_core::{
+    disk::Disk,
+    plugin::Registry,
+    runtime::Runtime,
+    store::{Store, StoreOptions},
+};
+use narad_meta::{MetaStore, RedbMetaStore};
+use narad_produce_log::partitions::Partitions;
+use narad_queue::{
+    fanout::{self, Fanout},
+    leases::{DeadLetters, Queues},
+};
+use rustix::process::{Resource, getrlimit};
+
+use super::{
+    Metadata, Shard,
+    bucket::Bucket,
+    catalog::Catalog,
+    data_dir::DataDir,
+    directories, follow, group_expiry,
+    groups::Groups,
+    partition_gauges::PartitionGaugeCache,
+    plugins::{Plugins, WakeRelay},
+    produce_logs::ProduceLogs,
+    retention::Needs,
+    reused_offsets::Readers,
+    startup::{self, Startup},
+    upgrade::LastRun,
+};
+use crate::{
+    BrokerError,
+    settings::{BrokerSettings, Storage},
+    tasks::blocking,
+};
+
+impl Shard {
+    /// Opens the data directory and everything in it except the partitions. Also returns the metadata, which lie in
+    /// the same directory. `adjust` can change the store options that follow from `settings`.
+    ///
+    /// # Errors
+    /// The directory is in use or cannot be used, or a plugin of the configuration cannot be built.
+    pub(crate) async fn open(
+        runtime: Runtime,
+        registry: Registry,
+        settings: &BrokerSettings,
+        adjust: impl FnOnce(&mut StoreOptions),
+    ) -> Result<(Arc<Self>, Metadata), BrokerError> {
+        let startup = Startup::begin(&runtime);
+        let mut options = store_options(&settings.storage);
+        adjust(&mut options);
+        // Check the plugins first, so that an invalid configuration leaves the directory untouched.
+        let plugins = Plugins::new(registry, settings.storage.clone())?;
+        let configured_wake = plugins.configured_wake(&settings.node.id)?;
+        let sync = plugins.produce_log_sync()?;
+        let (last_run, files) = {
+            let (runtime, dir) = (runtime.clone(), settings.storage.data_dir.clone());
+            blocking(move || (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options)))
+                .await?
+        };
+        let (store, meta) = files?;
+        let bucket = Bucket::of(&runtime);
+        let meta = Metadata::new(Arc::new(meta), bucket.clone());
+
+        let queues = Arc::new(Queues::new(&runtime, store.clone()));
+        let signals = Arc::<fanout::Signals>::default();
+        let own_wakes = [queues.notifier(), Arc::<fanout::Signals>::clone(&signals)];
+        let wake = WakeRelay::new(own_wakes, &runtime, configured_wake);
+        let plugins = plugins.with_store(store.clone(), Arc::new(wake));
+        let groups = Arc::<Groups>::default();
+        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
+        let catalog = Arc::new(Catalog::new(runtime.clone(), meta.clone(), store.clone(), plugins, readers));
+        catalog.recognize_unused_topics(last_run).await;
+
+        let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
+        let produce_logs = async {
+            // A produce log commits as soon as it is open, and a first commit needs the groups.
+            groups.load(meta.groups().await?, &**runtime.clock());
+            Ok(ProduceLogs::open(&runtime, &store, &partitions, &settings.storage, sync).await?)
+        };
+        let produce_logs = match produce_logs.await {
+            Ok(produce_logs) => produce_logs,
+            Err(error) => {
+                warn_if_unclean(close_files(&*meta, store).await);
+                return Err(error);
+            }
+        };
+        let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, (&settings.fanout).into());
+        let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
+        store.set_followers(Arc::new(needs));
+
+        let shard = Self {
+            runtime,
+            store,
+            bucket,
+            meta: meta.clone(),
+            catalog,
+            produce_logs,
+            requests: Arc::default(),
+            queues,
+            groups,
+            fanout,
+            links: tokio::sync::Mutex::default(),
+            startup,
+            data_dir: DataDir::new(settings.storage.data_dir.clone()),
+            partition_gauges: PartitionGaugeCache::default(),
+        };
+        Ok((Arc::new(shard), meta))
+    }
+
+    /// Opens the partitions in the background, and begins the work that runs until the shard is dropped. Groups are
+    /// removed when they were not used for `group_expiry`.
+    pub(crate) fn start(self: &Arc<Self>, dead_letters: Arc<dyn DeadLetters>, group_expiry: Duration) {
+        self.queues.set_dead_letters(dead_letters);
+        startup::open_partitions(self);
+        group_expiry::sweep_periodically(self, group_expiry);
+        self.meta.follow(self, follow::everything);
+        directories::tidy_periodically(self);
+    }
+
+    /// Answers waiting consumes at once, without messages, and refuses new ones.
+    pub(crate) fn stop_consumes(&self) {
+        self.queues.close();
+    }
+
+    /// Closes the shard: first consumes, then the produce logs and the fan-out, then every log and consumer position.
+    /// The produce logs have up to `deadline` to move their backlog to the partitions.
+    ///
+    /// # Errors
+    /// The final state could not be written to disk. No acknowledged message is lost by that.
+    pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
+        self.stop_consumes();
+        tokio::join!(self.produce_logs.close(deadline), self.fanout.close(deadline));
+        group_expiry::store_uses(self).await;
+        close_files(&*self.meta, self.store.clone()).await
+    }
+
+    /// Closes the shard of a broker that could not start. The caller returns the error of the start itself.
+    pub(crate) async fn abandon(&self) {
+        warn_if_unclean(self.close(Duration::ZERO).await);
+    }
+}
+
+/// Closes the metadata, then the store. After that, the next process can use the directory.
+async fn close_files(meta: &dyn MetaStore, store: Store) -> Result<(), BrokerError> {
+    meta.close().await;
+    let (done, closed) = tokio::sync::oneshot::channel();
+    // Runs on a thread of its own: a disk that hangs must not keep the process alive after the shutdown grace period.
+    std::thread::spawn(move || done.send(store.close()));
+    Ok(closed.await.map_err(|_| BrokerError::Stopped)??)
+}
+
+fn store_options(settings: &Storage) -> StoreOptions {
+    let mut options = StoreOptions::default();
+    options.consumer_commit_interval = Duration::from_millis(settings.consumer_offset_commit_interval_ms);
+    let unless_off = |ms: u64| (ms != 0).then(|| Duration::from_millis(ms));
+    // Consumer positions get a quarter of the file descriptors that the process may open.
+    let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    options.held_position_files = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
+    options.idle_eviction = unless_off(settings.idle_log_eviction_ms);
+    options.cold_walk = unless_off(settings.cold_retention_walk_ms);
+    options
+}
+
+fn open_files(
+    runtime: &Runtime,
+    data_dir: &Path,
+    options: StoreOptions,
+) -> Result<(Store, RedbMetaStore), BrokerError> {
+    let store = Store::open(runtime, data_dir, options)?;
+    match open_metadata(runtime, &store) {
+        Ok(meta) => Ok((store, meta)),
+        Err(error) => {
+            // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
+            warn_if_unclean(store.close());
+            Err(error)
+        }
+    }
+}
+
+fn open_metadata(runtime: &Runtime, store: &Store) -> Result<RedbMetaStore, BrokerError> {
+    refuse_lost_metadata(&**runtime.disk(), store)?;
+    // Which topics have children is unknown until the metadata are open.
+    store.set_followers(Arc::new(fanout::NotKnownYet));
+    store.start()?;
+    Ok(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?)
+}
+
+/// Logs that the store of a failed start did not close cleanly. The caller returns the error of the start itself.
+fn warn_if_unclean(closed: Result<(), impl std::fmt::Display>) {
+    if let Err(error) = closed {
+        tracing::warn!(%error, "the store of a failed start did not close cleanly");
+    }
+}
+
+/// Refuses a data directory that has messages but no metadata. Without metadata, every message would seem to belong to
+/// a deleted topic, and the produce log would be emptied. The metadata are created before the first file of that log,
+/// so if they are missing, they were lost.
+fn refuse_lost_metadata(disk: &dyn Disk, store: &Store) -> Result<(), BrokerError> {
+    let meta_dir = store.meta_dir();
+    let missing = RedbMetaStore::is_missing(disk, &meta_dir)
+        .map_err(|error| narad_core::Error::io("stat", meta_dir, error))?;
+    if !missing || !holds_files(disk, &store.produce_log_dir()) {
+        return Ok(());
+    }
+    let reason = "the metadata are gone, and messages are there that belong to them: restore the directory from a \
+                  backup, or move its folders ingress and topics away to begin anew";
+    Err(narad_core::Error::Unusable { path: store.meta_dir(), reason: reason.to_owned() }.into())
+}
+
+/// Returns true if `dir` has entries. If it cannot be listed, the code that opens it next reports the error.
+fn holds_files(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.list(dir).is_ok_and(|entries| !entries.is_empty())
+}

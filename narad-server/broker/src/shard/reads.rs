@@ -1,0 +1,189 @@
+//! Reads partitions without leases: messages by offset, and offsets by time.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::{
+    Error,
+    format::{Offset, Record},
+    identity::PartitionId,
+    log::{Log, OffsetAt},
+    store::TopicSpec,
+};
+use narad_meta::GroupStart;
+use narad_produce_log::partitions::with_open_log;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{Hosted, Shard, stats};
+use crate::BrokerError;
+
+/// How long a caller that needs the ends of a topic waits for the writes that began before it.
+const WRITES_WAIT: Duration = Duration::from_secs(10);
+/// How long a new group waits for earlier messages to reach their partitions.
+const ARRIVAL: Duration = Duration::from_secs(1);
+
+/// What a replay found at an offset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Replayed {
+    /// The record.
+    Record(Record),
+    /// Nothing was committed there yet.
+    PastTheEnd,
+}
+
+/// A request for consecutive messages of a partition, without leases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadRun {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The first offset to read.
+    pub from: Offset,
+    /// Most messages to return, at least 1.
+    pub max: usize,
+    /// Most bytes of keys and payloads to return. A larger message is returned alone.
+    pub max_bytes: usize,
+    /// How long to wait for the first message. Zero returns only what is available now.
+    pub wait: Duration,
+}
+
+/// Consecutive messages of a partition, without those that were deleted or cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Run {
+    /// The messages, by offset. Empty only at the end of the partition.
+    pub records: Vec<Record>,
+    /// Where the next read begins.
+    pub next: Offset,
+}
+
+pub(super) async fn one(
+    shard: &Shard,
+    hosted: &Hosted,
+    partition: PartitionId,
+    offset: Offset,
+) -> Result<Replayed, BrokerError> {
+    hosted.check_partition(partition)?;
+    match with_log(shard, hosted.spec()?, partition, |log| log.read_async(offset)).await {
+        Ok(record) => Ok(Replayed::Record(record)),
+        Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
+        Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
+        Err(source @ (Error::Corrupt { .. } | Error::UnknownCodec { .. })) => {
+            let topic = &hosted.topic.name;
+            tracing::warn!(%topic, %partition, error = %source, "a record that was asked for cannot be read");
+            Err(BrokerError::Unreadable { offset, source })
+        }
+        Err(error) => Err(failed(shard, hosted, error).await),
+    }
+}
+
+pub(super) async fn run(shard: &Shard, hosted: &Hosted, request: ReadRun) -> Result<Run, BrokerError> {
+    let ReadRun { partition, mut from, max, max_bytes, wait } = request;
+    hosted.check_partition(partition)?;
+    let now = Instant::now();
+    let until = now.checked_add(wait).unwrap_or(now);
+    loop {
+        let read = move |log: &Log| {
+            // Subscribe before looking for records, so that none is missed between looking and waiting.
+            let (news, batch) = (log.subscribe(), log.read_batch_async(from, max, max_bytes));
+            async move { batch.await.map(|batch| (batch, news)) }
+        };
+        let (batch, news) = match with_log(shard, hosted.spec()?, partition, read).await {
+            Ok(read) => read,
+            Err(Error::Expired { oldest, .. }) => {
+                from = oldest;
+                continue;
+            }
+            Err(error) => return Err(failed(shard, hosted, error).await),
+        };
+        let run = Run { records: batch.records, next: batch.next };
+        let is_at_end = run.next == from;
+        if !run.records.is_empty() || (is_at_end && Instant::now() >= until) {
+            return Ok(run);
+        }
+        from = run.next;
+        if is_at_end {
+            tokio::select! {
+                () = news.changed() => {}
+                () = sleep_until(until) => return Ok(run),
+                () = shard.queues.closed() => return Ok(run),
+            }
+        }
+    }
+}
+
+pub(super) async fn offset_at(
+    shard: &Shard,
+    hosted: &Hosted,
+    partition: PartitionId,
+    unix_ms: i64,
+) -> Result<OffsetAt, BrokerError> {
+    hosted.check_partition(partition)?;
+    match with_log(shard, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await {
+        Ok(found) => Ok(found),
+        Err(error) => Err(failed(shard, hosted, error).await),
+    }
+}
+
+pub(super) async fn end(
+    shard: &Shard,
+    hosted: &Hosted,
+    partition: PartitionId,
+) -> Result<Offset, BrokerError> {
+    Ok(shard.store.log_async(hosted.spec()?, partition).await?.high_watermark())
+}
+
+pub(super) async fn ends(shard: &Shard, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
+    let mut offsets = Vec::new();
+    for partition in hosted.partitions() {
+        offsets.push(end(shard, hosted, partition).await?);
+    }
+    // A message can be in its partition before it is acknowledged.
+    timeout(WRITES_WAIT, hosted.state.writes.settled()).await.map_err(|_| BrokerError::Overloaded)?;
+    Ok(offsets.into())
+}
+
+pub(super) async fn starts(
+    shard: &Shard,
+    hosted: &Hosted,
+    start: GroupStart,
+) -> Result<Arc<[Offset]>, BrokerError> {
+    match start {
+        GroupStart::Earliest => {
+            // What retention deletes from now on counts as lost, even if the group never consumes.
+            let reports = stats::partitions(shard, hosted, None, None).await?;
+            let oldest = reports.iter().map(|report| Some(report.stats.as_ref()?.oldest));
+            Ok(oldest.collect::<Option<_>>().unwrap_or_default())
+        }
+        GroupStart::Latest => {
+            // The group must not get messages that were accepted earlier, so wait for them to reach their partitions.
+            _ = timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
+            ends(shard, hosted).await
+        }
+        GroupStart::At(unix_ms) => {
+            let mut offsets = Vec::new();
+            for partition in hosted.partitions() {
+                offsets.push(offset_at(shard, hosted, partition, unix_ms).await?.offset);
+            }
+            Ok(offsets.into())
+        }
+    }
+}
+
+/// Opens the log of a partition and reads from it.
+async fn with_log<T, F: Future<Output = Result<T, Error>>>(
+    shard: &Shard,
+    spec: &TopicSpec,
+    partition: PartitionId,
+    read: impl Fn(&Log) -> F,
+) -> Result<T, Error> {
+    with_open_log(|_| shard.store.log_async(spec, partition), move |log| read(&log)).await?
+}
+
+/// Turns a failure of storage into the caller's error: `NoTopic` if the topic was deleted meanwhile.
+pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: Error) -> BrokerError {
+    match shard.meta.topic(&hosted.topic.name).await {
+        Ok(current) if current.as_ref().is_none_or(|topic| topic.id != hosted.topic.id) => {
+            BrokerError::NoTopic(hosted.topic.name.to_string())
+        }
+        _ if matches!(error, Error::Missing { .. }) => BrokerError::Missing(Arc::clone(&hosted.topic.name)),
+        _ => error.into(),
+    }
+}

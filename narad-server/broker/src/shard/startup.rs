@@ -1,0 +1,119 @@
+//! Opens every partition at a start (engine rule ST-03), and keeps track of how far that is.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use narad_core::{
+    runtime::Runtime,
+    store::{OpenFailure, TopicSpec},
+};
+use parking_lot::Mutex;
+
+use super::{Shard, durability, former_codecs, leases};
+use crate::{BrokerError, tasks::blocking};
+
+/// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
+const OPENS_FROM_A_BUCKET: usize = 32;
+
+/// The progress and the duration of the startup.
+#[derive(Debug)]
+pub(super) struct Startup {
+    progress: Mutex<Progress>,
+    runtime: Runtime,
+    began: Duration,
+    took: OnceLock<Duration>,
+}
+
+impl Startup {
+    /// Begins the startup now.
+    pub(super) fn begin(runtime: &Runtime) -> Self {
+        let began = runtime.clock().monotonic();
+        Self { progress: Mutex::default(), runtime: runtime.clone(), began, took: OnceLock::new() }
+    }
+
+    /// Returns how long it took until every partition was open or found to be damaged; `None` until then.
+    pub(super) fn took(&self) -> Option<Duration> {
+        self.took.get().copied()
+    }
+
+    /// Returns the partitions that could not be opened. While the startup runs, returns what it does as the error.
+    pub(super) fn failures(&self) -> Result<Vec<OpenFailure>, String> {
+        match &*self.progress.lock() {
+            Progress::Opening => Err("partitions are being opened".to_owned()),
+            Progress::Waiting(error) => Err(error.clone()),
+            Progress::Done(failures) => Ok(failures.clone()),
+        }
+    }
+
+    fn end(&self, progress: Progress) {
+        *self.progress.lock() = progress;
+        let took = *self.took.get_or_init(|| self.runtime.clock().monotonic().saturating_sub(self.began));
+        let (mut opened, mut scanned, mut cut, mut gaps) = (0u64, 0u64, 0u64, 0u64);
+        for log in self.runtime.metrics().logs() {
+            let found = log.recovered();
+            opened += found.opens.min(1);
+            (scanned, cut, gaps) = (scanned + found.scanned_bytes, cut + found.cut_bytes, gaps + found.gaps);
+        }
+        tracing::info!(
+            seconds = took.as_secs_f64(),
+            logs = opened,
+            bytes_scanned = scanned,
+            bytes_truncated = cut,
+            gaps,
+            "every partition was opened"
+        );
+    }
+}
+
+#[derive(Debug, Default)]
+enum Progress {
+    #[default]
+    Opening,
+    /// The metastore could not be read. The startup tries again.
+    Waiting(String),
+    Done(Vec<OpenFailure>),
+}
+
+/// Opens every partition in the background. Gives up when the shard is closed or dropped.
+pub(super) fn open_partitions(shard: &Arc<Shard>) {
+    let shard = Arc::downgrade(shard);
+    tokio::spawn(async move {
+        let mut pause = Duration::from_millis(100);
+        while let Some(shard) = shard.upgrade() {
+            match open_all(&shard).await {
+                Ok(failures) => {
+                    shard.startup.end(Progress::Done(failures));
+                    // A topic may be unserved only because of a missing codec that it no longer needs.
+                    return former_codecs::forget_unused(&shard).await;
+                }
+                Err(BrokerError::ShuttingDown) => return,
+                Err(error) => {
+                    tracing::error!(%error, "the partitions could not be opened; trying again");
+                    *shard.startup.progress.lock() = Progress::Waiting(error.to_string());
+                }
+            }
+            drop(shard);
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(Duration::from_secs(10));
+        }
+    });
+}
+
+async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
+    let version = *shard.meta.version().borrow();
+    let mut entries = Vec::new();
+    for topic in shard.meta.all_topics().await? {
+        entries.push(shard.catalog.adopt(durability::correct(shard, topic).await?, version).await?);
+    }
+    let specs = entries.iter().filter_map(|entry| entry.spec().ok().map(|spec| TopicSpec::clone(spec)));
+    let (store, specs) = (shard.store.clone(), specs.collect::<Vec<_>>());
+    let at_once = shard.bucket.replica().map(|_| OPENS_FROM_A_BUCKET);
+    let failures = blocking(move || store.open_all(&specs, at_once)).await?;
+    shard.catalog.learn(&entries, &failures).await;
+    for entry in &entries {
+        leases::watch_dead_letters(shard, entry).await;
+    }
+    Ok(failures)
+}

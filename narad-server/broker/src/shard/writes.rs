@@ -1,0 +1,102 @@
+//! Writes messages: picks the produce log of their topic, and waits for the bucket.
+
+use std::{pin::pin, time::Duration};
+
+use narad_core::{format::FULL_RECORD_VERSION, identity::PartitionId};
+use narad_meta::TopicChange;
+use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
+use tokio::sync::RwLockReadGuard;
+
+use super::{FirstRun, Hosted, Shard, running_calls::Running, waiting};
+use crate::{BrokerError, tasks::within};
+
+/// The record version that supports headers and the other newer fields.
+const NEWEST_VERSION: u32 = FULL_RECORD_VERSION as u32;
+
+/// Stores messages, and with `first_run` a note of their request.
+pub(super) async fn store(
+    shard: &Shard,
+    hosted: &Hosted,
+    mut staged: Vec<Staged>,
+    mut first_run: Option<Box<FirstRun>>,
+) -> Result<(), BrokerError> {
+    let write = Write::begin(shard, hosted, &staged).await?;
+    if let Some(first_run) = &mut first_run {
+        staged.push(first_run.note(hosted, &staged, write.is_local)?);
+    }
+    // A request with a key runs to its end, or a repeat could be stored too. Its caller has a bound of its own.
+    let patience = write.patience().filter(|_| first_run.is_none());
+    let stored = within(patience, pin!(write.log.produce(staged))).await?;
+    if let (Ok(()), Some(first_run)) = (&stored, first_run) {
+        first_run.accepted(&**shard.runtime.clock());
+    }
+    write.end(stored).await
+}
+
+/// Marks the topic as having records that older programs cannot read. Call it before the first such record is stored.
+pub(super) async fn note_record_version(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
+    let change = TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() };
+    shard.catalog.amend(&hosted.topic, change).await.map(drop)
+}
+
+/// A running write to a produce log.
+struct Write<'a> {
+    shard: &'a Shard,
+    hosted: &'a Hosted,
+    log: &'a ProduceLog,
+    /// True if the bucket does not get the messages.
+    is_local: bool,
+    delays: Vec<(PartitionId, i64)>,
+    /// Keeps the topic with this produce log.
+    _turn: Option<RwLockReadGuard<'a, ()>>,
+    _running: Running,
+}
+
+impl<'a> Write<'a> {
+    /// Waits until the topic and the bucket are ready for `staged`.
+    async fn begin(shard: &'a Shard, hosted: &'a Hosted, staged: &[Staged]) -> Result<Self, BrokerError> {
+        let running = hosted.state.writes.begin();
+        if hosted.topic.record_version < NEWEST_VERSION && staged.iter().any(Staged::is_full) {
+            // Boxed: this runs only once for each topic.
+            Box::pin(within(shard.bucket.patience(), note_record_version(shard, hosted))).await??;
+        }
+        let (turn, local) = match &shard.produce_logs.local {
+            Some(log) => {
+                let turn = hosted.state.turns.read().await;
+                // The topic may have moved to the bucket since the caller looked it up.
+                let now = shard.catalog.same(&hosted.topic).await?;
+                (Some(turn), now.topic.settings.is_local().then_some(log))
+            }
+            None => (None, None),
+        };
+        if local.is_none() {
+            shard.bucket.answering().await?;
+        }
+        Ok(Self {
+            shard,
+            hosted,
+            log: local.unwrap_or(&shard.produce_logs.main),
+            is_local: local.is_some(),
+            delays: waiting::delays(staged),
+            _turn: turn,
+            _running: running,
+        })
+    }
+
+    /// Returns how long the commit may take; `None` if it does not wait for a bucket.
+    fn patience(&self) -> Option<Duration> {
+        if self.is_local { None } else { self.shard.bucket.patience() }
+    }
+
+    /// Waits until the bucket has the commit, and returns its outcome.
+    async fn end<T>(self, committed: Result<T, ProduceLogError>) -> Result<T, BrokerError> {
+        if !self.is_local {
+            // Do this after an error too: if another broker has taken over, every commit fails, and the commit's error
+            // would only name files.
+            self.shard.bucket.settled().await?;
+        }
+        let outcome = committed?;
+        waiting::add(self.shard, self.hosted, self.delays);
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,103 @@
+//! Checks the routes that messages take between topics, as copies for children and as dead letters.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use narad_meta::{Action, GivenSettings, TopicSettings};
+use narad_security::Caller;
+use tokio::sync::MutexGuard;
+
+use super::Topics;
+use crate::BrokerError;
+
+impl Topics {
+    /// Takes the lock for new topics and for changes of the routes between them.
+    ///
+    /// # Errors
+    /// `ReplicaAway`.
+    pub(super) async fn lock_routes(&self) -> Result<MutexGuard<'_, ()>, BrokerError> {
+        let routes = self.routes.lock().await;
+        self.meta.check_worth_waiting()?;
+        Ok(routes)
+    }
+
+    /// Checks the dead-letter settings of a request. `parent` is the parent of a topic that is being created.
+    ///
+    /// # Errors
+    /// `Forbidden`, `NoTopic`, `Invalid`.
+    pub(super) async fn check_dead_letter(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        given: &GivenSettings,
+        current: &TopicSettings,
+        parent: Option<&str>,
+    ) -> Result<(), BrokerError> {
+        let mut after = current.clone();
+        after.set(GivenSettings { max_deliveries: None, ..given.clone() });
+        if after.dead_letter.is_none() && given.max_deliveries.is_some_and(|most| u64::from(most) > 0) {
+            return Err(BrokerError::invalid("max_deliveries", "there is no dead_letter to go with it"));
+        }
+        let Some(name) = given.dead_letter.as_deref().filter(|name| !name.is_empty()) else { return Ok(()) };
+        if !caller.may(Action::Produce, name) {
+            return Err(BrokerError::forbidden(caller.lacks(Action::Produce, name)));
+        }
+        let invalid = |reason: String| Err(BrokerError::invalid("dead_letter", reason));
+        if name == topic {
+            return invalid(format!("topic {topic} cannot be its own dead-letter topic"));
+        }
+        let dead = self.get(name).await?;
+        if dead.topic.parent.as_ref().is_some_and(|link| link.delay_ms > 0) {
+            return invalid(format!("topic {name} gets its messages with a delay, and takes no others"));
+        }
+        if self.leads_to(name, &[Some(topic), parent]).await {
+            return invalid(format!(
+                "messages of topic {name} come to {topic}, so they would go in a circle"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Fails if a new child would delay dead letters or route them in a cycle.
+    ///
+    /// # Errors
+    /// `DeadLetterRoute`.
+    pub(super) async fn check_child_of_dead_letters(
+        &self,
+        parent: &str,
+        child: &str,
+        delay_ms: u64,
+    ) -> Result<(), BrokerError> {
+        if child != parent && self.leads_to(child, &[Some(parent)]).await {
+            let reason =
+                format!("dead letters of topic {child} come to {parent}, so messages would go in a circle");
+            return Err(BrokerError::DeadLetterRoute(reason));
+        }
+        let entries = self.all();
+        let sender = entries.iter().find(|entry| entry.topic.settings.dead_letter.as_deref() == Some(child));
+        match sender {
+            Some(sender) if delay_ms > 0 => Err(BrokerError::DeadLetterRoute(format!(
+                "topic {child} gets the dead letters of {}, so it cannot have a delay",
+                sender.topic.name
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns true if messages of the topic `from` can reach one of `goals`, as dead letters or as copies for
+    /// children.
+    async fn leads_to(&self, from: &str, goals: &[Option<&str>]) -> bool {
+        let (mut seen, mut next) = (BTreeSet::new(), vec![Arc::<str>::from(from)]);
+        while let Some(name) = next.pop() {
+            if goals.contains(&Some(&*name)) {
+                return true;
+            }
+            if seen.insert(Arc::clone(&name))
+                && let Ok(entry) = self.get(&name).await
+            {
+                next.extend(entry.topic.settings.dead_letter.clone());
+                next.extend(entry.topic.children.iter().map(|link| Arc::clone(&link.name)));
+            }
+        }
+        false
+    }
+}

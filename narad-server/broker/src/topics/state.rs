@@ -1,0 +1,148 @@
+//! Looks topics up, and keeps what this node counts for each of them.
+
+use std::sync::Arc;
+
+use dashmap::{DashMap, Entry};
+use foldhash::fast::RandomState;
+use narad_core::{identity::PartitionId, runtime::Runtime};
+use narad_meta::{Topic, TopicName};
+use narad_security::quotas::RateLimits;
+
+use super::{TopicLife, counters::PartitionCounters, schemas::Schemas, settings::Defaults};
+use crate::{
+    BrokerError,
+    settings::BrokerSettings,
+    shard::{Hosted, Metadata, Shard, ShardApi},
+};
+
+/// The topics of a broker.
+pub(crate) struct Topics {
+    pub(crate) schemas: Schemas,
+    pub(super) runtime: Runtime,
+    pub(super) meta: Metadata,
+    pub(super) shard: Arc<Shard>,
+    pub(super) defaults: Defaults,
+    /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
+    pub(super) routes: tokio::sync::Mutex<()>,
+    entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
+}
+
+/// A topic, ready for requests.
+#[derive(Debug)]
+pub(crate) struct TopicEntry {
+    pub(crate) topic: Arc<Topic>,
+    /// The topic for calls of its shard.
+    pub(crate) hosted: Arc<Hosted>,
+    pub(crate) life: Arc<TopicLife>,
+    /// One for each partition.
+    pub(crate) counters: Vec<Arc<PartitionCounters>>,
+    /// Its rate limits, if it has any.
+    pub(crate) rates: Option<Arc<RateLimits>>,
+}
+
+impl TopicEntry {
+    /// Takes over the counters and rates of `before`, if that is an earlier version of the same topic.
+    fn new(hosted: Arc<Hosted>, before: Option<&Self>) -> Self {
+        let topic = Arc::clone(&hosted.topic);
+        let before = before.filter(|before| before.topic.id == topic.id);
+        let life = before.map(|before| Arc::clone(&before.life)).unwrap_or_default();
+        let mut counters = before.map(|before| before.counters.clone()).unwrap_or_default();
+        counters.resize_with(topic.settings.partitions as usize, Arc::default);
+        let rates = before.and_then(|before| before.rates.as_ref());
+        let rates = RateLimits::of_topic(&topic.name, &topic.settings, rates);
+        Self { topic, hosted, life, counters, rates }
+    }
+
+    /// Returns the counters of `partition`, if the topic has it.
+    pub(crate) fn counters(&self, partition: PartitionId) -> Option<&PartitionCounters> {
+        self.counters.get(partition.0 as usize).map(|counters| &**counters)
+    }
+
+    /// Returns a copy of the topic's record.
+    pub(crate) fn record(&self) -> Topic {
+        Topic::clone(&self.topic)
+    }
+}
+
+impl Topics {
+    pub(crate) fn new(
+        runtime: &Runtime,
+        meta: Metadata,
+        shard: Arc<Shard>,
+        settings: &BrokerSettings,
+    ) -> Self {
+        Self {
+            schemas: Schemas::new(runtime.clone(), meta.clone()),
+            runtime: runtime.clone(),
+            meta,
+            shard,
+            defaults: Defaults::of(settings),
+            routes: tokio::sync::Mutex::default(),
+            entries: DashMap::default(),
+        }
+    }
+
+    /// Returns the topic called `name`. Asks the shard only after the metadata have changed.
+    ///
+    /// # Errors
+    /// `TopicName` when no topic can have that name, `NoTopic` when none has it.
+    pub(crate) async fn get(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
+        if let Some(entry) = self.entries.get(name)
+            && self.shard.is_current(&entry.hosted)
+        {
+            return Ok(Arc::clone(&entry));
+        }
+        // Boxed: this path is rare and would otherwise enlarge the future of every request.
+        Box::pin(self.ask_shard(name)).await
+    }
+
+    /// Returns the current state of `topic`. Fails if the topic was deleted, even if another one has its name by now.
+    ///
+    /// # Errors
+    /// `NoTopic`.
+    pub(crate) async fn same(&self, topic: &Topic) -> Result<Arc<TopicEntry>, BrokerError> {
+        let entry = self.get(&topic.name).await?;
+        if entry.topic.id == topic.id { Ok(entry) } else { Err(BrokerError::NoTopic(topic.name.to_string())) }
+    }
+
+    /// Returns every known topic, sorted by name: those found at the start and those used since.
+    pub(crate) fn all(&self) -> Vec<Arc<TopicEntry>> {
+        self.shard.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
+    }
+
+    /// Drops the counters and the compiled schema of a deleted topic.
+    pub(super) fn forget(&self, topic: &Topic) {
+        self.entries.remove_if(&topic.name, |_, entry| entry.topic.id == topic.id);
+        self.schemas.forget(topic.id);
+    }
+
+    async fn ask_shard(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
+        let before = self.entries.get(name).map(|entry| Arc::clone(&entry.topic));
+        if let Some(hosted) = self.shard.topic(name).await? {
+            return Ok(self.entry_of(hosted));
+        }
+        before.inspect(|deleted| self.forget(deleted));
+        // Checked last: a topic from older data is served even if its name would not be allowed today.
+        match TopicName::new(name) {
+            Ok(_) => Err(BrokerError::NoTopic(name.to_owned())),
+            Err(_) => Err(BrokerError::TopicName(name.to_owned())),
+        }
+    }
+
+    /// Returns the entry of `hosted`, or of a later version that another task has found meanwhile.
+    fn entry_of(&self, hosted: Arc<Hosted>) -> Arc<TopicEntry> {
+        let place = self.entries.entry(Arc::clone(&hosted.topic.name));
+        let before = match &place {
+            Entry::Occupied(place) => Some(place.get()),
+            Entry::Vacant(_) => None,
+        };
+        if let Some(before) = before
+            && (Arc::ptr_eq(&before.hosted, &hosted) || before.topic.version > hosted.topic.version)
+        {
+            return Arc::clone(before);
+        }
+        let entry = Arc::new(TopicEntry::new(hosted, before.map(|before| &**before)));
+        place.insert(Arc::clone(&entry));
+        entry
+    }
+}

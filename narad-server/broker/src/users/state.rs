@@ -1,0 +1,54 @@
+//! What the broker keeps in memory about its users.
+
+use std::{collections::HashSet, sync::Arc};
+
+use narad_core::{clock::Clock, runtime::Runtime};
+use narad_meta::MetaError;
+use narad_security::{
+    Access, Authenticator, PasswordFile,
+    quotas::{InFlightLimit, UserQuotas},
+};
+use tokio::sync::Mutex;
+
+use crate::{settings::BrokerSettings, shard::Metadata};
+
+/// The users of a broker.
+pub(crate) struct Users {
+    pub(crate) access: Access,
+    pub(crate) authenticator: Authenticator,
+    pub(crate) quotas: UserQuotas,
+    pub(crate) produces: InFlightLimit,
+    pub(crate) consumes: InFlightLimit,
+    pub(super) meta: Metadata,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) password_file: PasswordFile,
+    /// Held while tokens are counted and changed.
+    pub(super) token_changes: Mutex<()>,
+    /// The users that `quotas` knows. Locked while they are read, so that stale limits never replace newer ones.
+    pub(super) followed: Mutex<HashSet<Arc<str>>>,
+}
+
+impl Users {
+    /// Reads the limits of all users, and follows them from now on.
+    pub(crate) async fn open(
+        runtime: &Runtime,
+        meta: Metadata,
+        settings: &BrokerSettings,
+    ) -> Result<Arc<Self>, MetaError> {
+        let users = Arc::new(Self {
+            access: settings.access,
+            authenticator: Authenticator::new(meta.store(), Arc::clone(runtime.clock())),
+            quotas: UserQuotas::default(),
+            produces: InFlightLimit::new(settings.max_produces_in_flight),
+            consumes: InFlightLimit::new(settings.max_consumes_in_flight),
+            meta,
+            clock: Arc::clone(runtime.clock()),
+            password_file: PasswordFile::new(runtime.disk(), &settings.storage.data_dir),
+            token_changes: Mutex::default(),
+            followed: Mutex::default(),
+        });
+        users.catch_up().await?;
+        users.meta.follow(&users, |users| async move { users.catch_up().await });
+        Ok(users)
+    }
+}
