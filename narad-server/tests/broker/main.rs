@@ -9,6 +9,7 @@ mod http_support;
 mod secured;
 
 mod after_a_loss;
+mod append;
 mod backups;
 mod builder;
 mod clock_steps;

@@ -19,6 +19,7 @@
 //! | a client without a password | [`Broker::guest`](crate::Broker::guest), which is `None` while security is on |
 //! | a client with a password | [`Broker::authenticate`](crate::Broker::authenticate) |
 //! | everything that a client asks for | [`Broker::session`](crate::Broker::session), which checks the caller's rights |
+//! | a produce whose answer has the offsets | [`Producer::append`](crate::Producer::append) |
 //! | the code of an error in your protocol | [`BrokerError::kind`](crate::BrokerError::kind) and `retry_after` |
 //! | your own metrics | [`Broker::add_series`](crate::Broker::add_series) |
 //! | a health check | [`Broker::readiness`](crate::Broker::readiness) |

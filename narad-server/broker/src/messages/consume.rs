@@ -140,7 +140,8 @@ impl Messages {
             return Err(BrokerError::LeaseGone);
         }
         let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        self.shard.settle(&entry.hosted, group, receipt, how).instrument(span).await.map_err(lease_error)?;
+        let settled = pin!(self.shard.settle(&entry.hosted, group, receipt, how)).instrument(span).await;
+        settled.map_err(lease_error)?;
         match how {
             Settle::Extend => _ = entry.life.extended.fetch_add(1, Ordering::Relaxed),
             Settle::Release { .. } => _ = entry.life.released.fetch_add(1, Ordering::Relaxed),

@@ -1,8 +1,9 @@
 //! Produces messages. A single message is a batch of one, and every batch takes the same three steps: it is staged,
 //! admitted and written.
 
-use std::{pin::pin, sync::Arc};
+use std::{ops::Range, pin::pin, sync::Arc};
 
+use narad_core::{format::Offset, identity::PartitionId};
 use narad_produce_log::{
     Staged,
     spans::{self, Operation},
@@ -55,6 +56,32 @@ impl Messages {
         };
         // It can wait for a bucket twice: before it stores the messages, and after.
         within(self.shard.patience().map(|patience| patience * 2), work).await?
+    }
+
+    /// Like [`produce`](Self::produce) for one partition, but waits until the messages are in it. Returns their offsets.
+    pub(crate) async fn append(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        messages: Vec<Message>,
+        payer: &Payer,
+    ) -> Result<Range<Offset>, BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        entry.hosted.check_partition(partition)?;
+        let is_for_another = |message: &Message| message.partition.is_some_and(|named| named != partition);
+        if let Some(index) = messages.iter().position(is_for_another) {
+            return Err(BrokerError::invalid(
+                "partition",
+                format!("the batch goes to partition {partition}"),
+            )
+            .at(index));
+        }
+        let count = messages.len() as u64;
+        let messages = messages.into_iter().map(|message| Message { partition: Some(partition), ..message });
+        let staged = self.stage(&entry, messages)?;
+        self.admit(&entry, &staged, payer).await?;
+        let first = write(&entry, staged, |staged| self.shard.append(&entry.hosted, staged)).await?;
+        Ok(first..first.saturating_add(count))
     }
 
     /// Checks messages that a caller sends to a topic, and counts them against the quotas. Each way into a topic calls

@@ -1,7 +1,8 @@
 //! Produces messages for one caller.
 
-use std::iter;
+use std::{iter, ops::Range};
 
+use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Action;
 use narad_security::quotas::Slot;
 
@@ -57,6 +58,31 @@ impl<'a> Producer<'a> {
     pub async fn produce_batch(&self, messages: Vec<Message>) -> Result<usize, BrokerError> {
         let count = messages.len();
         self.send(messages.into_iter()).await.map(|()| count)
+    }
+
+    /// Commits 1 to 1000 messages to `partition`, all or none, and returns their offsets once they are synced to disk.
+    ///
+    /// The messages follow each other without a gap, behind every message of the partition whose produce has returned.
+    /// They never go to another partition, whatever their keys are. So unlike [`produce_batch`](Self::produce_batch),
+    /// this waits while the partition is slow, and fails while it fails. If the future is dropped, the messages may
+    /// still be committed.
+    ///
+    /// # Errors
+    /// As [`produce_batch`](Self::produce_batch). `Invalid` for a partition that the topic does not have, for a message
+    /// that names another one, and after [`idempotent`](Self::idempotent). `Overloaded` if earlier messages do not
+    /// reach the partition in time; `ProduceLog` if the partition fails.
+    pub async fn append(
+        &self,
+        partition: PartitionId,
+        messages: Vec<Message>,
+    ) -> Result<Range<Offset>, BrokerError> {
+        if self.request.is_some() {
+            return Err(BrokerError::invalid(
+                "Idempotency-Key",
+                "an append takes none: a repeat could not get the offsets",
+            ));
+        }
+        self.session.parts.messages.append(self.topic, partition, messages, &self.payer).await
     }
 
     async fn send(

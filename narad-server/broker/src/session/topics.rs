@@ -60,7 +60,8 @@ impl Session {
         if group.is_some() {
             self.check(Action::Consume, name)?;
         }
-        self.parts.topics.describe(&*self.visible(name).await?, only, group).await
+        let entry = self.visible(name).await?;
+        self.parts.topics.describe(&entry, only, group).await
     }
 
     /// Returns the topic `name` with every version of its schema, in order.

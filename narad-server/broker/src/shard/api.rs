@@ -88,6 +88,10 @@ pub(crate) trait ShardApi {
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError>;
 
+    /// Like [`store`](Self::store) for messages of one partition, but returns only when they are in that partition,
+    /// behind every message that was stored before. Returns the offset of the first.
+    async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError>;
+
     /// Asks the topic's retention to make room for `bytes` that a quota has refused. `None` takes that back.
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>);
 

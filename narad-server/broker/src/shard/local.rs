@@ -47,11 +47,8 @@ impl ShardApi for Shard {
     }
 
     fn groups(&self, hosted: &Hosted) -> Vec<Group> {
-        self.groups
-            .of(hosted.topic.id)
-            .iter()
-            .map(|group| group.record_now(&**self.runtime.clock()))
-            .collect()
+        let (groups, clock) = (self.groups.of(hosted.topic.id), &**self.runtime.clock());
+        groups.iter().map(|group| group.record_now(clock)).collect()
     }
 
     async fn catch_up(&self, before: &Hosted) -> Result<(), BrokerError> {
@@ -93,6 +90,14 @@ impl ShardApi for Shard {
         first_run: Option<Box<FirstRun>>,
     ) -> impl Future<Output = Result<(), BrokerError>> {
         writes::store(self, hosted, staged, first_run)
+    }
+
+    fn append(
+        &self,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+    ) -> impl Future<Output = Result<Offset, BrokerError>> {
+        writes::append(self, hosted, staged)
     }
 
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) {

@@ -2,7 +2,10 @@
 
 use std::{pin::pin, time::Duration};
 
-use narad_core::{format::FULL_RECORD_VERSION, identity::PartitionId};
+use narad_core::{
+    format::{FULL_RECORD_VERSION, Offset},
+    identity::PartitionId,
+};
 use narad_meta::TopicChange;
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 use tokio::sync::RwLockReadGuard;
@@ -31,6 +34,22 @@ pub(super) async fn store(
         first_run.accepted(&**shard.runtime.clock());
     }
     write.end(stored).await
+}
+
+/// Commits messages to their partition, and returns the offset of the first.
+pub(super) async fn append(
+    shard: &Shard,
+    hosted: &Hosted,
+    staged: Vec<Staged>,
+) -> Result<Offset, BrokerError> {
+    let write = Write::begin(shard, hosted, &staged).await?;
+    let appended = within(write.patience(), pin!(write.log.append(staged))).await?;
+    if appended.is_err()
+        && let Err(deleted @ BrokerError::NoTopic(_)) = shard.catalog.same(&hosted.topic).await
+    {
+        return Err(deleted);
+    }
+    write.end(appended).await
 }
 
 /// Marks the topic as having records that older programs cannot read. Call it before the first such record is stored.
