@@ -19,7 +19,7 @@ const LONGEST_ASKED: Duration = Duration::from_secs(300);
 /// Why a request was not delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The same request may succeed later. The duration is the pause that the collector asks for, or zero.
+    /// A repeat of the request may succeed later. The duration is the pause that the collector asks for, or zero.
     Transient(String, Duration),
     /// The collector refuses the request, or a part of it. The request must not be sent again.
     Refused(String),

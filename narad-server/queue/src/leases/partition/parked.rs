@@ -28,7 +28,7 @@ pub(super) struct Parked {
     end: u64,
     /// For each block and each clock, a time before which none of `for_time` is due. True is the monotonic clock.
     earliest: BTreeMap<(u64, bool), Due>,
-    /// The same times with their blocks, earliest first for each clock.
+    /// The due times with their blocks, earliest first for each clock.
     by_time: BTreeSet<(Due, u64)>,
 }
 
