@@ -10,7 +10,7 @@ use crate::{
     output::Output,
     publish, replay, server, subscribe,
     target::Target,
-    terminal::block_on,
+    terminal::{block_on, block_on_one_thread},
     topic, user,
 };
 
@@ -61,7 +61,7 @@ pub fn run(
         Command::User(command) => block_on(user::run(command, &client()?, out)),
         Command::Ctx(command) => ctx::run(command, target, out),
         Command::Backup(command) => block_on(backup::run(command, &client()?, out)),
-        Command::Bench(command) => block_on(bench::run(command, &client()?, out)),
+        Command::Bench(command) => block_on_one_thread(bench::run(command, &client()?, out)),
         Command::Log(command) => log::run(command, registry, open_bucket, out),
     }
 }

@@ -2,12 +2,24 @@
 
 use std::{future::Future, io::IsTerminal};
 
+use tokio::runtime::Builder;
+
 use crate::error::CliError;
 
 /// Runs an asynchronous command to its end.
 pub fn block_on<T>(command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CliError::Start)?;
+    run(Builder::new_multi_thread(), command)
+}
+
+/// Like [`block_on`], but the caller's thread also waits for the sockets. So no answer has to wake a second thread.
+pub(crate) fn block_on_one_thread<T>(
+    command: impl Future<Output = Result<T, CliError>>,
+) -> Result<T, CliError> {
+    run(Builder::new_current_thread(), command)
+}
+
+fn run<T>(mut runtime: Builder, command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+    let runtime = runtime.enable_all().build().map_err(CliError::Start)?;
     let outcome = runtime.block_on(command);
     // A hanging disk call must not delay the exit beyond the shutdown's grace period.
     runtime.shutdown_background();

@@ -101,6 +101,12 @@ fn the_command_speaks_https_with_a_broker_that_it_trusts() {
     let addr = url.strip_prefix("https://").unwrap();
 
     list_topics(&url, &[&dir.join("a-ca.pem")]).unwrap();
+    for arguments in ["topic add t", "bench t --messages 8 --connections 2 --size 1MiB --duration 10m"] {
+        let mut command = crate::clean_env::narad();
+        command.args(["--server", &url, "--ca-file"]).arg(dir.join("a-ca.pem")).args(arguments.split(' '));
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
     let error = list_topics(&url, &[]).unwrap_err();
     assert!(error.contains("not trusted") && error.contains("--ca-file"), "{error}");
     let error = list_topics(addr, &[]).unwrap_err();

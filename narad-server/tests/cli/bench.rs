@@ -1,6 +1,10 @@
 //! `narad bench`: its requests, its measurements, and its exit.
 
-use std::process::{Command, Stdio};
+use std::{
+    io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    process::{Command, Stdio},
+};
 
 use serde_json::{Value, json};
 
@@ -14,12 +18,16 @@ async fn broker(produce: impl Fn() -> Answer + Send + Sync + 'static) -> Stub {
         if asked.request.contains("/produce") {
             return produce();
         }
-        let topic = json!({"name": "t", "id": "00000000000000aa", "partitions": 3, "retention_ms": 0,
-            "visibility_timeout_ms": 30000, "max_in_flight_per_partition": 1024,
-            "max_acked_ahead_per_partition": 1024, "created_at": 1_700_000_000});
-        Answer::body(200, &topic.to_string())
+        Answer::body(200, &topic())
     })
     .await
+}
+
+fn topic() -> String {
+    let topic = json!({"name": "t", "id": "00000000000000aa", "partitions": 3, "retention_ms": 0,
+        "visibility_timeout_ms": 30000, "max_in_flight_per_partition": 1024,
+        "max_acked_ahead_per_partition": 1024, "created_at": 1_700_000_000});
+    topic.to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,4 +198,71 @@ async fn an_interrupt_ends_with_the_figures_so_far() {
     let phase: Value = serde_json::from_slice(&ran.stdout).unwrap();
     assert_eq!((ran.status.code(), &phase["interrupted"]), (Some(0), &json!(true)), "{phase}");
     assert!(phase["messages"].as_u64().unwrap() >= 5 && phase["seconds"].as_f64().unwrap() < 600.0);
+}
+
+/// Reads a request, writes `answer` byte by byte, and returns the head of the request.
+fn answer_slowly(connection: &mut TcpStream, answer: &str) -> String {
+    let (mut reader, mut head) = (BufReader::new(&*connection), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        assert!(reader.read_line(&mut head).unwrap() > 0, "the client has closed the connection");
+    }
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    reader.read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())]).unwrap();
+    connection.set_nodelay(true).unwrap();
+    answer.bytes().for_each(|byte| connection.write_all(&[byte]).unwrap());
+    head
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn answers_of_a_proxy_are_read_in_each_framing_and_a_closed_connection_is_replaced() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let described = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{}", topic().len(), topic());
+    let connections = [
+        &[
+            "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 202 Accepted\r\nContent-Length: 14\r\n\r\n{\"accepted\":2}",
+            "HTTP/1.1 202 Accepted\r\nTransfer-Encoding: chunked\r\n\r\n\
+             b\r\n{\"accepted\"\r\n3\r\n:2}\r\n0\r\nx: y\r\n\r\n",
+            "HTTP/1.1 202 Accepted\r\nConnection: Close\r\nContent-Length: 14\r\n\r\n{\"accepted\":2}",
+        ][..],
+        &["HTTP/1.0 502 Bad Gateway\r\n\r\nno upstream"],
+        &["HTTP/1.1 202 Accepted\r\nContent-Length: 14\r\n\r\n{\"acc"],
+        &["HTTP/1.1 202 Accepted\r\nContent-Length: 14\r\n\r\n{\"accepted\":2}"],
+    ];
+    let proxy = std::thread::spawn(move || {
+        answer_slowly(&mut listener.accept().unwrap().0, &described);
+        let mut heads = Vec::new();
+        for answers in connections {
+            let (mut connection, _) = listener.accept().unwrap();
+            heads.extend(answers.iter().map(|answer| answer_slowly(&mut connection, answer)));
+            connection.shutdown(std::net::Shutdown::Both).ok();
+        }
+        heads
+    });
+
+    let args = [
+        "--json",
+        "bench",
+        "t",
+        "--messages",
+        "12",
+        "--batch",
+        "2",
+        "--connections",
+        "1",
+        "--duration",
+        "10m",
+    ];
+    let ran = crate::stub::narad(&format!("http://ann:secret@{address}/base"), &args, b"").await;
+
+    let phase = &ran.objects()[0];
+    assert_eq!(phase["messages"], 8, "{phase}");
+    let errors = &phase["errors"];
+    assert_eq!((&errors[0]["kind"], &errors[0]["count"]), (&json!("no answer"), &json!(1)), "{phase}");
+    assert_eq!(errors[1]["example"], "no upstream (502 Bad Gateway)");
+    for head in proxy.join().unwrap() {
+        assert!(head.starts_with("POST /base/v1/topics/t/produce/batch HTTP/1.1\r\n"), "{head}");
+        assert!(head.contains(&format!("\r\nhost: {address}\r\n")), "{head}");
+        assert!(head.contains("\r\nauthorization: Basic YW5uOnNlY3JldA==\r\n"), "{head}");
+    }
 }

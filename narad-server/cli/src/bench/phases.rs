@@ -7,6 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
+use tokio::task::coop::unconstrained;
 
 use super::{
     BenchArgs,
@@ -17,7 +18,7 @@ use super::{
     produce::{self, Load},
 };
 use crate::{
-    client::{Client, Target},
+    client::Client,
     error::{CliError, Outcome},
     output::Output,
     terminal::interrupted,
@@ -43,20 +44,22 @@ async fn produce_all(
     client: &Client,
     out: &mut Output,
 ) -> Result<(bool, bool), CliError> {
+    let requests = produce::requests(client, args, batch.as_ref())?;
     let (figures, stop, started) = (Mutex::new(Figures::new()?), AtomicBool::new(false), Instant::now());
     // The limit prevents an overflow; no run lasts a year.
     let end = started + args.duration.min(Duration::from_secs(365 * 24 * 3600));
     let load = Load {
         client,
-        target: Target { topic: args.topic.clone(), key: args.key.clone(), ..Target::default() },
         batch,
         figures: &figures,
         stop: &stop,
         left: AtomicU64::new(args.messages.unwrap_or(u64::MAX)),
         end,
     };
-    let connections: FuturesUnordered<_> =
-        (0..args.connections).map(|index| produce::connection(&load, args, index)).collect();
+    let connections: FuturesUnordered<_> = (0..args.connections)
+        .zip(requests)
+        .map(|(index, request)| produce::connection(&load, args, index, request))
+        .collect();
     let interrupted = tokio::select! {
         never = live::show("produce", &figures, started, out) => match never {},
         (_, interrupted) = all(connections, &stop) => interrupted,
@@ -115,7 +118,8 @@ async fn all<T>(
                 was_interrupted = true;
                 stop.store(true, Ordering::Relaxed);
             }
-            next = connections.next() => match next {
+            // All connections are one task. With tokio's budget for a task, most of their polls would be in vain.
+            next = unconstrained(connections.next()) => match next {
                 Some(end) => ended.push(end),
                 None => return (ended, was_interrupted),
             },

@@ -5,7 +5,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{
@@ -13,7 +12,7 @@ use super::{
     body::{self, Batch},
     figures::Figures,
 };
-use crate::client::{Client, ClientError, Target};
+use crate::client::{Client, ClientError, Prepared, Repeater, Target};
 
 /// The pause after a failure, so that a broker in trouble is not overloaded.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -21,7 +20,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The state that all connections share.
 pub(super) struct Load<'a> {
     pub(super) client: &'a Client,
-    pub(super) target: Target,
     /// The batch to send in each request; `None` to send single messages.
     pub(super) batch: Option<Batch>,
     pub(super) figures: &'a Mutex<Figures>,
@@ -32,13 +30,24 @@ pub(super) struct Load<'a> {
     pub(super) end: Instant,
 }
 
+/// Returns the request of each connection. They share a batch, because it may be large.
+pub(super) fn requests(
+    client: &Client,
+    args: &BenchArgs,
+    batch: Option<&Batch>,
+) -> Result<Vec<Prepared>, ClientError> {
+    if let Some(batch) = batch {
+        let request = client.prepare_batch(&args.topic, batch.messages, batch.of(batch.messages))?;
+        return Ok(vec![request; args.connections.into()]);
+    }
+    let target = Target { topic: args.topic.clone(), key: args.key.clone(), ..Target::default() };
+    (0..args.connections).map(|_| client.prepare_produce(&target, body::message(args.size))).collect()
+}
+
 /// Runs the connection number `index`. With a fixed rate, the latency of a delayed request counts from the time when it
 /// was due. Otherwise, a slow broker would get fewer requests and look better than it is.
-pub(super) async fn connection(load: &Load<'_>, args: &BenchArgs, index: u16) {
-    let message = match load.batch {
-        Some(_) => Bytes::new(),
-        None => body::message(args.size),
-    };
+pub(super) async fn connection(load: &Load<'_>, args: &BenchArgs, index: u16, request: Prepared) {
+    let mut repeater = Repeater::new(load.client);
     let connections = f64::from(args.connections);
     let at_once = connections * f64::from(args.batch);
     let period = args.rate.map(|rate| Duration::from_secs_f64(at_once / rate.get() as f64));
@@ -60,7 +69,14 @@ pub(super) async fn connection(load: &Load<'_>, args: &BenchArgs, index: u16) {
             }
             due += period;
         }
-        match load.produce(&message, messages).await {
+        let result = match &load.batch {
+            Some(batch) if messages < batch.messages => {
+                let last = load.client.prepare_batch(&args.topic, messages, batch.of(messages));
+                async { repeater.send(&last?).await }.await
+            }
+            _ => repeater.send(&request).await,
+        };
+        match result {
             Ok(()) => {
                 let mut figures = load.figures.lock();
                 figures.took(began.elapsed());
@@ -95,13 +111,5 @@ impl Load<'_> {
         let take = |left: u64| (left > 0).then(|| left.saturating_sub(most));
         let left = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         Some(left.min(most))
-    }
-
-    /// Sends one request with `messages` messages.
-    async fn produce(&self, message: &Bytes, messages: u64) -> Result<(), ClientError> {
-        match &self.batch {
-            Some(batch) => self.client.produce_batch(&self.target.topic, messages, batch.of(messages)).await,
-            None => self.client.produce(&self.target, message.clone()).await,
-        }
     }
 }

@@ -11,7 +11,7 @@ use url::Url;
 
 use super::{
     ClientError, TlsFiles,
-    http::{self, Connections, Failure, Request, Response},
+    http::{self, Connections, Connector, Failure, Request, Response},
     model::{Attach, Children, Directories, Groups, Schemas, Topic, TopicPage},
 };
 
@@ -37,6 +37,7 @@ pub(crate) enum Credentials {
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     pub(super) connections: Connections,
+    pub(super) connector: Connector,
     server: Url,
     pub(super) credentials: Option<Credentials>,
     /// How long to wait for an answer.
@@ -49,7 +50,9 @@ impl Client {
         let mut server = parse_server(address)?;
         let tls = tls.config(server.scheme() == "https").map_err(ClientError::Tls)?;
         let credentials = credentials_of(&mut server);
-        Ok(Self { connections: http::connections(tls), server, credentials, timeout: ANSWER_TIMEOUT })
+        let connector = http::connector(tls);
+        let connections = http::connections(connector.clone());
+        Ok(Self { connections, connector, server, credentials, timeout: ANSWER_TIMEOUT })
     }
 
     /// Returns the client with these credentials.
@@ -241,9 +244,7 @@ impl Client {
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok()?.trim().parse().ok())
             .map(Duration::from_secs);
-        // The message may quote other users, for example their schema.
-        let message = escaped(&error_message(&String::from_utf8_lossy(&response.body), status)).into_owned();
-        Err(ClientError::Refused { status, message, retry_after })
+        Err(refusal(status, &response.body, retry_after))
     }
 
     pub(super) async fn json<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
@@ -260,7 +261,7 @@ impl Client {
         }
     }
 
-    fn failed(&self, failure: Failure) -> ClientError {
+    pub(super) fn failed(&self, failure: Failure) -> ClientError {
         let server = self.name();
         match failure {
             Failure::Invalid(reason) => ClientError::Request(reason),
@@ -300,6 +301,13 @@ fn parse_server(given: &str) -> Result<Url> {
 /// Builds a query parameter from an optional value.
 pub(super) fn present<T: Copy>((name, value): (&'static str, Option<T>)) -> Vec<(&'static str, T)> {
     value.map(|value| (name, value)).into_iter().collect()
+}
+
+/// Returns the error for an answer that is no success.
+pub(super) fn refusal(status: StatusCode, body: &[u8], retry_after: Option<Duration>) -> ClientError {
+    // The message may quote other users, for example their schema.
+    let message = escaped(&error_message(&String::from_utf8_lossy(body), status)).into_owned();
+    ClientError::Refused { status, message, retry_after }
 }
 
 /// Returns the message of a refusal, or the meaning of the status if there is none.

@@ -1,6 +1,6 @@
 //! Sends requests over HTTP and HTTPS. Connects directly and ignores proxy environment variables.
 
-use std::{fmt::Display, time::Duration};
+use std::{error::Error, fmt::Display, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -18,23 +18,27 @@ use narad_core::units::secret::Secret;
 use narad_tls::innermost;
 use rustls::ClientConfig;
 use serde::Serialize;
-use url::Url;
+use url::{Position, Url};
 
 use super::ClientError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) type Connections = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+pub(super) type Connector = HttpsConnector<HttpConnector>;
+pub(super) type Connections = legacy::Client<Connector, Full<Bytes>>;
 
-/// Creates a pool of connections.
-pub(super) fn connections(tls: ClientConfig) -> Connections {
+/// Creates what opens connections.
+pub(super) fn connector(tls: ClientConfig) -> Connector {
     let mut tcp = HttpConnector::new();
     // Nagle's algorithm would delay small requests.
     tcp.set_nodelay(true);
     tcp.enforce_http(false);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let connector =
-        HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(tcp);
+    HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(tcp)
+}
+
+/// Creates a pool of connections.
+pub(super) fn connections(connector: Connector) -> Connections {
     legacy::Client::builder(TokioExecutor::new()).build(connector)
 }
 
@@ -141,6 +145,19 @@ impl Request {
         &self.url
     }
 
+    /// Returns the request as the bytes of HTTP/1.1.
+    pub(super) fn encode(self) -> Result<Bytes, Failure> {
+        let body = self.body.map_err(Failure::Invalid)?;
+        let (method, path) = (self.method, &self.url[Position::BeforePath..Position::AfterQuery]);
+        let (host, length) = (self.url.authority(), body.len());
+        let mut bytes =
+            format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n").into_bytes();
+        for (name, value) in &self.headers {
+            bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+        }
+        Ok([&bytes, &b"\r\n"[..], &body].concat().into())
+    }
+
     /// Sends the request, and waits for the complete answer.
     pub(super) async fn send(self) -> Result<Response, Failure> {
         let mut request = hyper::Request::new(Full::new(self.body.map_err(Failure::Invalid)?));
@@ -149,7 +166,8 @@ impl Request {
             self.url.as_str().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
         *request.headers_mut() = self.headers;
         let exchange = async {
-            let answer = self.connections.request(request).await.map_err(|error| failure(&error))?;
+            let answer = self.connections.request(request).await;
+            let answer = answer.map_err(|error| failure(&error, error.is_connect()))?;
             let (head, body) = answer.into_parts();
             let body = match body.collect().await {
                 Ok(body) => body.to_bytes(),
@@ -165,12 +183,13 @@ impl Request {
     }
 }
 
-fn failure(error: &legacy::Error) -> Failure {
+/// Classifies an error of a connection. `connecting` says that nothing was sent yet.
+pub(super) fn failure(error: &(dyn Error + 'static), connecting: bool) -> Failure {
     let cause = innermost(error);
     match cause.downcast_ref() {
         Some(rustls::Error::InvalidCertificate(_)) => Failure::Untrusted(cause.to_string()),
         Some(rustls::Error::AlertReceived(_)) => Failure::TlsHandshake(cause.to_string()),
-        _ if error.is_connect() => Failure::Unreachable(cause.to_string()),
+        _ if connecting => Failure::Unreachable(cause.to_string()),
         _ => Failure::Lost(cause.to_string()),
     }
 }

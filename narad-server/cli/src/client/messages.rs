@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Client, ClientError, Result,
+    http::Request,
     message::{self, Message, Run},
     present,
 };
@@ -99,6 +100,10 @@ pub(crate) enum Settle {
 impl Client {
     /// Produces one message. When this returns, the message is synced to disk.
     pub(crate) async fn produce(&self, target: &Target, payload: Bytes) -> Result<()> {
+        self.send(self.produce_request(target, payload)?).await.map(drop)
+    }
+
+    pub(super) fn produce_request(&self, target: &Target, payload: Bytes) -> Result<Request> {
         let mut request = self.request(Method::POST, &["topics", &target.topic, "produce"])?;
         if let Some(key) = &target.key {
             request = request.query(&[("key", key)]);
@@ -114,25 +119,33 @@ impl Client {
         if let Some(key) = &target.idempotency_key {
             request = request.header("Idempotency-Key", key);
         }
-        self.send(request.body(payload)).await.map(drop)
+        Ok(request.body(payload))
     }
 
     /// Produces a batch, all messages or none. `body` is its JSON and `messages` their number. When this returns, they
     /// are synced to disk.
     pub(crate) async fn produce_batch(&self, topic: &str, messages: u64, body: Bytes) -> Result<()> {
+        let response = self.send(self.batch_request(topic, body)?).await?;
+        self.check_accepted(&response.body, messages)
+    }
+
+    pub(super) fn batch_request(&self, topic: &str, body: Bytes) -> Result<Request> {
+        let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
+        Ok(request.header(CONTENT_TYPE.as_str(), "application/json").body(body))
+    }
+
+    /// Returns an error unless the answer to a batch says that all its `messages` were accepted.
+    pub(super) fn check_accepted(&self, answer: &[u8], messages: u64) -> Result<()> {
         #[derive(Deserialize)]
         struct Accepted {
             accepted: u64,
         }
-        let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
-        let request = request.header(CONTENT_TYPE.as_str(), "application/json").body(body);
-        match self.json(request).await? {
-            Accepted { accepted } if accepted == messages => Ok(()),
-            Accepted { accepted } => {
-                let reason = format!("{accepted} accepted of {messages}");
-                Err(self.not_understood("POST produce/batch".into(), reason))
-            }
-        }
+        let reason = match serde_json::from_slice(answer) {
+            Ok(Accepted { accepted }) if accepted == messages => return Ok(()),
+            Ok(Accepted { accepted }) => format!("{accepted} accepted of {messages}"),
+            Err(error) => error.to_string(),
+        };
+        Err(self.not_understood("POST produce/batch".into(), reason))
     }
 
     /// Leases up to `poll.max` messages. Returns none if the wait ended without one.

@@ -2,12 +2,14 @@
 //!
 //! It never retries a request by itself, and prints nothing.
 
+mod answer;
 mod api;
 mod error;
 mod http;
 mod message;
 mod messages;
 pub(super) mod model;
+mod repeat;
 mod server;
 mod tls;
 mod tokens;
@@ -19,5 +21,6 @@ pub(super) use self::{
     error::ClientError,
     message::Message,
     messages::{Group, Poll, Replayed, Settle, Target},
+    repeat::{Prepared, Repeater},
     tls::TlsFiles,
 };

@@ -1,0 +1,107 @@
+//! Sends a produce again and again at little cost: its bytes are made once, and it has a connection of its own.
+//!
+//! A load generator needs this, because a request through the pool costs about as much as the broker's work for it.
+
+use std::future::poll_fn;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use hyper::Uri;
+use hyper_rustls::MaybeHttpsStream;
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
+use tower_service::Service;
+
+use super::{
+    Client, Result, Target,
+    answer::{self, Answer},
+    api::refusal,
+    http::{Failure, Request, failure},
+};
+
+type Stream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
+
+/// A produce that is ready to be sent. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Prepared {
+    bytes: Bytes,
+    /// The number of messages, if it is a batch.
+    batch: Option<u64>,
+}
+
+impl Client {
+    /// Prepares the request of [`produce`](Self::produce).
+    pub(crate) fn prepare_produce(&self, target: &Target, payload: Bytes) -> Result<Prepared> {
+        self.prepare(self.produce_request(target, payload)?, None)
+    }
+
+    /// Prepares the request of [`produce_batch`](Self::produce_batch).
+    pub(crate) fn prepare_batch(&self, topic: &str, messages: u64, body: Bytes) -> Result<Prepared> {
+        self.prepare(self.batch_request(topic, body)?, Some(messages))
+    }
+
+    fn prepare(&self, request: Request, batch: Option<u64>) -> Result<Prepared> {
+        Ok(Prepared { bytes: request.encode().map_err(|failure| self.failed(failure))?, batch })
+    }
+}
+
+/// One connection to the server of a client. It is opened when a request needs it.
+pub(crate) struct Repeater<'a> {
+    client: &'a Client,
+    /// The connection, if it can take another request.
+    idle: Option<Box<Stream>>,
+    received: Vec<u8>,
+}
+
+impl<'a> Repeater<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client, idle: None, received: Vec::new() }
+    }
+
+    /// Sends `request` once. When this returns, its messages are synced to disk.
+    pub(crate) async fn send(&mut self, request: &Prepared) -> Result<()> {
+        let client = self.client;
+        let answer = timeout(client.timeout, self.exchange(&request.bytes)).await;
+        let answer = answer.unwrap_or_else(|_| Err(Failure::Lost("timed out".to_owned())));
+        let Answer { status, body, .. } = answer.map_err(|failure| client.failed(failure))?;
+        if !status.is_success() {
+            return Err(refusal(status, &body, None));
+        }
+        request.batch.map_or(Ok(()), |messages| client.check_accepted(&body, messages))
+    }
+
+    async fn exchange(&mut self, request: &[u8]) -> std::result::Result<Answer, Failure> {
+        let mut stream = match self.idle.take().and_then(still_open) {
+            Some(stream) => stream,
+            None => Box::pin(connect(self.client)).await?,
+        };
+        let written = async {
+            stream.write_all(request).await?;
+            stream.flush().await
+        };
+        // A server can refuse a request and close the connection before it has read all. Its answer says more than the
+        // failed write.
+        let is_written = written.await.is_ok();
+        let answer = answer::read(&mut stream, &mut self.received).await;
+        let answer = answer.map_err(|error| failure(&error, false))?;
+        self.idle = (is_written && answer.keep_alive).then_some(stream);
+        Ok(answer)
+    }
+}
+
+/// Returns an idle connection unless the server has closed it or written to it.
+fn still_open(mut stream: Box<Stream>) -> Option<Box<Stream>> {
+    stream.read(&mut [0]).now_or_never().is_none().then_some(stream)
+}
+
+async fn connect(client: &Client) -> std::result::Result<Box<Stream>, Failure> {
+    let server: Uri = client.name().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
+    let mut connector = client.connector.clone();
+    poll_fn(|context| connector.poll_ready(context)).await.map_err(|error| failure(&*error, true))?;
+    let stream = connector.call(server).await.map_err(|error| failure(&*error, true))?;
+    Ok(Box::new(TokioIo::new(stream)))
+}
