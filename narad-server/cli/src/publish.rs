@@ -33,8 +33,9 @@ use crate::{
         at most 1 MiB (1048576 bytes).\n\
         \n\
         With --lines each line is a message, without its line end (LF, CRLF, or CR in a file without LF); empty lines are left out and counted. A \
-        byte order mark is removed and UTF-16 becomes UTF-8; --raw keeps every byte but the LF. Requests \
-        are in flight together, so the order of the lines is not kept, not even for one key; --in-flight 1 keeps it. What a busy broker \
+        byte order mark is removed and UTF-16 becomes UTF-8; --raw keeps every byte but the LF. The lines \
+        go in batches, one after the other, so each partition gets them in the order of the input. With --key or --partition \
+        that is one partition; otherwise the batches go to the partitions in turn. What a busy broker \
         refuses (429, 503) is tried again after the time it asks for. Each line that was not accepted is listed on \
         standard error with its number and the reason (with --json: on standard output, before the summary). A line \
         whose answer got lost is listed as unknown: it may have been accepted. --failed FILE keeps every \
@@ -83,8 +84,8 @@ pub struct PubArgs {
     /// With --lines: keep every byte of a line, also a carriage return or a byte order mark
     #[arg(long, requires = "lines", conflicts_with_all = ["message", "file"])]
     raw: bool,
-    /// With --lines: requests in flight at once; 1 keeps the order of the lines
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024),
+    /// With --lines: most lines that wait for an answer at once; 1 sends each line alone
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=1024),
         conflicts_with_all = ["message", "file"])]
     in_flight: u16,
     /// With --lines: most retries of a line [default: 6, or no limit with --wait]

@@ -71,19 +71,25 @@ impl Retry {
         }
     }
 
-    /// Produces a message as [`run`](Self::run) does. Each attempt waits for its answer only for the time that is left.
+    /// Produces a message as [`request`](Self::request) does.
     pub(crate) async fn produce(
         self,
         client: &Client,
         target: &Target,
         payload: &Bytes,
     ) -> (Result<(), ClientError>, u32) {
+        self.request(client, |client| async move { client.produce(target, payload.clone()).await }).await
+    }
+
+    /// Like [`run`](Self::run). Each attempt gets a client that waits for its answer only for the time that is left.
+    pub(crate) async fn request<F: Future<Output = Result<(), ClientError>>>(
+        self,
+        client: &Client,
+        call: impl Fn(Client) -> F,
+    ) -> (Result<(), ClientError>, u32) {
         let begun = Instant::now();
-        self.run(|| async move {
-            let left = self.within.map(|within| within.saturating_sub(begun.elapsed()));
-            client.within(left).produce(target, payload.clone()).await
-        })
-        .await
+        self.run(|| call(client.within(self.within.map(|within| within.saturating_sub(begun.elapsed())))))
+            .await
     }
 
     /// Returns how long to wait before a retry after `error`, or `None` if a retry would be useless or unsafe.

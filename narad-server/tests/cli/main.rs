@@ -11,6 +11,7 @@ mod saved;
 mod secured;
 
 mod backup;
+mod batches;
 mod bench;
 mod config;
 mod groups;

@@ -82,7 +82,9 @@ async fn raw_lines_keep_their_mark_and_carriage_returns() {
 async fn busy_answers_are_tried_again() {
     let stub = accepting().await;
     stub.script("second", [Answer(503, Some(0), String::new()), Answer(429, Some(0), String::new())]);
-    let ran = stub.narad(&["--json", "pub", "t", "--lines", "-"], b"first\nsecond\nthird\n").await;
+    let ran = stub
+        .narad(&["--json", "pub", "t", "--lines", "-", "--in-flight", "1"], b"first\nsecond\nthird\n")
+        .await;
     assert_eq!(ran.status, 0, "{}", ran.stderr);
     let summary = last_object(&ran);
     assert_eq!((&summary["accepted"], &summary["retries"]), (&json!(3), &json!(2)));
@@ -109,6 +111,7 @@ async fn tries_are_bounded_and_the_line_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_bad_line_does_not_keep_the_others_from_going() {
     let stub = Stub::start(|asked| match &asked.body[..] {
+        _ if asked.is_batch() => Answer::status(400),
         b"bad" => Answer::body(400, r#"{"error":"schema says no"}"#),
         b"lost" => Answer::body(500, r#"{"error":"the produce log failed"}"#),
         _ => Answer::status(ACCEPTED),
@@ -144,7 +147,7 @@ async fn publishing_stops_where_every_line_would_be_refused() {
     assert_eq!(ran.status, 1);
     assert!(stub.asked().len() <= 8, "{} requests", stub.asked().len());
     let stopped = last_object(&ran)["stopped_at_line"].as_u64().unwrap();
-    assert_eq!(stopped, stub.asked().len() as u64 + 1, "the first line that was not sent");
+    assert_eq!(stopped, 2, "the first line that was not sent alone");
     assert!(ran.stderr.contains(&format!("nothing from line {stopped} on was sent")), "{}", ran.stderr);
 }
 

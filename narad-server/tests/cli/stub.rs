@@ -13,6 +13,7 @@ use axum::{
     http::{Method, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
+use base64::{Engine, prelude::BASE64_STANDARD};
 
 /// A request to the stub.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +22,28 @@ pub(crate) struct Asked {
     pub(crate) request: String,
     /// The body.
     pub(crate) body: Bytes,
+}
+
+impl Asked {
+    /// Returns true for the produce of a batch.
+    pub(crate) fn is_batch(&self) -> bool {
+        self.request.ends_with("/produce/batch")
+    }
+
+    /// Returns the messages of a produce.
+    pub(crate) fn payloads(&self) -> Vec<Bytes> {
+        if !self.is_batch() {
+            return vec![self.body.clone()];
+        }
+        let batch: serde_json::Value = serde_json::from_slice(&self.body).unwrap();
+        let payload = |message: &serde_json::Value| match message["payload"].as_str() {
+            Some(text) if message["payload_encoding"] == "base64" => {
+                BASE64_STANDARD.decode(text).unwrap().into()
+            }
+            _ => message["payload"].to_string().into(),
+        };
+        batch["messages"].as_array().unwrap().iter().map(payload).collect()
+    }
 }
 
 /// An answer: status, `Retry-After` and body.
@@ -81,14 +104,15 @@ impl Stub {
         self.lock().asked.clone()
     }
 
-    /// Returns the bodies of all produce requests, sorted.
+    /// Returns the messages of all produce requests, sorted.
     pub(crate) fn produced(&self) -> Vec<String> {
         let produced = |asked: &Asked| asked.request.contains("/produce");
         let mut bodies: Vec<String> = self
             .asked()
             .iter()
             .filter(|asked| produced(asked))
-            .map(|asked| String::from_utf8_lossy(&asked.body).into_owned())
+            .flat_map(Asked::payloads)
+            .map(|payload| String::from_utf8_lossy(&payload).into_owned())
             .collect();
         bodies.sort();
         bodies
@@ -114,6 +138,10 @@ async fn answer(State(stub): State<Stub>, method: Method, uri: Uri, body: Bytes)
         matching.find_map(|(_, answers)| answers.pop_front())
     };
     let Answer(status, retry_after, body) = scripted.unwrap_or_else(|| (stub.decide)(&asked));
+    let body = match status {
+        202 if body.is_empty() && asked.is_batch() => format!(r#"{{"accepted":{}}}"#, asked.payloads().len()),
+        _ => body,
+    };
     let status = StatusCode::from_u16(status).unwrap();
     match retry_after {
         Some(seconds) => (status, [("retry-after", seconds.to_string())], body).into_response(),

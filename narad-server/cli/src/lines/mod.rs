@@ -1,8 +1,10 @@
-//! `narad pub --lines`: publishes every line as a message, with many requests in flight, and reports each line that was
-//! not accepted.
+//! `narad pub --lines`: publishes every line as a message, in batches and in order, and reports each line that was not
+//! accepted.
 //!
-//! Memory depends on the number of requests in flight, not on the input's size. Only failures are remembered.
+//! Memory depends on the size of a batch, not on the input's size. Only failures are remembered.
 
+mod backlog;
+mod batch;
 mod failed;
 mod report;
 mod send;

@@ -23,7 +23,7 @@ pub(super) enum Stop {
     NotKept(CliError),
     /// The server would refuse every further line for the same reason.
     Hopeless,
-    /// A line ran out of retries, and no other line was accepted since its first attempt.
+    /// A request ran out of retries.
     NothingAccepted,
 }
 

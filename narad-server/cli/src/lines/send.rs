@@ -1,4 +1,7 @@
-//! Sends the lines, many at a time, and records the outcome of each.
+//! Sends the lines in batches, and records the outcome of each line.
+//!
+//! One request is in flight at a time, so no line overtakes another. A broker refuses a batch as a whole. Smaller and
+//! smaller batches then find the line that it objects to, which is sent and reported alone.
 
 use std::{
     pin::pin,
@@ -6,12 +9,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream::FuturesUnordered};
 use hyper::StatusCode;
-use tokio::sync::mpsc;
 
 use super::{
     FailedFile, Source,
+    backlog::Backlog,
+    batch::Envelope,
     report::{Progress, Stop, Tally},
     source::Line,
 };
@@ -25,11 +28,16 @@ use crate::{
 
 /// The largest message that `/v1` accepts.
 pub(crate) const MAX_MESSAGE: usize = 1 << 20;
+/// The most messages that `/v1` accepts in a batch.
+const MAX_BATCH: usize = 1000;
+/// The lines of the first batch. Batches grow only while the broker takes them at once, because a rate limit lets a
+/// batch of any size pass, and then nothing until it is paid back.
+const FIRST_BATCH: usize = 64;
 
 /// How to publish lines.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Options {
-    /// The number of requests in flight at once; at least 1.
+    /// The most lines that wait for an answer at once; at least 1.
     pub(crate) in_flight: usize,
     /// The maximum number of retries of a line that a busy server refused.
     pub(crate) retries: u32,
@@ -37,16 +45,22 @@ pub(crate) struct Options {
     pub(crate) wait: Option<Duration>,
 }
 
-/// A line after its last attempt.
+/// A request after its last attempt.
 struct Sent {
-    number: u64,
-    payload: Bytes,
     repeated: u32,
-    /// The number of lines accepted before its first attempt.
-    accepted_before: u64,
     /// True if the broker did not answer in time.
     timed_out: bool,
     result: Result<(), ClientError>,
+}
+
+struct Publisher<'a> {
+    client: &'a Client,
+    target: &'a Target,
+    envelope: &'a Envelope,
+    options: Options,
+    progress: Progress,
+    tally: Tally,
+    failed: FailedFile,
 }
 
 /// Publishes each line of `source`, then reports the results.
@@ -55,103 +69,114 @@ pub(crate) async fn publish(
     target: &Target,
     source: Source,
     options: Options,
-    mut failed: FailedFile,
+    failed: FailedFile,
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
-    let progress = Progress::new(source.len());
-    let started = Instant::now();
-    let lines = source.into_lines(options.in_flight);
-    let mut tally = Tally::default();
-    send_all(client, target, lines, options, &progress, &mut tally, &mut failed).await;
+    let (progress, started, envelope) = (Progress::new(source.len()), Instant::now(), &Envelope::new(target));
+    let mut publisher =
+        Publisher { client, target, envelope, options, progress, tally: Tally::default(), failed };
+    publisher.send_all(Backlog::new(source, envelope)).await;
+    let Publisher { progress, tally, failed, .. } = publisher;
     progress.finish();
     tally.report(started.elapsed(), failed.path(), out)?;
     Ok(Outcome::of(tally.all_accepted()))
 }
 
-async fn send_all(
-    client: &Client,
-    target: &Target,
-    mut lines: mpsc::Receiver<Line>,
-    options: Options,
-    progress: &Progress,
-    tally: &mut Tally,
-    failed: &mut FailedFile,
-) {
-    let mut interrupted = pin!(interrupted());
-    let mut in_flight = FuturesUnordered::new();
-    let mut reading = true;
-    while reading || !in_flight.is_empty() {
-        tokio::select! {
-            biased;
-            () = &mut interrupted, if reading => {
-                tally.stop(Stop::Interrupted);
-                reading = false;
+impl Publisher<'_> {
+    async fn send_all(&mut self, mut backlog: Backlog<'_>) {
+        let mut interrupted = pin!(interrupted());
+        let largest = self.options.in_flight.clamp(1, MAX_BATCH);
+        let mut size = FIRST_BATCH.min(largest);
+        while !self.tally.is_stopped() {
+            let lines = tokio::select! {
+                biased;
+                () = &mut interrupted => return self.tally.stop(Stop::Interrupted),
+                lines = backlog.oldest(size) => lines,
+            };
+            let count = lines.len();
+            if count == 0 {
+                return;
             }
-            Some(sent) = in_flight.next() => {
-                settle(sent, progress, tally, failed);
-                reading &= !tally.is_stopped();
+            let payloads: Vec<&Bytes> = lines.iter().filter_map(Line::payload).collect();
+            let sent = self.send(&payloads).await;
+            self.tally.repeated(sent.repeated);
+            let smaller = (count / 2).max(1);
+            if payloads.len() > 1 && sent.result.as_ref().is_err_and(may_pass_in_parts) {
+                size = smaller;
+                continue;
             }
-            line = lines.recv(), if reading && in_flight.len() < options.in_flight => match line {
-                None => reading = false,
-                Some(Line::Failed(error)) => {
-                    tally.stop(Stop::Unreadable(error));
-                    reading = false;
-                }
-                Some(Line::TooLong { number, bytes }) => {
-                    tally.read_up_to(number);
-                    tally.too_long(number, bytes);
-                    progress.settled(bytes, tally.accepted());
-                }
-                Some(Line::Message { number, payload }) => {
-                    tally.read_up_to(number);
-                    if payload.is_empty() {
-                        tally.empty();
-                    } else {
-                        // Until the server has answered once, a failed connection is taken for a wrong address and not
-                        // retried.
-                        let unreachable = tally.accepted() > 0;
-                        let retry = Retry { limit: options.retries, unreachable, lost: false, within: options.wait };
-                        in_flight.push(send(client, target, number, payload, retry, tally.accepted()));
-                    }
-                }
-            },
+            size = if sent.result.is_ok() && sent.repeated == 0 {
+                size.max(2 * count).min(largest)
+            } else {
+                smaller
+            };
+            self.settle(backlog.take(count), &sent);
         }
     }
-}
 
-async fn send(
-    client: &Client,
-    target: &Target,
-    number: u64,
-    payload: Bytes,
-    retry: Retry,
-    accepted_before: u64,
-) -> Sent {
-    let begun = Instant::now();
-    let (result, repeated) = retry.produce(client, target, &payload).await;
-    let timed_out = result.as_ref().is_err_and(ClientError::is_lost) && begun.elapsed() >= client.timeout;
-    Sent { number, payload, repeated, accepted_before, timed_out, result }
-}
+    async fn send(&self, payloads: &[&Bytes]) -> Sent {
+        // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
+        let unreachable = self.tally.accepted() > 0;
+        let retry =
+            Retry { limit: self.options.retries, unreachable, lost: false, within: self.options.wait };
+        let begun = Instant::now();
+        let (result, repeated) = match payloads {
+            [] => (Ok(()), 0),
+            [payload] => retry.produce(self.client, self.target, payload).await,
+            _ => {
+                let (topic, messages, body) =
+                    (&self.target.topic, payloads.len() as u64, &self.envelope.body(payloads));
+                let call =
+                    |client: Client| async move { client.produce_batch(topic, messages, body.clone()).await };
+                retry.request(self.client, call).await
+            }
+        };
+        let timed_out =
+            result.as_ref().is_err_and(ClientError::is_lost) && begun.elapsed() >= self.client.timeout;
+        Sent { repeated, timed_out, result }
+    }
 
-fn settle(sent: Sent, progress: &Progress, tally: &mut Tally, failed: &mut FailedFile) {
-    tally.repeated(sent.repeated);
-    match sent.result {
-        Ok(()) => tally.accept(sent.payload.len()),
-        Err(error) => {
-            if concerns_every_line(&error) {
-                tally.stop(Stop::Hopeless);
-            } else if (error.is_busy() || error.is_unreachable() || sent.timed_out)
-                && tally.accepted() == sent.accepted_before
-            {
+    /// Records the outcome of `lines`, whose messages were the request `sent`.
+    fn settle(&mut self, lines: Vec<Line>, sent: &Sent) {
+        let Self { tally, progress, failed, .. } = self;
+        match &sent.result {
+            Err(error) if concerns_every_line(error) => tally.stop(Stop::Hopeless),
+            Err(error) if error.is_busy() || error.is_unreachable() || sent.timed_out => {
                 tally.stop(Stop::NothingAccepted);
             }
-            tally.fail(sent.number, &error);
-            if let Err(error) = failed.keep(&sent.payload) {
-                tally.stop(Stop::NotKept(error));
-            }
+            _ => {}
+        }
+        for line in lines {
+            let (number, bytes) = match line {
+                Line::Failed(error) => return tally.stop(Stop::Unreadable(error)),
+                Line::TooLong { number, bytes } => {
+                    tally.too_long(number, bytes);
+                    (number, bytes)
+                }
+                Line::Message { number, payload } => {
+                    match &sent.result {
+                        _ if payload.is_empty() => tally.empty(),
+                        Ok(()) => tally.accept(payload.len()),
+                        Err(error) => {
+                            tally.fail(number, error);
+                            if let Err(error) = failed.keep(&payload) {
+                                tally.stop(Stop::NotKept(error));
+                            }
+                        }
+                    }
+                    (number, payload.len() as u64)
+                }
+            };
+            tally.read_up_to(number);
+            progress.settled(bytes, tally.accepted());
         }
     }
-    progress.settled(sent.payload.len() as u64, tally.accepted());
+}
+
+/// Returns true if nothing of a batch was stored, and the cause can be one of its lines, its size, or a broker or proxy
+/// that does not know such a batch.
+fn may_pass_in_parts(error: &ClientError) -> bool {
+    matches!(error.status().map(|status| status.as_u16()), Some(400 | 403..=405 | 413 | 415 | 422))
 }
 
 /// Returns true if the next line would be refused for the same reason.

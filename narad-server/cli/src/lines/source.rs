@@ -30,6 +30,16 @@ pub(super) enum Line {
     Failed(CliError),
 }
 
+impl Line {
+    /// Returns the message to send, if the line has one.
+    pub(super) fn payload(&self) -> Option<&Bytes> {
+        match self {
+            Self::Message { payload, .. } if !payload.is_empty() => Some(payload),
+            _ => None,
+        }
+    }
+}
+
 /// An open input.
 pub(crate) struct Source {
     name: String,
