@@ -36,7 +36,6 @@ use crate::{
         retention::DoneSegments,
     },
     partitions::Partitions,
-    spans,
 };
 
 /// The produce log of a server. Clones share it. Dropping the last one stops its tasks like a crash would; use
@@ -233,11 +232,16 @@ impl Inner {
     ) -> Result<Offset, ProduceLogError> {
         let (messages, batch) =
             destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
-        let entry = Entry { lanes: Arc::clone(&self.lanes), messages, trace: spans::current(), noted };
-        match self.produce_log.commit_observed_async(batch, Some(Arc::new(entry))).await {
-            Ok(offsets) => {
+        let (entry, answered) = Entry::new(Arc::clone(&self.lanes), messages, noted);
+        let outcome = self.produce_log.commit_observed_async(batch, Some(entry));
+        let first = match answered.await {
+            Ok(first) => Ok(first),
+            Err(_) => outcome.await.map(|offsets| offsets.start),
+        };
+        match first {
+            Ok(first) => {
                 self.health.worked();
-                Ok(offsets.start)
+                Ok(first)
             }
             Err(error) => {
                 if !matches!(

@@ -8,12 +8,14 @@ use narad_core::{
     log::CommitObserver,
 };
 use opentelemetry::trace::SpanContext;
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{Lanes, lane::Place, table::State};
 use crate::{
     Staged,
     log::{commit_notes::NotedCommit, destination::Route},
+    spans,
 };
 
 /// One partition may use only an eighth of the memory, so that a slow partition leaves room for others.
@@ -25,11 +27,43 @@ const SOON: Duration = Duration::from_millis(5);
 /// The messages of one request, while the produce log commits them.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    pub(crate) lanes: Arc<Lanes>,
-    pub(crate) messages: Vec<Staged>,
-    pub(crate) trace: Option<SpanContext>,
+    lanes: Arc<Lanes>,
+    request: Mutex<Option<Request>>,
+    trace: Option<SpanContext>,
     /// The note of a slow direct commit of the same message.
-    pub(crate) noted: Option<Arc<NotedCommit>>,
+    noted: Option<Arc<NotedCommit>>,
+}
+
+/// A request whose producer waits.
+#[derive(Debug)]
+pub(super) struct Request {
+    messages: Vec<Staged>,
+    answer: oneshot::Sender<Offset>,
+}
+
+impl Entry {
+    /// Also returns the answer for the producer: the offset of the first message, or an error if the commit has to say.
+    pub(crate) fn new(
+        lanes: Arc<Lanes>,
+        messages: Vec<Staged>,
+        noted: Option<Arc<NotedCommit>>,
+    ) -> (Arc<Self>, oneshot::Receiver<Offset>) {
+        let (answer, answered) = oneshot::channel();
+        let request = Mutex::new(Some(Request { messages, answer }));
+        (Arc::new(Self { lanes, request, trace: spans::current(), noted }), answered)
+    }
+
+    fn enter(&self, state: &mut State, messages: &[Staged]) {
+        for run in messages.chunk_by(Staged::goes_with) {
+            let Some(route) = run.first().map(Route::of) else { continue };
+            let first = state.entered;
+            let places = (0..).map(|n| first.saturating_add(n)).zip(run);
+            let messages =
+                places.map(|(offset, one)| (Place { offset, pinned: one.pinned }, Some(one.parts())));
+            self.lanes.enter(state, route, messages, self.trace.as_ref());
+            state.entered = first.saturating_add(run.len() as u64);
+        }
+    }
 }
 
 impl CommitObserver for Entry {
@@ -42,26 +76,40 @@ impl CommitObserver for Entry {
     }
 
     fn committed(&self, offsets: Range<Offset>) {
-        let lanes = &self.lanes;
-        let state = &mut *lanes.state.lock();
-        state.arrivals.note(offsets.start..lanes.produce_log.high_watermark());
-        if state.entered != offsets.start || state.held.fills(1, &lanes.options) {
-            return lanes.catch_up_to(state, offsets.end);
+        let Some(request) = self.request.lock().take() else { return };
+        let (lanes, end) = (&self.lanes, self.lanes.produce_log.high_watermark());
+        let mut state = lanes.state.lock();
+        state.arrivals.note(offsets.start..end);
+        if state.entered == offsets.start && !state.held.fills(1, &lanes.options) {
+            lanes.log_up_to(&mut state, offsets.end);
+            self.enter(&mut state, &request.messages);
+        } else {
+            lanes.catch_up_to(&mut state, offsets.end);
         }
-        lanes.log_up_to(state, offsets.end);
-        for run in self.messages.chunk_by(Staged::goes_with) {
-            let Some(route) = run.first().map(Route::of) else { continue };
-            let first = state.entered;
-            let places = (0..).map(|n| first.saturating_add(n)).zip(run);
-            let messages =
-                places.map(|(offset, one)| (Place { offset, pinned: one.pinned }, Some(one.parts())));
-            lanes.enter(state, route, messages, self.trace.as_ref());
-            state.entered = first.saturating_add(run.len() as u64);
+        state.answers.push((request, offsets.start));
+        if offsets.end == end {
+            let answers = std::mem::take(&mut state.answers);
+            drop(state);
+            lanes.answer(answers);
         }
     }
 }
 
 impl Lanes {
+    /// Answers the producers of one commit. One task wakes them all: each wake from this thread would cost a change of
+    /// threads.
+    fn answer(&self, answers: Vec<(Request, Offset)>) {
+        let is_alone = answers.len() == 1;
+        let answer = || {
+            for (Request { messages, answer }, first) in answers {
+                drop(messages);
+                // The producer may have gone.
+                _ = answer.send(first);
+            }
+        };
+        if is_alone { answer() } else { drop(self.tokio.spawn(async { answer() })) }
+    }
+
     /// Appends messages to a lane, and sees to it that the lane has a driver.
     pub(super) fn enter<'a>(
         self: &Arc<Self>,

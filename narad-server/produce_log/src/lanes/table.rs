@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{
     FailingPartition,
-    entry::Arrivals,
+    entry::{Arrivals, Request},
     failing::Failing,
     lane::{Held, Lane},
 };
@@ -39,7 +39,7 @@ pub(crate) struct Lanes {
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
     changed: Notify,
-    tokio: Handle,
+    pub(super) tokio: Handle,
 }
 
 /// What the lock of the lanes protects.
@@ -56,6 +56,8 @@ pub(super) struct State {
     pub(super) held: Held,
     pub(super) failing: Failing,
     pub(super) arrivals: Arrivals,
+    /// The requests of the produce log's running commit that have entered, each with its first offset.
+    pub(super) answers: Vec<(Request, Offset)>,
     /// `None` once the lanes have stopped.
     tasks: Option<JoinSet<()>>,
 }
