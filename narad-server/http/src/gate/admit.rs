@@ -54,7 +54,8 @@ pub(crate) async fn check<B: Body<Data = Bytes> + Unpin>(
         .and_then(|()| shown(app, access, route, request.headers()));
     let has_token = matches!(shown, Ok(Some(Credentials::Token(_))));
     let caller = match shown {
-        Ok(shown) => caller(app, shown).await,
+        Ok(None) => return Ok(Caller::anybody()),
+        Ok(Some(shown)) => caller(app, shown).await,
         Err(error) => Err(error),
     };
     let error = match caller {
@@ -62,7 +63,7 @@ pub(crate) async fn check<B: Body<Data = Bytes> + Unpin>(
         Err(error) => error,
     };
     let challenges = error.status == StatusCode::UNAUTHORIZED;
-    let mut response = body::refuse(app, request, error).await.into_response();
+    let mut response = Box::pin(body::refuse(app, request, error)).await.into_response();
     if challenges {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge(has_token, request.headers()));
     }
@@ -122,14 +123,13 @@ fn shown(
     }
 }
 
-async fn caller(app: &App, shown: Option<Credentials>) -> Result<Caller, ApiError> {
+async fn caller(app: &App, shown: Credentials) -> Result<Caller, ApiError> {
     let (found, refusal) = match shown {
-        None => return Ok(Caller::anybody()),
-        Some(Credentials::Password { user, password }) => {
+        Credentials::Password { user, password } => {
             let found = app.broker().authenticate(&user, &password).await?;
             (found, "there is no such user, or the password is wrong")
         }
-        Some(Credentials::Token(token)) => {
+        Credentials::Token(token) => {
             let found = app.broker().authenticate_token(&token).await?;
             (found, "the token is wrong, was deleted, or has expired")
         }

@@ -3,6 +3,8 @@
 //! If a body is refused, the rest is read and thrown away, up to a bound. Otherwise the client, which is still
 //! sending, would get a reset instead of the answer.
 
+use std::{future::poll_fn, pin::Pin, task::Poll};
+
 use axum::http::{Request, StatusCode, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -52,9 +54,19 @@ pub(crate) async fn collect<B: Body<Data = Bytes> + Unpin>(
     if request.body().is_end_stream() {
         return Ok((Bytes::new(), Held::default()));
     }
-    let reading = read(request.body_mut(), limit, announced.unwrap_or(0), &app.0.body_memory, session);
+    // A small body usually arrives with its head. It then needs no copy and no timer.
+    let body = request.body_mut();
+    let first = match poll_fn(|cx| Poll::Ready(Pin::new(&mut *body).poll_frame(cx))).await {
+        Poll::Ready(Some(frame)) => frame.map_err(|_| ended_early())?.into_data().unwrap_or_default(),
+        Poll::Ready(None) => return Ok((Bytes::new(), Held::default())),
+        Poll::Pending => Bytes::new(),
+    };
+    if body.is_end_stream() && first.len() <= FREE.min(limit) {
+        return Ok((first, Held::default()));
+    }
+    let reading = read(first, body, limit, announced.unwrap_or(0), &app.0.body_memory, session);
     let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time").closing();
-    tokio::time::timeout(app.0.settings.read_timeout.0, reading).await.map_err(late)?
+    Box::pin(tokio::time::timeout(app.0.settings.read_timeout.0, reading)).await.map_err(late)?
 }
 
 /// Returns `error` for a request whose body was not read. First reads the body and throws it away, within a bound and
@@ -85,8 +97,9 @@ pub(crate) async fn refuse<B: Body<Data = Bytes> + Unpin>(
     }
 }
 
-/// Reads a body of at most `limit` bytes, and holds memory for it.
+/// Reads a body of at most `limit` bytes, of which `first` has arrived, and holds memory for it.
 async fn read(
+    first: Bytes,
     mut body: impl Body<Data = Bytes> + Unpin,
     limit: usize,
     announced: usize,
@@ -95,9 +108,15 @@ async fn read(
 ) -> Result<(Bytes, Held), ApiError> {
     let (mut kept, mut held) = (BytesMut::new(), Held::default());
     let (mut seen, mut refusal) = (0usize, None);
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| ApiError::bad_request("the body ended early").closing())?;
-        let Ok(data) = frame.into_data() else { continue };
+    let mut first = Some(first).filter(|first| !first.is_empty());
+    loop {
+        let data = match first.take() {
+            Some(first) => first,
+            None => match body.frame().await {
+                Some(frame) => frame.map_err(|_| ended_early())?.into_data().unwrap_or_default(),
+                None => break,
+            },
+        };
         seen = seen.saturating_add(data.len());
         if seen > limit + DRAIN {
             return Err(refusal.unwrap_or_else(|| too_large(limit)).closing());
@@ -137,6 +156,10 @@ fn capacity(seen: usize, announced: usize) -> usize {
         size = size.div_ceil(GROWTH);
     }
     size.max(seen)
+}
+
+fn ended_early() -> ApiError {
+    ApiError::bad_request("the body ended early").closing()
 }
 
 fn too_large(limit: usize) -> ApiError {

@@ -167,10 +167,14 @@ impl<S> TimedIo<S> {
     /// Ready once the client has exceeded the time for a head or between two requests.
     fn poll_overdue(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(by) = self.activity.deadline() else { return Poll::Pending };
-        if self.read.deadline() != by {
+        // Each request moves the deadline. The timer follows only when it would be late, or has run out.
+        while self.read.deadline() > by || self.read.as_mut().poll(cx).is_ready() {
+            if self.read.deadline() == by {
+                return Poll::Ready(());
+            }
             self.read.as_mut().reset(by);
         }
-        self.read.as_mut().poll(cx)
+        Poll::Pending
     }
 
     /// Adds the time limit to a write that returned `poll`, and returns the result. If the write fails, the answer was
@@ -312,7 +316,11 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin> AsyncWrite for TimedIo<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let poll = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
+        let poll = match bufs {
+            // The plain call takes a shorter way through the kernel.
+            [only] => Pin::new(&mut self.stream).poll_write(cx, only),
+            _ => Pin::new(&mut self.stream).poll_write_vectored(cx, bufs),
+        };
         self.timed_write(cx, poll)
     }
 
