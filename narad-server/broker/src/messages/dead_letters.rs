@@ -137,7 +137,7 @@ pub(super) fn restage<'h>(
     let headers = Headers::new(kept.chain(own.into_iter().map(|(name, value)| (name, value))))?;
     let partitions = target.topic.settings.partitions;
     let partition = match &*record.key {
-        [] => target.life.next_partition(partitions),
+        [] => target.life.turns.next(partitions),
         key => partitioner::of_key(key, partitions),
     };
     Ok(Staged {

@@ -31,6 +31,7 @@ impl Messages {
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
+        let _producing = entry.life.turns.producing();
         let staged = self.stage(&entry, messages)?;
         self.admit(&entry, &staged, payer).await?;
         write(&entry, staged, |staged| self.shard.store(&entry.hosted, staged, first_run)).await

@@ -66,7 +66,11 @@ impl Messages {
         if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
             return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
         }
-        let turn = LazyCell::new(|| entry.life.next_partition(entry.topic.settings.partitions));
+        let (turns, partitions) = (&entry.life.turns, entry.topic.settings.partitions);
+        let turn = LazyCell::new(|| match count {
+            1 => turns.for_one(partitions, self.clock.monotonic()),
+            _ => turns.next(partitions),
+        });
         let mut staged = Vec::with_capacity(count);
         for (index, message) in messages.enumerate() {
             staged.push(self.stage_one(entry, message, &turn).map_err(|refusal| refusal.at(index))?);

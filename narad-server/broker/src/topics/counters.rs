@@ -2,16 +2,15 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU32, AtomicU64, Ordering},
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
-use narad_core::{
-    identity::PartitionId,
-    metrics::{Histogram, WAIT_BOUNDS},
-};
+use narad_core::metrics::{Histogram, WAIT_BOUNDS};
 use narad_security::quotas::StoredBytes;
 use parking_lot::Mutex;
+
+use super::turns::Turns;
 
 /// Counters of one partition.
 #[derive(Debug, Default)]
@@ -109,7 +108,7 @@ impl Waits {
 #[derive(Debug, Default)]
 pub(crate) struct TopicLife {
     /// Picks the partition of the next message without a key.
-    round_robin: AtomicU32,
+    pub(crate) turns: Turns,
     /// Consumes that returned no message.
     pub(crate) empty: AtomicU64,
     /// Leases renewed.
@@ -133,10 +132,5 @@ impl TopicLife {
 
     pub(crate) fn rejections(&self) -> BTreeMap<&'static str, u64> {
         self.rejections.lock().clone()
-    }
-
-    pub(crate) fn next_partition(&self, partitions: u32) -> PartitionId {
-        let turn = self.round_robin.fetch_add(1, Ordering::Relaxed);
-        PartitionId(turn.checked_rem(partitions).unwrap_or(0))
     }
 }

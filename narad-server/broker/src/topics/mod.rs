@@ -12,6 +12,7 @@ mod routes;
 mod schemas;
 mod settings;
 mod state;
+mod turns;
 
 pub(crate) use self::{
     counters::{Outcome, TopicLife},

@@ -1,0 +1,97 @@
+//! Picks the partition for messages without a key: each in turn.
+//!
+//! While many producers send single messages at once, they stay with a partition for a moment. Their messages then
+//! share its fsync, and the cost of a message does not grow with the number of partitions.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
+
+use narad_core::identity::PartitionId;
+use parking_lot::Mutex;
+
+/// So many produces at once are a crowd.
+const CROWD: usize = 8;
+/// How long a crowd stays with a partition, and how long it counts after it was last seen.
+const STAY: Duration = Duration::from_millis(20);
+
+/// Whose turn it is among the partitions of a topic.
+#[derive(Debug, Default)]
+pub(crate) struct Turns {
+    producers: AtomicUsize,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// How many turns have begun.
+    turns: u32,
+    /// When the current turn ends for a crowd, by the monotonic clock.
+    ends_at: Duration,
+    crowded_until: Duration,
+}
+
+/// A running produce.
+pub(crate) struct Producing<'a>(&'a AtomicUsize);
+
+impl Drop for Producing<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Turns {
+    /// Counts a produce until the guard is dropped.
+    pub(crate) fn producing(&self) -> Producing<'_> {
+        self.producers.fetch_add(1, Ordering::Relaxed);
+        Producing(&self.producers)
+    }
+
+    /// Returns the next partition.
+    pub(crate) fn next(&self, partitions: u32) -> PartitionId {
+        self.state.lock().take(true, partitions)
+    }
+
+    /// Returns the partition for a single message.
+    pub(crate) fn for_one(&self, partitions: u32, now: Duration) -> PartitionId {
+        let mut state = self.state.lock();
+        let moves_on = now >= state.ends_at.min(state.crowded_until);
+        if moves_on {
+            state.ends_at = now.saturating_add(STAY);
+        }
+        if self.producers.load(Ordering::Relaxed) >= CROWD {
+            state.crowded_until = now.saturating_add(STAY);
+        }
+        state.take(moves_on, partitions)
+    }
+}
+
+impl State {
+    fn take(&mut self, moves_on: bool, partitions: u32) -> PartitionId {
+        self.turns = self.turns.wrapping_add(moves_on.into());
+        PartitionId(self.turns.wrapping_sub(1).checked_rem(partitions).unwrap_or(0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crowd_stays_with_each_partition_for_a_moment_and_few_producers_do_not() {
+        let turns = Turns::default();
+        let at = |times: &[u64]| -> Vec<u32> {
+            times.iter().map(|&ms| turns.for_one(3, Duration::from_millis(ms)).0).collect()
+        };
+        let few: Vec<_> = (1..CROWD).map(|_| turns.producing()).collect();
+        assert_eq!(at(&[0, 0, 0, 0]), [0, 1, 2, 0]);
+
+        let one_more = turns.producing();
+        assert_eq!(at(&[100, 100, 119, 120, 139, 140]), [1, 1, 1, 2, 2, 0]);
+        assert_eq!(turns.next(3).0, 1, "a batch never stays");
+
+        drop((few, one_more));
+        assert_eq!(at(&[141, 160, 160, 160]), [1, 2, 0, 1], "the crowd may be about to send again");
+    }
+}
