@@ -132,7 +132,7 @@ impl Inner {
         match CommitWait::ask(&*self.options.sync, &NextCommit::new(now, group_delay.members)) {
             CommitWait { time: Duration::ZERO, .. } => return now,
             CommitWait { time, enough: Some(enough) } if time <= TOO_LONG => group_delay.wait_for_more(
-                || self.group_commit.waiting() >= enough,
+                |waited| self.group_commit.waiting() >= enough || waited >= time,
                 || clock.monotonic().saturating_sub(now),
                 thread::yield_now,
             ),

@@ -27,10 +27,11 @@ impl GroupDelay {
         self.members = members;
     }
 
-    /// Yields until `is_enough`, up to a limit. `waited` returns the time since the wait began.
+    /// Yields until `is_enough`, up to a limit. `waited` returns the time since the wait began, which
+    /// `is_enough` gets too.
     pub(super) fn wait_for_more(
         &mut self,
-        is_enough: impl Fn() -> bool,
+        is_enough: impl Fn(Duration) -> bool,
         waited: impl Fn() -> Duration,
         mut step_back: impl FnMut(),
     ) {
@@ -38,12 +39,14 @@ impl GroupDelay {
             self.rest -= 1;
             return;
         }
+        let mut so_far = Duration::ZERO;
         for _ in 0..STEPS {
-            if is_enough() {
+            if is_enough(so_far) {
                 return;
             }
             step_back();
-            if waited() > TOO_LONG {
+            so_far = waited();
+            if so_far > TOO_LONG {
                 self.rest = REST;
                 return;
             }
@@ -66,7 +69,7 @@ mod tests {
         let (waiting, now, steps) = (Cell::new(0), Cell::new(Duration::ZERO), Cell::new(0));
         let wait = CommitWait::usual(&NextCommit::new(Duration::ZERO, group_delay.members));
         group_delay.wait_for_more(
-            || waiting.get() >= wait.enough.unwrap_or(0),
+            |_| waiting.get() >= wait.enough.unwrap_or(0),
             || now.get(),
             || {
                 waiting.set(waiting.get() + brings);

@@ -162,10 +162,11 @@ impl ProduceLog {
     /// `Full` if the earlier messages are not in the partition within `produce_wait`. `Failed` if the partition fails
     /// or was deleted, or the messages are not for one partition. None of the messages was kept.
     pub async fn append(&self, messages: Vec<Staged>) -> Result<Offset, ProduceLogError> {
-        let inner = &*self.inner;
-        let deadline = after(inner.options.produce_wait);
-        let _room = inner.room_for(messages.iter().map(destination::stored_len).sum()).await?;
-        inner.direct.append(&messages, deadline).await
+        // An append takes no room: its partition may hang, and producers of others would wait for that room.
+        if self.inner.closed.load(Ordering::SeqCst) {
+            return Err(ProduceLogError::Closed);
+        }
+        self.inner.direct.append(&messages).await
     }
 
     /// Returns the number of acknowledged messages that are not yet committed to their partitions.
@@ -177,6 +178,11 @@ impl ProduceLog {
     /// after the last one arrives.
     pub fn is_clear_of(&self, id: Incarnation) -> bool {
         self.inner.lanes.is_clear_of(id)
+    }
+
+    /// Waits until the messages of the topic that were acknowledged before the call are in their partitions.
+    pub async fn clear_of(&self, id: Incarnation) {
+        self.inner.lanes.clear_of(id).await;
     }
 
     /// Returns the partitions that failed at their last commit, if that was tried recently.

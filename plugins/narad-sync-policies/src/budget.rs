@@ -43,7 +43,9 @@ impl Budget {
 
     /// Takes the first free slot, and returns the time until it begins.
     fn reserve(&self, now: u64) -> Duration {
-        let after = |free_at: u64| Some(free_at.max(now).saturating_add(nanoseconds(self.slot)));
+        // No commit waits for a later slot, so an overload leaves no debt behind.
+        let last = now.saturating_add(nanoseconds(CommitWait::LONGEST));
+        let after = |free_at: u64| Some(free_at.clamp(now, last).saturating_add(nanoseconds(self.slot)));
         let (Ok(free_at) | Err(free_at)) =
             self.free_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after);
         Duration::from_nanos(free_at.saturating_sub(now))

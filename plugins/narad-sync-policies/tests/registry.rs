@@ -42,6 +42,16 @@ fn the_logs_of_one_registry_take_turns_within_one_budget() {
 }
 
 #[test]
+fn an_overload_of_the_budget_is_soon_forgotten() {
+    let policy = build(json!({ "name": "budget", "fsyncs_per_second": 25 })).unwrap();
+    let wait = |seconds| policy.commit_wait(&NextCommit::new(Duration::from_secs(seconds), 0)).time;
+
+    let longest = (0..1000).map(|_| wait(0)).max();
+
+    assert_eq!((longest, wait(2)), (Some(Duration::from_secs(1)), Duration::ZERO));
+}
+
+#[test]
 fn a_budget_needs_a_number_that_a_broker_can_keep() {
     let refusal = |spec| build(spec).unwrap_err().to_string();
     assert!(refusal(json!("budget")).contains("fsyncs_per_second"));

@@ -13,7 +13,7 @@ use narad_core::{
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedRwLockReadGuard, Semaphore},
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, timeout},
 };
 use tracing::Instrument;
 
@@ -146,12 +146,8 @@ impl Direct {
         matches!(tokio::spawn(see_through.in_current_span()).await, Ok(Ok(_)))
     }
 
-    /// See [`ProduceLog::append`](crate::ProduceLog::append). Waits for the lane until `deadline`.
-    pub(crate) async fn append(
-        &self,
-        messages: &[Staged],
-        deadline: Instant,
-    ) -> Result<Offset, ProduceLogError> {
+    /// See [`ProduceLog::append`](crate::ProduceLog::append).
+    pub(crate) async fn append(&self, messages: &[Staged]) -> Result<Offset, ProduceLogError> {
         let invalid = |name, reason: &str| refuse(Error::InvalidArgument { name, reason: reason.to_owned() });
         let route =
             route_of(messages).ok_or_else(|| invalid("messages", "they must be for one partition"))?;
@@ -161,9 +157,10 @@ impl Direct {
                 return Some(Ok(state.with_lane(&route, |lane| Arc::clone(&lane.turn))));
             }
             state.with_lane(&route, |lane| lane.wake.notify_waiters());
-            state.failing.of(&route).map(|failure| Err(failure.error.clone()))
+            let failure = state.failing.of(&route).filter(|failure| failure.probe_at > Instant::now());
+            failure.map(|failure| Err(failure.error.clone()))
         });
-        let turn = timeout_at(deadline, async { Ok(turn.await?.read_owned().await) }).await;
+        let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
         let Route { topic, id, partition } = &route;
         match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, None)).await {

@@ -16,14 +16,14 @@ use super::{
     Lanes,
     commit::{Stop, calmly},
     failing::siblings,
-    lane::Place,
+    lane::{Lane, Place},
 };
 use crate::log::destination::Route;
 
 /// What a driver does next.
 enum Plan {
-    /// Commit to its own partition, after waiting so long for more messages.
-    Own(Duration),
+    /// Commit to its own partition. With a crowd, the sync policy may first wait for more messages.
+    Own { crowd: Option<usize> },
     /// Commit to a substitute. If there is none, wait until its own partition is to be tried again.
     Elsewhere(Instant),
     /// Wait until this time, or for another message.
@@ -37,7 +37,8 @@ impl Lanes {
             let woken = wake.notified();
             match self.plan(&route) {
                 None => return,
-                Some(Plan::Own(wait)) => {
+                Some(Plan::Own { crowd }) => {
+                    let wait = crowd.map_or(Duration::ZERO, |crowd| self.wait_for_more(crowd));
                     if !wait.is_zero() {
                         _ = timeout(wait, woken).await;
                     }
@@ -59,12 +60,12 @@ impl Lanes {
         let lane = state.lanes.get_mut(route)?;
         lane.has_driver = lane.oldest().is_some();
         lane.has_driver.then(|| match state.failing.of(route) {
-            None if lane.has_full_load(&self.options) => Plan::Own(Duration::ZERO),
+            None if lane.has_full_load(&self.options) => Plan::Own { crowd: None },
             None => {
                 let others = self.slots.available_permits() < self.options.parallel_commits;
-                Plan::Own(self.wait_for_more(state.arrivals.crowd(others)))
+                Plan::Own { crowd: Some(state.arrivals.crowd(others)) }
             }
-            Some(failure) if failure.probe_at <= Instant::now() => Plan::Own(Duration::ZERO),
+            Some(failure) if failure.probe_at <= Instant::now() => Plan::Own { crowd: None },
             Some(failure) => match failure.reroute_at(&self.options).filter(|_| lane.has_free()) {
                 Some(at) if at <= Instant::now() => Plan::Elsewhere(failure.probe_at),
                 Some(at) => Plan::Wait(at.min(failure.probe_at)),
@@ -93,13 +94,15 @@ impl Lanes {
         let count = self.partitions.count(&home.topic, home.id);
         let works = |target: &Route| {
             let log = self.partitions.open_log(&target.topic, target.id, target.partition);
-            log.and_then(|log| log.committing_for()).is_none_or(|time| time < self.options.reroute_after)
-                && self.state.lock().failing.of(target).is_none()
+            let (of_log, state) = (log.and_then(|log| log.committing_for()), self.state.lock());
+            // A driver can also hang before its commit, while it opens the log.
+            let running = of_log.max(state.lanes.get(target).and_then(Lane::committing_for));
+            running.is_none_or(|time| time < self.options.reroute_after) && state.failing.of(target).is_none()
         };
         let is_due = |target: &Route| {
             let state = self.state.lock();
             state.failing.of(target).is_some_and(|failure| failure.probe_at <= Instant::now())
-                && state.lanes.get(target).is_none_or(|lane| lane.is_unused())
+                && state.lanes.get(target).is_none_or(Lane::is_unused)
         };
         for target in siblings(home, count).filter(works).chain(siblings(home, count).filter(is_due)) {
             if let Ok(turn) = timeout(self.options.reroute_after, self.turn(&target).write_owned()).await {
@@ -151,7 +154,7 @@ impl Lanes {
             Err(Stop::Refused(error)) => (target, error, true),
             Err(Stop::Unread(error)) => (route, error, false),
         };
-        state.with_lane(failed, |lane| lane.spill());
+        state.with_lane(failed, Lane::spill);
         if state.failing.failed(failed, error.clone(), may_reroute, &self.options, Instant::now()) {
             tracing::error!(
                 topic = &*failed.topic, partition = %failed.partition, %error,

@@ -4,11 +4,14 @@
 //! offsets wait, and the messages are read from the produce log again. So a failing partition does not fill the memory
 //! that others need.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use narad_core::format::{Batch, Offset, RecordParts};
 use opentelemetry::trace::SpanContext;
-use tokio::sync::{Notify, RwLock};
+use tokio::{
+    sync::{Notify, RwLock},
+    time::Instant,
+};
 
 use crate::ProduceLogOptions;
 
@@ -73,8 +76,8 @@ pub(super) struct Lane {
     /// Spilled messages wait in two lines, so that those that may go to another partition are found without a search.
     free: VecDeque<Offset>,
     pinned: VecDeque<Offset>,
-    /// The first message that the driver has taken out.
-    taken: Option<Offset>,
+    /// The first message that the driver has taken out, and when.
+    taken: Option<(Offset, Instant)>,
     pub(super) has_driver: bool,
     /// Ends a wait of the driver.
     pub(super) wake: Arc<Notify>,
@@ -116,7 +119,7 @@ impl Lane {
     /// Returns the first message that is not in a partition yet.
     pub(super) fn oldest(&self) -> Option<Offset> {
         let loaded = self.loads.front().and_then(|load| load.places.first()).map(|place| place.offset);
-        [self.taken, loaded, self.free.front().copied(), self.pinned.front().copied()]
+        [self.taken.map(|(first, _)| first), loaded, self.free.front().copied(), self.pinned.front().copied()]
             .into_iter()
             .flatten()
             .min()
@@ -127,9 +130,9 @@ impl Lane {
         !self.has_driver && self.oldest().is_none() && Arc::strong_count(&self.turn) == 1
     }
 
-    /// Returns true while the driver commits.
-    pub(super) fn is_committing(&self) -> bool {
-        self.taken.is_some()
+    /// Returns how long the driver's commit has run, if there is one.
+    pub(super) fn committing_for(&self) -> Option<Duration> {
+        self.taken.map(|(_, since)| since.elapsed())
     }
 
     /// Returns true if more messages would not make the next commit larger.
@@ -151,7 +154,7 @@ impl Lane {
         });
         self.held.records -= load.batch.len();
         self.held.bytes -= load.batch.size();
-        self.taken = load.places.first().map(|place| place.offset);
+        self.taken = load.places.first().map(|place| (place.offset, Instant::now()));
         load
     }
 

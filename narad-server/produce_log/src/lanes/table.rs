@@ -91,6 +91,10 @@ impl State {
     pub(super) fn has_passed(&self, route: &Route, end: Offset) -> bool {
         self.entered >= end && self.lanes.get(route).and_then(Lane::oldest).is_none_or(|oldest| oldest >= end)
     }
+
+    fn topic_has_passed(&self, id: Incarnation, end: Offset) -> bool {
+        self.entered >= end && self.lanes.keys().all(|route| route.id != id || self.has_passed(route, end))
+    }
 }
 
 impl Lanes {
@@ -140,8 +144,13 @@ impl Lanes {
     /// Returns true if no message of the topic waits.
     pub(crate) fn is_clear_of(&self, id: Incarnation) -> bool {
         let state = self.state.lock();
-        state.entered == state.logged
-            && state.lanes.iter().all(|(route, lane)| route.id != id || lane.oldest().is_none())
+        state.topic_has_passed(id, state.logged)
+    }
+
+    /// Waits for the messages of the topic that the produce log has now.
+    pub(crate) async fn clear_of(&self, id: Incarnation) {
+        let end = self.state.lock().logged;
+        self.until(|state| state.topic_has_passed(id, end).then_some(())).await;
     }
 
     /// Returns the partitions that failed at their last commit, if that was tried recently.
@@ -168,7 +177,8 @@ impl Lanes {
     pub(crate) async fn drained(&self) {
         self.until(|state| {
             let rests = |(route, lane): (&Route, &Lane)| {
-                lane.oldest().is_none() || (!lane.is_committing() && state.failing.of(route).is_some())
+                lane.oldest().is_none()
+                    || (lane.committing_for().is_none() && state.failing.of(route).is_some())
             };
             ((state.entered == state.logged || state.is_unreadable) && state.lanes.iter().all(rests))
                 .then_some(())

@@ -55,6 +55,26 @@ async fn it_gives_up_behind_a_partition_that_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_that_hangs_holds_up_no_producer() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    options.pending_bytes = 100;
+    let (produce_log, _fake) = open(&disk, options).await;
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    let produce = async {
+        until("the held fsync", || gate.arrived() == 1).await;
+        let produced = produce_log.produce(vec![message(1, "beside")]).await;
+        gate.open();
+        produced
+    };
+
+    let (appended, produced) = tokio::join!(produce_log.append(vec![message(0, "x".repeat(200))]), produce);
+
+    appended.unwrap();
+    produced.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn it_names_the_cause_and_goes_nowhere_else() {
     let disk = SimDisk::new(seed());
     let (produce_log, fake) = open(&disk, quick()).await;

@@ -84,11 +84,12 @@ async fn what_comes_while_all_memory_is_full_follows_in_order_and_nothing_overta
     assert!(!produce_log.is_clear_of(ID));
 
     gate.open();
-    produce_log.close(BOUND).await;
+    produce_log.clear_of(ID).await;
 
     for partition in 1..=20 {
         assert_eq!(fake.payloads("orders", ID, partition).concat(), "0123456789");
     }
+    produce_log.close(BOUND).await;
     assert_eq!(fake.payloads("orders", ID, 21)[0], "first");
     assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 203u64.to_be_bytes());
 }
