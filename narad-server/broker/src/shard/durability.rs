@@ -8,15 +8,9 @@ use std::{
 
 use narad_core::{Error, identity::PartitionId};
 use narad_meta::{Durability, GivenSettings, Topic, TopicChange};
-use tokio::{
-    sync::OwnedRwLockWriteGuard,
-    time::{sleep, timeout},
-};
+use tokio::{sync::OwnedRwLockWriteGuard, time::timeout};
 
-use super::{
-    Hosted, Shard,
-    produce_logs::{LOOK, stuck},
-};
+use super::{Hosted, Shard, produce_logs::stuck};
 use crate::{BrokerError, tasks::blocking};
 
 /// How long the producers of a topic wait while its last local messages reach their partitions.
@@ -73,12 +67,7 @@ pub(super) async fn move_to_bucket(
 /// Waits until the accepted messages of a local topic are in their partitions.
 async fn messages_arrived(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
     let Some(log) = &shard.produce_logs.local else { return Ok(()) };
-    let arrived = async {
-        while !log.is_clear_of(topic.id) {
-            sleep(LOOK).await;
-        }
-    };
-    timeout(MOVE_WAIT, arrived).await.map_err(|_| stuck(&log.failing()))
+    timeout(MOVE_WAIT, log.clear_of(topic.id)).await.map_err(|_| stuck(&log.failing()))
 }
 
 /// Fails if files of a partition are missing, because the bucket would get an incomplete topic.

@@ -6,16 +6,16 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use narad_core::identity::Incarnation;
 use narad_meta::{Link, MetaError, Topic};
 use narad_queue::fanout;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::{Hosted, Shard, former_codecs, leases};
+use super::{Hosted, Shard, former_codecs, leases, metadata::PAUSE};
 use crate::BrokerError;
 
 /// How long a change waits to find out which codecs a topic that is not served still needs.
@@ -40,14 +40,22 @@ pub(super) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
             continue;
         }
         // In a task of its own: a topic whose files hang must not hold up the others.
-        let shard = Arc::clone(&shard);
-        tokio::spawn(async move {
-            if let Err(error) = settings_and_groups(&shard, &hosted).await {
-                tracing::debug!(topic = %hosted.topic.name, %error, "a change of the topic could not be followed yet");
-            }
-        });
+        tokio::spawn(keep_trying(Arc::downgrade(&shard), hosted));
     }
     Ok(())
+}
+
+/// Catches up with a topic, and tries again while the metadata cannot be read.
+async fn keep_trying(shard: Weak<Shard>, hosted: Arc<Hosted>) {
+    while let Some(shard) = shard.upgrade() {
+        let Err(error) = settings_and_groups(&shard, &hosted).await else { return };
+        tracing::debug!(topic = %hosted.topic.name, %error, "a change of the topic could not be followed yet");
+        if !matches!(error, BrokerError::Meta(_)) {
+            return;
+        }
+        drop(shard);
+        sleep(PAUSE).await;
+    }
 }
 
 /// Catches up with one topic. `before` was looked up before the changes that the caller waits for.

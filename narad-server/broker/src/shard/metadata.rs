@@ -13,7 +13,7 @@ use crate::{
 /// How many topics are read at a time.
 const PAGE: usize = 1000;
 /// The least time between two rounds of a follower. A round reads everything, and changes often come in bursts.
-const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// The metadata of a broker. Cheap to clone.
 #[derive(Clone)]

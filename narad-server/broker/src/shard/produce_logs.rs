@@ -12,7 +12,6 @@ use narad_core::{
     store::Store,
 };
 use narad_produce_log::{FailingPartition, ProduceLog, ProduceLogOptions, partitions::Partitions};
-use tokio::time::sleep;
 
 use crate::{BrokerError, settings::Storage};
 
@@ -23,8 +22,6 @@ const REPLICA_PATIENCE: Duration = Duration::from_secs(1);
 const REPLICA_SEGMENT_BYTES: u64 = 256 << 10;
 const REPLICA_SWEEP: Duration = Duration::from_millis(50);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// How often a caller that waits for messages to reach their partitions looks again.
-pub(super) const LOOK: Duration = Duration::from_millis(10);
 
 /// The produce logs of a shard.
 #[derive(Debug)]
@@ -118,8 +115,8 @@ impl ProduceLogs {
 
     /// Waits until the accepted messages of a topic are in their partitions.
     pub(super) async fn clear_of(&self, topic: Incarnation) {
-        while !self.all().all(|log| log.is_clear_of(topic)) {
-            sleep(LOOK).await;
+        for log in self.all() {
+            log.clear_of(topic).await;
         }
     }
 

@@ -16,15 +16,13 @@ use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Shard,
-    produce_logs::{LOOK, stuck},
-    startup,
-};
+use super::{Shard, produce_logs::stuck, startup};
 use crate::{BrokerError, settings::BrokerSettings, tasks::blocking};
 
 /// How long messages may wait for a partition that fails.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// How often the backlog is looked at.
+const LOOK: Duration = Duration::from_millis(10);
 /// How many topics are read from the metastore at a time.
 const PAGE: usize = 1000;
 
