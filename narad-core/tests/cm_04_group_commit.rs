@@ -10,7 +10,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc,
     },
     task::{Context, Wake, Waker},
@@ -388,4 +388,37 @@ fn cm_04_a_policy_can_delay_an_fsync_and_never_skip_it() {
         assert!(began.monotonic() >= least);
         assert_eq!(disk.count_on(CallKind::SyncData, "*.log"), 1);
     }
+}
+
+#[test]
+fn cm_04_a_policy_learns_of_every_fsync_of_the_runtime() {
+    #[derive(Debug, Default)]
+    struct Looks(AtomicU64);
+
+    impl SyncPolicy for Looks {
+        fn name(&self) -> &str {
+            "looks"
+        }
+
+        fn decide(&self, _: &Unsynced) -> SyncDecision {
+            SyncDecision::NotYet
+        }
+
+        fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+            self.0.store(commit.fsyncs, Ordering::SeqCst);
+            CommitWait::default()
+        }
+    }
+
+    let (bench, policy, mut options) = (Bench::new(1), Arc::new(Looks::default()), options());
+    options.sync = policy.clone();
+    let log = bench.open_with(options);
+    log.commit(record("first")).unwrap();
+    let is_sync = |kind| matches!(kind, CallKind::SyncData | CallKind::SyncDir);
+    let so_far = bench.disk.calls().iter().filter(|call| is_sync(call.kind)).count();
+
+    log.commit(record("second")).unwrap();
+
+    assert!(so_far > 1, "the first commit also syncs directories");
+    assert_eq!(policy.0.load(Ordering::SeqCst), so_far as u64);
 }

@@ -129,7 +129,8 @@ impl Inner {
     fn wait_for_others(&self, group_delay: &mut GroupDelay) -> Duration {
         let clock = self.runtime.clock();
         let now = clock.monotonic();
-        match CommitWait::ask(&*self.options.sync, &NextCommit::new(now, group_delay.members)) {
+        let commit = NextCommit::new(now, group_delay.members).after_fsyncs(self.runtime.fsyncs());
+        match CommitWait::ask(&*self.options.sync, &commit) {
             CommitWait { time: Duration::ZERO, .. } => return now,
             CommitWait { time, enough: Some(enough) } if time <= TOO_LONG => group_delay.wait_for_more(
                 |waited| self.group_commit.waiting() >= enough || waited >= time,

@@ -66,17 +66,25 @@ pub struct NextCommit {
     /// True if a broker gathers messages for their partition. They are durable in its produce log, so only consumers
     /// wait. The partition's log asks again before it syncs.
     pub is_copy: bool,
+    /// How many fsyncs the runtime has begun so far, also for positions, metadata and directories. 0 for a copy.
+    pub fsyncs: u64,
 }
 
 impl NextCommit {
     /// Describes a commit of a log, which leads to one fsync.
     pub fn new(now: Duration, crowd: usize) -> Self {
-        Self { now, crowd, is_copy: false }
+        Self { now, crowd, is_copy: false, fsyncs: 0 }
     }
 
     /// Describes the copy of messages from a broker's produce log to their partition.
     pub fn copy(now: Duration, crowd: usize) -> Self {
-        Self { now, crowd, is_copy: true }
+        Self { now, crowd, is_copy: true, fsyncs: 0 }
+    }
+
+    /// Sets the number of fsyncs so far.
+    #[must_use]
+    pub fn after_fsyncs(self, fsyncs: u64) -> Self {
+        Self { fsyncs, ..self }
     }
 }
 

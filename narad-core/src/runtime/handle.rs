@@ -92,6 +92,11 @@ impl Runtime {
         self.0.snapshots.take(dir, skips, &*self.0.clock, &self.0.read_throttle)
     }
 
+    /// Returns how many fsyncs have begun on the disk.
+    pub(crate) fn fsyncs(&self) -> u64 {
+        self.0.snapshots.fsyncs()
+    }
+
     /// The counters.
     pub fn metrics(&self) -> &Metrics {
         &self.0.metrics

@@ -2,29 +2,34 @@
 
 use std::{
     num::NonZeroU32,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use narad_core::plugin::{BatchedSync, CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced};
 
-/// The share of the budget that commits get. The rest is left for positions, checkpoints and new files.
-const FOR_COMMITS: f64 = 0.85;
+/// The share of the budget that is planned. Other fsyncs than those of commits are paid for only afterwards.
+const PLANNED: f64 = 0.85;
 /// While the disk is busy, a copy to a partition gathers messages for this many slots, and leaves them to producers.
 const SLOTS_FOR_A_COPY: u32 = 16;
 
-/// Gives each commit a slot of time, and makes it wait for that slot. Commits that arrive meanwhile share its fsync. A
-/// commit on an idle disk does not wait. Appended records are synced as by [`BatchedSync`].
+/// Gives each fsync a slot of time, and makes a commit wait for its slot. Commits that arrive meanwhile share its fsync.
+/// Other fsyncs never wait, but use up slots too. A commit on an idle disk does not wait. Appended records are synced
+/// as by [`BatchedSync`].
 ///
-/// Clones share their slots: give all logs of one disk a clone, or the same policy.
+/// Clones share their slots: give all logs of one runtime a clone, or the same policy.
 #[derive(Debug, Clone)]
 pub struct Budget {
     slot: Duration,
-    /// When the first free slot begins, in nanoseconds of the monotonic clock.
-    free_at: Arc<AtomicU64>,
+    slots: Arc<Mutex<Slots>>,
+}
+
+/// The slots that were given out.
+#[derive(Debug, Default)]
+pub(crate) struct Slots {
+    count: u64,
+    /// When the last one ends, by the monotonic clock.
+    end: Duration,
 }
 
 impl Budget {
@@ -33,22 +38,20 @@ impl Budget {
         Self::sharing(Arc::default(), fsyncs_per_second)
     }
 
-    /// Creates a policy that shares its slots with all others that have the same `free_at`.
-    pub(crate) fn sharing(free_at: Arc<AtomicU64>, fsyncs_per_second: NonZeroU32) -> Self {
-        Self {
-            slot: Duration::from_secs(1).div_f64(f64::from(fsyncs_per_second.get()) * FOR_COMMITS),
-            free_at,
-        }
+    pub(crate) fn sharing(slots: Arc<Mutex<Slots>>, fsyncs_per_second: NonZeroU32) -> Self {
+        Self { slot: Duration::from_secs(1).div_f64(f64::from(fsyncs_per_second.get()) * PLANNED), slots }
     }
 
     /// Takes the first free slot, and returns the time until it begins.
-    fn reserve(&self, now: u64) -> Duration {
-        // No commit waits for a later slot, so an overload leaves no debt behind.
-        let last = now.saturating_add(nanoseconds(CommitWait::LONGEST));
-        let after = |free_at: u64| Some(free_at.clamp(now, last).saturating_add(nanoseconds(self.slot)));
-        let (Ok(free_at) | Err(free_at)) =
-            self.free_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after);
-        Duration::from_nanos(free_at.saturating_sub(now))
+    fn reserve(&self, commit: &NextCommit) -> Duration {
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let unplanned = u32::try_from(commit.fsyncs.saturating_sub(slots.count)).unwrap_or(u32::MAX);
+        let free_at = slots.end.saturating_add(self.slot.saturating_mul(unplanned));
+        // No commit can wait longer, so an overload leaves no debt behind.
+        let wait = free_at.saturating_sub(commit.now).min(CommitWait::LONGEST);
+        slots.count = slots.count.max(commit.fsyncs).saturating_add(1);
+        slots.end = commit.now.saturating_add(wait + self.slot);
+        wait
     }
 }
 
@@ -62,16 +65,10 @@ impl SyncPolicy for Budget {
     }
 
     fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
-        let now = nanoseconds(commit.now);
-        let time = match commit.is_copy {
-            false => self.reserve(now),
-            true if commit.crowd > 1 => self.slot * SLOTS_FOR_A_COPY,
+        CommitWait::of(match commit.is_copy {
+            false => self.reserve(commit),
+            true if commit.crowd > 1 => (self.slot * SLOTS_FOR_A_COPY).min(CommitWait::LONGEST),
             true => Duration::ZERO,
-        };
-        CommitWait::of(time.min(CommitWait::LONGEST))
+        })
     }
-}
-
-fn nanoseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

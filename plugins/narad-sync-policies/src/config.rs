@@ -82,13 +82,13 @@ pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.sync(origin!(), "adaptive", |config: AdaptiveConfig, _| {
         Ok(Arc::new(Adaptive::new(config.into())?))
     })?;
-    let free_at = Arc::default();
+    let slots = Arc::default();
     registry.sync(origin!(), "budget", move |BudgetConfig { fsyncs_per_second }, _| {
         let budget = NonZeroU32::new(fsyncs_per_second).filter(|budget| budget.get() >= SMALLEST_BUDGET);
         let budget = budget.ok_or_else(|| {
             format!("fsyncs_per_second is {fsyncs_per_second}; the least is {SMALLEST_BUDGET}")
         })?;
-        Ok(Arc::new(Budget::sharing(Arc::clone(&free_at), budget)))
+        Ok(Arc::new(Budget::sharing(Arc::clone(&slots), budget)))
     })?;
     registry.sync(origin!(), "never", |NeverConfig {}, _| Ok(Arc::new(Never)))
 }

@@ -42,6 +42,17 @@ fn the_logs_of_one_registry_take_turns_within_one_budget() {
 }
 
 #[test]
+fn other_fsyncs_use_up_the_budget_unless_the_disk_was_idle() {
+    let policy = build(json!({ "name": "budget", "fsyncs_per_second": 200 })).unwrap();
+    let wait = |seconds, fsyncs| {
+        policy.commit_wait(&NextCommit::new(Duration::from_secs(seconds), 0).after_fsyncs(fsyncs)).time
+    };
+
+    assert_eq!(wait(3600, 3600), Duration::ZERO);
+    assert!(wait(3600, 3700) >= Duration::from_millis(500));
+}
+
+#[test]
 fn an_overload_of_the_budget_is_soon_forgotten() {
     let policy = build(json!({ "name": "budget", "fsyncs_per_second": 25 })).unwrap();
     let wait = |seconds| policy.commit_wait(&NextCommit::new(Duration::from_secs(seconds), 0)).time;

@@ -1,6 +1,15 @@
-//! A `Disk` wrapper that supports point-in-time snapshots of a directory.
+//! A `Disk` wrapper that supports point-in-time snapshots of a directory. Since it sees every file, it also counts the
+//! fsyncs.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use super::{
     file::WatchedFile,
@@ -24,6 +33,7 @@ const PATIENCE: Duration = Duration::from_millis(100);
 pub(crate) struct SnapshotDisk {
     disk: Arc<dyn Disk>,
     latest: Arc<CurrentSnapshot>,
+    fsyncs: Arc<AtomicU64>,
 }
 
 /// The most recent snapshot. Every disk change holds the read lock, so holding the write lock excludes all changes.
@@ -64,7 +74,12 @@ fn active(latest: &Option<Arc<SnapshotState>>) -> Option<&SnapshotState> {
 
 impl SnapshotDisk {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, latest: Arc::default() }
+        Self { disk, latest: Arc::default(), fsyncs: Arc::default() }
+    }
+
+    /// Returns how many fsyncs of files and directories have begun.
+    pub(crate) fn fsyncs(&self) -> u64 {
+        self.fsyncs.load(Ordering::Relaxed)
     }
 
     /// Takes a snapshot of `dir`, except the paths (relative to `dir`) for which `skips` returns true. All disk changes
@@ -101,7 +116,7 @@ impl SnapshotDisk {
     }
 
     fn watched(&self, file: Box<dyn File>) -> Box<dyn File> {
-        Box::new(WatchedFile::new(file, Arc::clone(&self.latest)))
+        Box::new(WatchedFile::new(file, Arc::clone(&self.latest), Arc::clone(&self.fsyncs)))
     }
 
     /// Runs a disk change that destroys no existing data.
@@ -166,6 +181,7 @@ impl Disk for SnapshotDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.fsyncs.fetch_add(1, Ordering::Relaxed);
         self.disk.sync_dir(path)
     }
 

@@ -1,6 +1,12 @@
 //! A `File` wrapper that saves old bytes for the snapshot before they are changed.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use super::disk::CurrentSnapshot;
 use crate::disk::{Access, File, FileId};
@@ -9,11 +15,12 @@ use crate::disk::{Access, File, FileId};
 pub(super) struct WatchedFile {
     file: Box<dyn File>,
     latest: Arc<CurrentSnapshot>,
+    fsyncs: Arc<AtomicU64>,
 }
 
 impl WatchedFile {
-    pub(super) fn new(file: Box<dyn File>, latest: Arc<CurrentSnapshot>) -> Self {
-        Self { file, latest }
+    pub(super) fn new(file: Box<dyn File>, latest: Arc<CurrentSnapshot>, fsyncs: Arc<AtomicU64>) -> Self {
+        Self { file, latest, fsyncs }
     }
 }
 
@@ -28,6 +35,7 @@ impl File for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.fsyncs.fetch_add(1, Ordering::Relaxed);
         self.file.sync_data()
     }
 

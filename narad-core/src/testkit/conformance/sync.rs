@@ -52,7 +52,7 @@ fn lets_commits_begin(policy: &dyn SyncPolicy, other: &dyn SyncPolicy) {
             now += wait.time;
         }
     }
-    let last = NextCommit::new(Duration::MAX, usize::MAX);
+    let last = NextCommit::new(Duration::MAX, usize::MAX).after_fsyncs(u64::MAX);
     calm("6", || format!("{last:?}"), || other.commit_wait(&last));
 }
 
