@@ -139,6 +139,20 @@ fn sh_03_an_empty_directory_is_that_of_a_disk_that_is_not_mounted() {
 }
 
 #[test]
+fn sh_03_a_partition_that_has_lost_its_segments_waits_until_the_loss_is_accepted() {
+    let (bench, spec) = (Bench::new(1), topic("orders", 1));
+    let remembered = with_messages(&bench, &spec);
+    rename(&bench, &format!("{ORDERS}/p00000/00000000000000000000.log"), ELSEWHERE);
+
+    let store = bench.open();
+    remember(&store, &spec, &remembered);
+
+    assert_missing(&store, &spec, 0);
+    assert_eq!(store.accept_loss(&spec).unwrap(), [p(0)]);
+    assert_eq!(commit(&store, &spec, 0, "new"), STEP);
+}
+
+#[test]
 fn sh_03_another_topics_directory_in_its_place_is_left_alone_until_the_loss_is_accepted() {
     let (bench, spec) = (Bench::new(1), topic("orders", 1));
     let remembered = with_messages(&bench, &spec);

@@ -132,7 +132,7 @@ impl Guarded<'_> {
         self.claim(store, id)?;
         let paths = topic.partition(partition);
         let history = self.directory.remembered(id, partition);
-        if !presence::is_here(disk, &paths, history)? {
+        if !presence::is_whole(disk, &paths, history)? {
             return Err(Error::Missing { dir: paths.dir().to_owned() });
         }
         if files::create_dir(disk, paths.dir())? {
@@ -211,7 +211,7 @@ impl Guarded<'_> {
             Owner::Of(other) if other != id => history.limit.is_none(),
             Owner::NoDirectory => history.limit.is_none(),
             Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {
-                if presence::is_here(&**store.runtime.disk(), &paths, history)? {
+                if presence::is_whole(&**store.runtime.disk(), &paths, history)? {
                     return self.partition(store, partition);
                 }
                 false

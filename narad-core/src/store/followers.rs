@@ -88,6 +88,12 @@ impl FollowersSeat {
 }
 
 impl Store {
+    /// Returns true if consumers have ever read a topic, as in [`note_consumers`](Self::note_consumers). `None` if that
+    /// is not known. Blocking at the first call.
+    pub fn has_consumers(&self, spec: &TopicSpec) -> Option<bool> {
+        self.inner.has_consumers(&*self.inner.topics.get(&spec.name)?, spec.incarnation)
+    }
+
     /// Notes that consumers have begun to read a topic. From now on, retention by consumption waits for them in every
     /// partition. If the topic has no position file yet, `partition` gets an empty one. That survives a crash of the
     /// process at once, and a power loss a moment later. Blocking, but does not wait for a sync.

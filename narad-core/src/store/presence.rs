@@ -7,8 +7,8 @@ use std::{ffi::OsString, io};
 use super::{files, history::PartitionHistory, layout::PartitionPaths};
 use crate::{
     Error, Result,
-    disk::{Disk, FileKind, OpenMode},
-    format::Offset,
+    disk::{Disk, DiskExt, FileKind, OpenMode},
+    format::{Offset, decode_watermark},
     log::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, segment_base, segment_path},
 };
 
@@ -55,6 +55,20 @@ pub(super) fn is_here(disk: &dyn Disk, paths: &PartitionPaths, history: Partitio
         Some(newest) => newest >= history.start,
         None => found.has_state && history.start == Offset::ZERO,
     })
+}
+
+/// Like [`is_here`], but also notices a closed log that has lost all its segments and kept its other files. That takes
+/// a listing of the directory.
+pub(super) fn is_whole(disk: &dyn Disk, paths: &PartitionPaths, history: PartitionHistory) -> Result<bool> {
+    if !is_here(disk, paths, history)? {
+        return Ok(false);
+    }
+    if history.limit.is_none() || look(disk, paths).map_or(true, |found| !found.segments.is_empty()) {
+        return Ok(true);
+    }
+    // Without a watermark, the process may have died before the first commit.
+    let stated = disk.read_small(&paths.dir().join(HWM), 9).ok().and_then(|bytes| decode_watermark(&bytes));
+    Ok(stated.is_none_or(|end| end <= history.start))
 }
 
 /// Durably prepares the directory for a log that begins at `start`. Segments from before `start` have reappeared after
