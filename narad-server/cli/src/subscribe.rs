@@ -23,7 +23,7 @@ use crate::{
     replay::unix_ms,
     retry::Retry,
     style::Style,
-    terminal::interrupted,
+    terminal::asked_to_stop,
 };
 
 /// The longest single poll. Brokers allow this by default.
@@ -42,7 +42,7 @@ const NO_CONTENT: u16 = 204;
 /// What to consume, and when to stop.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Goes on until --max messages were written, nothing has arrived for --wait, or Ctrl-C; without \
+    after_help = "Goes on until --max messages were written, nothing has arrived for --wait, or Ctrl-C or SIGTERM; without \
         --max and --wait until Ctrl-C alone. `narad sub TOPIC --raw --wait 2s` drains a topic and ends with status \
         0.\n\
         \n\
@@ -104,7 +104,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let mut quiet_since = Instant::now();
     // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
     let mut retry = Retry::BUSY;
-    let (mut interrupted, mut hung_up) = (pin!(interrupted()), pin!(stdout_closed()));
+    let (mut interrupted, mut hung_up) = (pin!(asked_to_stop()), pin!(stdout_closed()));
     while args.max.is_none_or(|max| written < max) {
         let room = args.max.map_or(batch_size, |max| (max - written).min(batch_size));
         let left = args.wait.map(|wait| wait.saturating_sub(quiet_since.elapsed()));
@@ -197,6 +197,8 @@ async fn take(
     interrupted: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Option<(Vec<Message>, u32)>, ClientError> {
     tokio::select! {
+        // A signal that came during the last write ends the command before it asks for more.
+        biased;
         () = interrupted => Ok(None),
         (batch, repeated) = retry.run(|| client.consume(topic, group, poll)) => Ok(Some((batch?, repeated))),
     }

@@ -2,7 +2,10 @@
 
 use std::{future::Future, io::IsTerminal};
 
-use tokio::runtime::Builder;
+use tokio::{
+    runtime::Builder,
+    signal::unix::{SignalKind, signal},
+};
 
 use crate::error::CliError;
 
@@ -31,6 +34,15 @@ pub(crate) async fn interrupted() {
     if tokio::signal::ctrl_c().await.is_err() {
         // Without a handler, Ctrl-C still ends the process, so there is nothing to wait for.
         std::future::pending().await
+    }
+}
+
+/// Like [`interrupted`], but also resolves on SIGTERM, with which service managers stop a program.
+pub(crate) async fn asked_to_stop() {
+    let Ok(mut terminated) = signal(SignalKind::terminate()) else { return interrupted().await };
+    tokio::select! {
+        () = interrupted() => {}
+        _ = terminated.recv() => {}
     }
 }
 

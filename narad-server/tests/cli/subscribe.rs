@@ -163,7 +163,7 @@ async fn a_reader_that_goes_away_while_nothing_comes_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards() {
+async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards_also_after_sigterm() {
     // No pipe has room for this.
     let payload = "x".repeat(2 << 20);
     let batch = format!(r#"{{"messages":[{}]}}"#, message(2).replace("hello", &payload));
@@ -179,7 +179,7 @@ async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards() {
     })
     .await;
     let mut narad = crate::clean_env::narad();
-    narad.args(["--server", stub.address(), "sub", "t", "--max", "1", "--group", "g"]);
+    narad.args(["--server", stub.address(), "sub", "t", "--group", "g"]);
     let child = narad.stdout(std::process::Stdio::piped()).spawn().unwrap();
 
     let renewed = async {
@@ -189,6 +189,7 @@ async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards() {
     };
     let renewed = tokio::time::timeout(std::time::Duration::from_secs(30), renewed).await;
     let while_waiting = acks(&stub);
+    assert!(std::process::Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
     let output = tokio::task::spawn_blocking(move || child.wait_with_output().unwrap()).await.unwrap();
 
     renewed.expect("the leases are renewed again and again");
