@@ -94,14 +94,31 @@ async fn a_change_to_another_key_is_refused_and_a_rotation_is_not() {
     let wrong = codec(&keys.path().join("wrong"), &[OTHER_ONE]);
 
     assert!(set_codec(&narad, &wrong).await.error(400).contains("key 1 is not"));
+    let without = codec(&keys.path().join("without"), &[TWO]);
+    assert!(set_codec(&narad, &without).await.error(400).contains("key 1, which is not there"));
     set_codec(&narad, &json!("zstd")).await.is(200);
     assert!(set_codec(&narad, &wrong).await.error(400).contains("key 1 is not"));
+    assert!(set_codec(&narad, &without).await.error(400).contains("key 1, which is not there"));
     set_codec(&narad, &codec(&keys.path().join("rotated"), &[ONE, TWO])).await.is(200);
 
     narad.post("/v1/topics/secrets/produce", "after").await.is(202);
     for message in ["before", "after"] {
         assert_eq!(narad.get("/v1/topics/secrets/consume?wait=10s").await.json()["payload"], message);
     }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_refuses_another_key_for_the_frames_of_a_former_codec() {
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    let narad = with_topic(&codec(keys.path(), &[ONE]), &["before"]).await;
+    set_codec(&narad, &json!("none")).await.is(200);
+    let dir = narad.stop().await;
+
+    codec(keys.path(), &[OTHER_ONE]);
+    let narad = start(dir).await;
+
+    assert_refuses_key_1(&narad).await;
     narad.stop().await;
 }
 

@@ -56,7 +56,11 @@ pub(crate) fn check(
     dir: Option<&PluginDir>,
     frames: &dyn StoredFrames,
 ) -> Result<(), PluginError> {
-    let file = dir.map(|dir| dir.read(FILE)).transpose()?.flatten();
+    // If the file cannot be read now, the frames decide, and the file stays as it is.
+    let (file, dir) = match dir.map(|dir| dir.read(FILE)) {
+        Some(Ok(file)) => (file, dir),
+        Some(Err(_)) | None => (None, None),
+    };
     let mut known = Fingerprints::parse(&file.unwrap_or_default());
     known.check(keys)?;
     if known.knows(keys.active()) {

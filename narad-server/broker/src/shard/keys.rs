@@ -3,12 +3,55 @@
 
 use std::sync::Arc;
 
-use narad_core::plugin::RegistryError;
+use narad_core::{
+    format::CodecNumber,
+    plugin::{Codec, FrameContext, PluginError, RegistryError, StoredFrames},
+};
 use narad_meta::Topic;
 use serde_json::Value;
 
 use super::catalog::Catalog;
 use crate::{BrokerError, tasks::blocking};
+
+/// A codec that is to replace another configuration of itself. A topic has only one codec for each number, so the new
+/// one must read all that the old one reads.
+#[derive(Debug)]
+struct Successor {
+    old: Arc<dyn Codec>,
+    new: Arc<dyn Codec>,
+}
+
+impl Codec for Successor {
+    fn number(&self) -> CodecNumber {
+        self.new.number()
+    }
+
+    fn name(&self) -> &str {
+        self.new.name()
+    }
+
+    fn encode(&self, frame: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+        self.new.encode(frame, raw, out)
+    }
+
+    fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+        self.new.decode(frame, stored, out)
+    }
+
+    fn check_keys(&self, frames: &dyn StoredFrames) -> Result<(), PluginError> {
+        let mut outcome = Ok(());
+        // Frames that cannot be read now must not prevent a change, which may be a step of their repair.
+        _ = frames.visit(&mut |frame, stored| {
+            if outcome.is_ok()
+                && let Err(error) = self.new.decode(frame, stored, &mut Vec::new())
+                && self.old.decode(frame, stored, &mut Vec::new()).is_ok()
+            {
+                outcome = Err(error);
+            }
+        });
+        outcome
+    }
+}
 
 impl Catalog {
     /// Checks the keys of `codec`, or of the default codec, against those that other topics and `topic` have used.
@@ -23,8 +66,16 @@ impl Catalog {
         self.check_keys_of_others(codec)?;
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
         (changed.settings.codec, changed.former_codecs) = (codec.cloned(), Vec::new());
-        let plugins = Arc::clone(self.plugins());
-        match blocking(move || plugins.spec(&changed, None)).await? {
+        let (plugins, store) = (Arc::clone(self.plugins()), self.store().clone());
+        let today = self.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
+        let check = move || {
+            let mut spec = plugins.spec(&changed, None)?;
+            let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
+            let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return Ok(()) };
+            spec.codec = Arc::new(Successor { old, new: spec.codec });
+            store.check_keys(&spec)
+        };
+        match blocking(check).await? {
             Err(error @ RegistryError::WrongKey { .. }) => {
                 Err(BrokerError::invalid("codec", error.to_string()))
             }

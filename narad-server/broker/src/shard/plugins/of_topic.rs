@@ -140,6 +140,18 @@ impl Plugins {
         let codec = build(self.codec_of(topic))?;
         let formers = topic.former_codecs.iter().map(build);
         let formers = formers.collect::<Result<Vec<_>, _>>()?;
+        // With a wrong key for older frames, consumers would never get past them to new messages.
+        for (store, former) in
+            self.store.iter().flat_map(|store| formers.iter().map(move |former| (store, former)))
+        {
+            let name = Arc::clone(&topic.name);
+            store.check_keys(&TopicSpec::new(
+                name,
+                topic.id,
+                topic.settings.partitions,
+                Arc::clone(former),
+            ))?;
+        }
         let mut readable = self.registry.readable_codecs(context)?;
         for codec in formers.into_iter().chain([Arc::clone(&codec)]) {
             let name = codec.name().to_owned();
