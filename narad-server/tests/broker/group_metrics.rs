@@ -135,6 +135,12 @@ async fn the_slowest_named_group_stands_in_for_a_default_group_without_consumers
 #[tokio::test(flavor = "multi_thread")]
 async fn losses_to_retention_are_counted_once_whether_or_not_the_group_consumes() {
     let bed = Bed::with_groups(&["never", "partly", "healthy"]).await;
+    bed.session
+        .consumer("t")
+        .unwrap()
+        .consume(Consume { partition: Some(PartitionId(0)), ..Consume::default() })
+        .await
+        .unwrap();
     bed.consume("healthy", |_| true).await;
     bed.consume("partly", |delivery| delivery.record.offset.get() > 0).await;
     let groups = ["never", "partly", "healthy", "later"];
@@ -146,6 +152,7 @@ async fn losses_to_retention_are_counted_once_whether_or_not_the_group_consumes(
     })
     .await;
 
+    bed.until(|text| text.contains("narad_consumer_dropped_messages{topic=\"t\",partition=\"0\"} 3\n")).await;
     let consumer = bed.session.consumer("t").unwrap();
     consumer.create_group("later", GroupStart::Earliest).await.unwrap();
     bed.until(|text| dropped(text) == [5.0, 2.0, 0.0, 0.0].map(Some)).await;

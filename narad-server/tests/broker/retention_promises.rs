@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{BrokerError, Consume, GroupStart, Message, PartitionId, Topic, TopicEdit};
+use narad_server::broker::{
+    BrokerError, Consume, GroupStart, Message, PartitionId, Settle, Topic, TopicEdit,
+};
 use serde_json::{Value, json};
 
 use crate::simulated::{HOUR, NOTHING, PATIENCE, SECOND, SWEEP, Simulated, after, message, text, until};
@@ -132,6 +134,67 @@ async fn a_clock_that_is_set_forward_takes_no_message_from_a_child_with_a_delay(
         narad.take_within("child", "", PATIENCE).await.iter().map(text).collect::<Vec<_>>(),
         ["second"]
     );
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_keeps_a_message_for_its_retry_but_not_for_ever() {
+    let mut narad = Simulated::start().await;
+    narad.create("t", json!({"retention_ms": 3_600_000})).await;
+    narad.put("t", message("x")).await;
+    let retry = async |narad: &Simulated| {
+        let leased = narad.take_within("t", "", PATIENCE).await;
+        narad.settle("t", "", &leased[0], Settle::Release { after: 12 * HOUR }).await;
+    };
+
+    retry(&narad).await;
+    narad.pass(3 * HOUR).await;
+    narad = narad.restart().await;
+    narad.pass(SECOND).await;
+    narad.pass(9 * HOUR).await;
+
+    assert_eq!(narad.kept("t").await, 1);
+    retry(&narad).await;
+    narad.pass(5 * HOUR).await;
+    assert_eq!(narad.kept("t").await, 0);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_31_retention_keeps_a_message_that_waits_for_the_dead_letter_topic() {
+    let narad = Simulated::start().await;
+    let dead = narad.create("dead", json!({})).await;
+    narad.create("t", json!({"retention_ms": 3_600_000, "dead_letter": "dead", "max_deliveries": 1})).await;
+    narad.put("t", message("x")).await;
+    let leased = narad.take("t", "").await;
+    narad.session.delete_topic(&dead).await.unwrap();
+    narad.settle("t", "", &leased[0], Settle::Release { after: Duration::ZERO }).await;
+
+    narad.pass(DAY).await;
+
+    narad.create("dead", json!({})).await;
+    assert_eq!(narad.take_within("dead", "", PATIENCE).await.len(), 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_counts_as_a_use_of_the_default_group() {
+    let narad = Simulated::start().await;
+    narad.create("dead", json!({"retention": "consumed"})).await;
+    narad.create("t", json!({"dead_letter": "dead"})).await;
+    let reject = async || {
+        let leased = narad.take_within("t", "", PATIENCE).await;
+        narad.consumer("t", "").reject(leased[0].receipt, None).await.unwrap();
+    };
+    let redrive = async || narad.consumer("dead", "").redrive(None, 10).await.unwrap();
+    assert_eq!(redrive().await, 0);
+    narad.put("t", message("x")).await;
+    reject().await;
+    until(async || narad.drain("dead", "watcher").await == ["x"]).await;
+
+    narad.pass(SECOND).await;
+
+    assert_eq!(redrive().await, 1);
     narad.stop().await;
 }
 

@@ -84,6 +84,8 @@ impl Messages {
         let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
         entry.hosted.check_served()?;
         let mut redrive = Redrive { caller, payer, from: &entry.hosted, to, moved: 0, refusal: None };
+        // A message that was just rejected may still be in the produce log.
+        self.shard.arrived(&entry.hosted).await;
         let mut ends = Vec::new();
         for partition in entry.hosted.partitions() {
             let given = before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
@@ -108,7 +110,8 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         for (partition, end) in ends {
             let mut next = Offset::ZERO;
-            while redrive.moved < max && next < end {
+            // An empty partition is asked too: that tells retention that the default group is in use.
+            while redrive.moved < max && (next < end || next == Offset::ZERO) {
                 let most = BATCH.min(max - redrive.moved);
                 let mut waiting = self.shard.pick(redrive.from, partition, next, most).await?;
                 let Some(last) = waiting.last() else { break };

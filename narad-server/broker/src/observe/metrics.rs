@@ -201,7 +201,8 @@ fn links(links: &[LinkStats], out: &mut Families) {
             let labels =
                 Labels::new([("parent", &*link.parent), ("child", &*link.child), ("partition", &partition)]);
             out.add_known(metric_names::FANOUT_LAG, &labels, lag.messages);
-            out.add(metric_names::FANOUT_DUE_LAG, &labels, lag.due_seconds);
+            let due = Some(lag.due_seconds).filter(|&seconds| seconds > 0 || lag.messages.is_some());
+            out.add_known(metric_names::FANOUT_DUE_LAG, &labels, due);
         }
     }
 }

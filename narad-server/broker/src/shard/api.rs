@@ -154,6 +154,9 @@ pub(crate) trait ShardApi {
         unix_ms: i64,
     ) -> Result<OffsetAt, BrokerError>;
 
+    /// Waits until the accepted messages of a topic are in their partitions, but for at most a second.
+    async fn arrived(&self, hosted: &Hosted);
+
     /// Returns the high watermark of a partition.
     async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError>;
 
@@ -243,6 +246,6 @@ pub(crate) trait ShardApi {
     /// Returns whether the start has finished, and what does not work.
     async fn readiness(&self) -> Readiness;
 
-    /// Returns all files as they are at one instant. Blocks.
+    /// Returns all files as they are at one instant. Fails while those of a partition are missing. Blocks.
     fn snapshot(&self) -> narad_core::Result<Snapshot>;
 }

@@ -165,6 +165,10 @@ impl ShardApi for Shard {
         reads::offset_at(self, hosted, partition, unix_ms).await
     }
 
+    async fn arrived(&self, hosted: &Hosted) {
+        reads::arrived(self, hosted).await;
+    }
+
     async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError> {
         reads::end(self, hosted, partition).await
     }

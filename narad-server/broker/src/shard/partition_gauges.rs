@@ -214,6 +214,16 @@ impl Look<'_> {
             },
         };
         seen.files = (!stats.open).then(|| stats.clone());
+        // A group notices a loss only when it consumes, and a stalled one does not.
+        let noticed = queue.filter(|queue| after(queue.frontier) < stats.oldest).and_then(|_| {
+            self.queues.notice_loss(
+                spec.incarnation,
+                partition,
+                entry.history.of(partition).start,
+                stats.oldest,
+            )
+        });
+        let queue = noticed.or(queue);
         let frontier = match (&queue, seen.frontier) {
             (Some(queue), _) => Some(queue.frontier),
             (None, Some(stated)) => Some(stated),
@@ -233,7 +243,10 @@ impl Look<'_> {
             (Some(end.since(head)), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
         let (lag, oldest_age) = behind(frontier);
-        let uses_default_group = groups.is_empty() || queue.is_some() || frontier.flatten().is_some();
+        let uses_default_group = groups.is_empty()
+            || queue.is_some()
+            || frontier.flatten().is_some()
+            || self.store.has_consumers(spec) == Some(true);
         let is_loaded = !groups.is_empty() && self.queues.load(spec, partition).is_ok();
         let of_group = |(group, queues): &GroupQueues| {
             let (group, queue) = (group.queue(), queues.get(&partition));
@@ -243,7 +256,6 @@ impl Look<'_> {
             let stored = || self.queues.frontier(spec.incarnation, group, partition);
             let frontier = queue.map(|queue| queue.frontier).or_else(stored);
             let (lag, oldest_age) = behind(frontier);
-            // A group notices a loss only when it consumes, and a stalled one does not.
             let unnoticed = match frontier {
                 Some(frontier) if after(frontier) >= stats.oldest => Some(0),
                 _ => {

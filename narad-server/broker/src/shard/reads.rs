@@ -18,7 +18,7 @@ use crate::BrokerError;
 
 /// How long a caller that needs the ends of a topic waits for the writes that began before it.
 const WRITES_WAIT: Duration = Duration::from_secs(10);
-/// How long a new group waits for earlier messages to reach their partitions.
+/// How long a new group or a redrive waits for earlier messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(1);
 
 /// What a replay found at an offset.
@@ -130,6 +130,10 @@ pub(super) async fn end(
     Ok(shard.store.log_async(hosted.spec()?, partition).await?.high_watermark())
 }
 
+pub(super) async fn arrived(shard: &Shard, hosted: &Hosted) {
+    _ = timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
+}
+
 pub(super) async fn ends(shard: &Shard, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
     let mut offsets = Vec::new();
     for partition in hosted.partitions() {
@@ -154,7 +158,7 @@ pub(super) async fn starts(
         }
         GroupStart::Latest => {
             // The group must not get messages that were accepted earlier, so wait for them to reach their partitions.
-            _ = timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
+            arrived(shard, hosted).await;
             ends(shard, hosted).await
         }
         GroupStart::At(unix_ms) => {

@@ -71,7 +71,8 @@ impl Followers for Needs {
             unread.frontier = None;
         }
         let not_due = may_have_headers.then(|| catalog.readers.queues.hold(&unread)).flatten();
-        for_children.into_iter().chain(self.children.hold(expired)).chain(not_due).min()
+        let returned = entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired));
+        [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min()
     }
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {

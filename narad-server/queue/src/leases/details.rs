@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::{
     Group, Queues,
+    due::Due,
     group::QueueId,
     partition::{Facts, SavedQueue},
     shared::Shared,
@@ -43,6 +44,14 @@ impl PartitionDetails {
     /// Returns true if messages of a group were delivered before and not acked, or are dead.
     pub(super) fn has_repeats(&self, group: u64) -> bool {
         self.saved.lock().get(&group).is_some_and(SavedQueue::has_repeats)
+    }
+
+    /// Returns [`SavedQueue::first_returned`] of each group.
+    pub(super) fn first_returned(
+        &self,
+        holds: &impl Fn(Offset, Option<Due>) -> bool,
+    ) -> BTreeMap<u64, Option<Offset>> {
+        self.saved.lock().iter().map(|(group, saved)| (*group, saved.first_returned(holds))).collect()
     }
 
     /// Notes that the state of a group has changed. The caller then tells the store.

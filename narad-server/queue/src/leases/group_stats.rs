@@ -1,4 +1,4 @@
-//! Reports the state of named groups, including groups that do not consume. Changes nothing and does no I/O.
+//! Reports the state of named groups, including groups that do not consume. Does no I/O.
 
 use narad_core::{
     format::Offset,
@@ -17,6 +17,24 @@ impl Queues {
     pub fn group_stats(&self, topic: Incarnation, group: &Group) -> Vec<QueueStats> {
         let queue = self.shared.find(QueueId { topic, group: group.id });
         queue.map(|queue| queue.stats(self.shared.now())).unwrap_or_default()
+    }
+
+    /// Makes the default group count what retention has deleted since it last consumed. The log began at `start` and now
+    /// begins at `oldest`.
+    pub fn notice_loss(
+        &self,
+        topic: Incarnation,
+        partition: PartitionId,
+        start: Offset,
+        oldest: Offset,
+    ) -> Option<QueueStats> {
+        let queue = self.shared.find(QueueId { topic, group: 0 })?;
+        queue.with(|state| {
+            state.queue(partition)?.jump_to(start);
+            state.jump(partition, oldest, &self.shared.store);
+            Some(())
+        })?;
+        queue.stats(self.shared.now()).into_iter().find(|stats| stats.partition == partition)
     }
 
     /// Returns how many unsettled messages of a named group retention has deleted since the group last consumed. Its

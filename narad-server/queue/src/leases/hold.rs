@@ -1,16 +1,25 @@
 //! Keeps retention from deleting a message before it is due.
 //!
 //! The messages are found by reading what is about to be deleted, as far as it is not settled. So this needs no
-//! consumer, and nothing on disk.
+//! consumer, and nothing on disk. Only the queues know which messages wait for a retry or for the dead-letter topic.
 
-use std::time::Duration;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use narad_core::{Error, format::Offset, log::Log, store::Expired, units::duration::millis};
+use narad_core::{
+    Error,
+    format::Offset,
+    log::Log,
+    store::{Expired, TopicSpec},
+    units::duration::millis,
+};
 
 use super::{Queues, due::Due, shared::Shared};
 
 /// How long an unsettled message is kept after it is due, so that consumers can get it.
 pub const KEPT_AFTER_DUE: Duration = Duration::from_secs(3600);
+/// How long after its expiry a message is kept for retries: the longest `retry_after`, and an hour. Without a bound,
+/// one message that is retried again and again would fill the disk.
+const KEPT_FOR_RETRIES: Duration = Duration::from_secs(13 * 3600);
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 4 << 20;
 
@@ -31,7 +40,56 @@ enum Found {
     Failure(Due),
 }
 
+/// When retention first wanted to delete the records of a partition.
+#[derive(Debug, Default)]
+pub(super) struct Expiries {
+    /// Each end of the expired records, with its time on the monotonic clock.
+    recent: VecDeque<(Offset, i64)>,
+    /// The records below this have been expired for longer than [`KEPT_FOR_RETRIES`].
+    overdue: Offset,
+}
+
+impl Expiries {
+    /// Notes that the records below `end` have expired. Returns the first offset that is still kept for retries.
+    fn note(&mut self, end: Offset, now: i64) -> Offset {
+        if self.recent.back().map_or(self.overdue, |(last, _)| *last) < end {
+            self.recent.push_back((end, now));
+        }
+        let is_overdue =
+            |(_, since): &mut (Offset, i64)| now.saturating_sub(*since) > millis(KEPT_FOR_RETRIES);
+        while let Some((end, _)) = self.recent.pop_front_if(is_overdue) {
+            self.overdue = end;
+        }
+        self.overdue
+    }
+}
+
 impl Queues {
+    /// Returns the first message among `expired` that a consumer has given back until a later time, or that waits for
+    /// the dead-letter topic. The former is kept as long as a delayed message, but at most 13 hours after it has expired.
+    /// Does no I/O.
+    pub fn hold_returned(&self, spec: &Arc<TopicSpec>, expired: &Expired<'_>) -> Option<Offset> {
+        let (shared, partition, now) = (&self.shared, expired.partition, self.shared.clocks());
+        let (start, end) = (expired.segments.first()?.start, expired.segments.last()?.end);
+        let key = (expired.incarnation, partition);
+        let from = shared.expiries.lock().entry(key).or_default().note(end, now.steady);
+        let Some(details) = shared.known_details(expired.incarnation, partition) else {
+            // The caller may hold the lock of the topic's directory, so the state is read for the next sweep.
+            let (loader, topic) = (Arc::clone(shared), Arc::clone(spec));
+            drop(shared.runtime.run_blocking(&spec.name, move || _ = loader.details(&topic, partition)));
+            return Some(from.max(start));
+        };
+        let holds = |offset: Offset, due: Option<Due>| {
+            offset >= start && due.is_none_or(|due| offset >= from && shared.keeps(due))
+        };
+        let mut firsts = details.first_returned(&holds);
+        for queue in shared.queues_of(expired.incarnation) {
+            let open = queue.with(|state| Some(state.queue(partition)?.first_returned(end, &holds)));
+            firsts.extend(open.map(|first| (queue.id.group, first)));
+        }
+        firsts.into_values().flatten().min()
+    }
+
     /// Returns the first message among `expired` that is not settled, and is not due or has been due for less than
     /// [`KEPT_AFTER_DUE`]. Messages that cannot be read now are held for that time as well. Blocking.
     pub fn hold(&self, expired: &Expired<'_>) -> Option<Offset> {
@@ -46,7 +104,11 @@ impl Queues {
                 match (shared.search(log, searched.offset, end), searched.found) {
                     (Ok(next), _) => searched = next,
                     (Err(_), Found::Failure(since)) if shared.keeps(since) => break,
-                    (Err(_), Found::Failure(_)) => searched = Searched { offset: end, found: Found::Nothing },
+                    // Only this segment is given up. Those behind it may have messages that are not due.
+                    (Err(_), Found::Failure(_)) => {
+                        let mut ends = expired.segments.iter().map(|segment| segment.end);
+                        searched.offset = ends.find(|&end| end > searched.offset).unwrap_or(end);
+                    }
                     (Err(error), _) => {
                         tracing::warn!(topic = expired.topic, partition = %expired.partition, %error,
                             "expired messages cannot be read; they are kept for an hour, in case they are not due");

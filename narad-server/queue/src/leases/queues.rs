@@ -84,6 +84,7 @@ impl Queues {
             closed: watch::Sender::new(false),
             details: Mutex::new(HashMap::new()),
             searched: Mutex::default(),
+            expiries: Mutex::default(),
             dead_letters: OnceLock::new(),
             run: format!("{:x}.", rand::random::<u64>() >> 16),
         });
@@ -188,6 +189,7 @@ impl Queues {
         self.remove(QueueId { topic: id, group: 0 }, &queues);
         self.shared.details.lock().retain(|(topic, _), _| *topic != id);
         self.shared.searched.lock().retain(|(topic, _), _| *topic != id);
+        self.shared.expiries.lock().retain(|(topic, _), _| *topic != id);
     }
 
     /// Serves a deleted topic again. Call it when the topic was restored with its id.

@@ -16,7 +16,11 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    DeadLetters, QueueTopic, details::PartitionDetails, group::QueueId, hold::Searched, signals::Signals,
+    DeadLetters, QueueTopic,
+    details::PartitionDetails,
+    group::QueueId,
+    hold::{Expiries, Searched},
+    signals::Signals,
     topic::TopicQueue,
 };
 
@@ -32,6 +36,7 @@ pub(super) struct Shared {
     pub(super) details: Mutex<HashMap<(Incarnation, PartitionId), Arc<PartitionDetails>>>,
     /// How far retention has searched each partition for messages that are not due.
     pub(super) searched: Mutex<HashMap<(Incarnation, PartitionId), Searched>>,
+    pub(super) expiries: Mutex<HashMap<(Incarnation, PartitionId), Expiries>>,
     pub(super) dead_letters: OnceLock<Arc<dyn DeadLetters>>,
     /// Tells the monotonic clock of this process from those of others, in the header `narad-due`.
     pub(super) run: String,

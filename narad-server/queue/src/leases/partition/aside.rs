@@ -25,6 +25,21 @@ impl PartitionQueue {
         self.unsettled.next_due().chain(self.next_parked_due())
     }
 
+    /// Returns the first message below `end` that `holds` selects among those that were delivered and wait: for a time,
+    /// or without one for the dead-letter topic.
+    pub(in crate::leases) fn first_returned(
+        &self,
+        end: Offset,
+        holds: &impl Fn(Offset, Option<Due>) -> bool,
+    ) -> Option<Offset> {
+        let first = self.unsettled.range(Offset::ZERO..end).find(|(offset, message)| match message.wait {
+            Wait::Until(due) => message.deliveries > 0 && holds(*offset, Some(due)),
+            Wait::Nothing | Wait::ForKey => false,
+            Wait::DeadLetter(_) => holds(*offset, None),
+        });
+        first.map(|(offset, _)| offset)
+    }
+
     /// Makes the messages that are due at `now` available.
     pub(in crate::leases) fn recall(&mut self, now: Now) {
         while let Some(offset) = self.unsettled.first_due(now) {

@@ -67,6 +67,21 @@ impl SavedQueue {
         !self.deliveries.is_empty() || !self.dead.is_empty()
     }
 
+    /// Like [`PartitionQueue::first_returned`].
+    pub(in crate::leases) fn first_returned(
+        &self,
+        holds: &impl Fn(Offset, Option<Due>) -> bool,
+    ) -> Option<Offset> {
+        let was_delivered = |at: &u64| self.deliveries.binary_search_by_key(at, |(at, _)| *at).is_ok();
+        let retries = self
+            .until
+            .iter()
+            .filter(|(at, _)| was_delivered(at))
+            .map(|&(at, time)| (at, Some(Due::Wall(time))));
+        let waiting = retries.chain(self.dead.iter().map(|(at, _)| (*at, None)));
+        waiting.filter_map(|(at, due)| Offset::new(at).filter(|&offset| holds(offset, due))).min()
+    }
+
     /// Returns the highest offset up to which everything is settled.
     pub(in crate::leases) fn frontier(&self) -> Option<Offset> {
         let first_aside =
@@ -107,6 +122,7 @@ impl PartitionQueue {
             let first = self.leases.iter().filter(|(offset, _)| self.unsettled.get(**offset).is_none());
             let begun = first.filter(|(_, lease)| lease.expires.is_some());
             saved.deliveries.extend(begun.map(|(offset, lease)| (offset.get(), lease.deliveries)));
+            saved.deliveries.sort_unstable();
         }
         Some(saved)
     }
