@@ -9,12 +9,15 @@ use std::{
 
 use narad_core::disk::{Disk, File, FileExt, FileKind, OpenMode, named};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 /// The folder in a backup that holds the files.
 pub(crate) const DATA: &str = "data";
 /// The name of the manifest.
 pub(crate) const MANIFEST: &str = "backup.json";
+/// The field of the manifest that has the checksum of all others. Older backups lack it.
+const CHECKSUM: &str = "sha256";
 /// The version of the format.
 const FORMAT: u32 = 1;
 
@@ -36,15 +39,6 @@ pub struct Manifest {
     /// Links and other entries that are not in the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<String>,
-}
-
-/// The content of the manifest's file.
-#[derive(Serialize, Deserialize)]
-struct Stored<M> {
-    #[serde(flatten)]
-    manifest: M,
-    /// The checksum of all other fields. Older backups have none.
-    sha256: Option<String>,
 }
 
 /// A file in a backup.
@@ -83,8 +77,9 @@ impl Manifest {
         let bytes = read_to_end(&*file)?;
         let invalid =
             |reason: String| io::Error::new(io::ErrorKind::InvalidData, format!("{MANIFEST}: {reason}"));
-        let Stored::<Self> { manifest, sha256 } =
-            serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        let mut fields: Value = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        let sha256 = fields.as_object_mut().and_then(|fields| fields.remove(CHECKSUM));
+        let manifest = Self::deserialize(&fields).map_err(|error| invalid(error.to_string()))?;
         if manifest.format > FORMAT {
             return Err(invalid(format!("narad {} wrote it, which is newer", manifest.narad)));
         }
@@ -93,7 +88,7 @@ impl Manifest {
             return Err(invalid(format!("{path:?} is not below the data directory")));
         }
         let damage = match sha256 {
-            Some(stated) => (stated != manifest.checksum()?).then(|| "its checksum is wrong".to_owned()),
+            Some(stated) => (stated != checksum(&mut fields)).then(|| "its checksum is wrong".to_owned()),
             None => manifest
                 .unlisted(disk, &dir.join(DATA))?
                 .map(|path| format!("{} is not listed", path.display())),
@@ -103,12 +98,12 @@ impl Manifest {
 
     /// Returns the content of the manifest's file.
     pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
-        Ok(serde_json::to_vec(&Stored { manifest: self, sha256: Some(self.checksum()?) })?)
-    }
-
-    /// Covers the values and not the text, so a manifest stays valid if a tool formats it.
-    fn checksum(&self) -> io::Result<String> {
-        Ok(hex(&Sha256::digest(serde_json::to_vec(self)?)))
+        let mut fields = serde_json::to_value(self)?;
+        let sha256 = checksum(&mut fields);
+        if let Some(fields) = fields.as_object_mut() {
+            fields.insert(CHECKSUM.to_owned(), sha256.into());
+        }
+        Ok(serde_json::to_vec(&fields)?)
     }
 
     /// Returns a file below `data` that the manifest does not list. Skips the hidden files that other programs leave.
@@ -134,6 +129,13 @@ impl Manifest {
         }
         Ok(None)
     }
+}
+
+/// Covers the stored values, with sorted keys and without white space. So a manifest stays valid if a tool formats it,
+/// and if another version knows more fields or fewer.
+fn checksum(fields: &mut Value) -> String {
+    fields.sort_all_objects();
+    hex(&Sha256::digest(fields.to_string()))
 }
 
 /// Reads a whole file without asking for its length, which an object store does not report.

@@ -35,6 +35,9 @@ pub struct TopicRecord {
     /// Where the log of each partition begins: above 0 after an accepted loss.
     #[serde(default)]
     starts: Vec<u64>,
+    /// The bound of each partition's offsets, if it had messages. Such a partition counts as missing without its files.
+    #[serde(default)]
+    limits: Vec<Option<u64>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -57,6 +60,7 @@ impl TopicRecord {
             offsets: group.offsets.iter().map(|offset| offset.get()).collect(),
             last_active_ms: group.last_active_ms,
         });
+        let history = topic.history.as_deref().unwrap_or_default();
         Self {
             settings: topic.settings.clone(),
             former_codecs: topic.former_codecs.clone(),
@@ -65,7 +69,8 @@ impl TopicRecord {
             owner: topic.owner.clone(),
             created_at_ms: topic.created_at_ms,
             groups: groups.collect(),
-            starts: topic.history.as_deref().unwrap_or_default().iter().map(|one| one.start.get()).collect(),
+            starts: history.iter().map(|one| one.start.get()).collect(),
+            limits: history.iter().map(|one| one.limit.map(Offset::get)).collect(),
         }
     }
 
@@ -111,12 +116,14 @@ impl TopicRecord {
         given
     }
 
-    /// Returns where the partitions begin. Without this, the offsets that an accepted loss has skipped would count as
+    /// Returns the history of the partitions. Without this, the offsets that an accepted loss has skipped would count as
     /// messages that retention has deleted. Never `None`: a topic that had no messages has an empty history.
     pub fn history(&self) -> Option<Arc<[PartitionHistory]>> {
-        let begin =
-            |&start: &u64| PartitionHistory { start: Offset::new(start).unwrap_or_default(), limit: None };
-        Some(self.starts.iter().map(begin).collect())
+        let of = |(index, &start): (usize, &u64)| PartitionHistory {
+            start: Offset::new(start).unwrap_or_default(),
+            limit: self.limits.get(index).copied().flatten().and_then(Offset::new),
+        };
+        Some(self.starts.iter().enumerate().map(of).collect())
     }
 
     /// Returns the consumer groups, for the topic `id`.

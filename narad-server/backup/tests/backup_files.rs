@@ -197,6 +197,16 @@ fn a_manifest_that_has_lost_an_entry_is_refused() {
 }
 
 #[test]
+fn the_checksum_of_a_manifest_covers_fields_that_this_version_does_not_know() {
+    let (disk, _) = target(1);
+    let text = r#"{"format":1,"narad":"9.0.0","taken_at_ms":1,"topics":[],"dirs":[],"files":[],"later":true,
+        "sha256":"81da9473e460c89c68b64334c69b164775864d577e7af9b3b20aebf6779268bc"}"#;
+    disk.plant("/backup/backup.json", text);
+
+    assert_eq!(Manifest::read(&disk, Path::new("/backup")).unwrap().taken_at_ms, 1);
+}
+
+#[test]
 fn an_older_manifest_has_no_checksum_and_is_compared_with_the_files() {
     let source = Source::new();
     let (disk, target) = target(1);

@@ -93,7 +93,10 @@ pub(super) async fn finish_adoption(
     is_restored: bool,
 ) -> Result<(), BrokerError> {
     if is_restored {
-        leases::load_positions(shard, hosted).await?;
+        // A partition may have been missing at the time of the backup. It stays missing.
+        if let Err(error) = leases::load_positions(shard, hosted).await {
+            tracing::warn!(topic = %hosted.topic.name, %error, "the positions of a restored topic cannot be read");
+        }
         let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.topic_dir(&hosted.topic.name));
         if let Err(error) = blocking(move || TopicRecord::remove(&*disk, &dir)).await? {
             tracing::debug!(%error, "the record of a restored topic stays in its directory");

@@ -271,6 +271,7 @@ impl ShardApi for Shard {
     }
 
     fn snapshot(&self) -> narad_core::Result<Snapshot> {
+        loss::require_no_missing(self)?;
         self.store.snapshot()
     }
 }

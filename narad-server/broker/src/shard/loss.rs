@@ -158,3 +158,19 @@ pub(super) async fn check_present(
     }
     Ok(())
 }
+
+/// Fails if the files of a partition are known to be missing. A backup without them must not pass for a whole one.
+/// Blocking.
+pub(super) fn require_no_missing(shard: &Shard) -> Result<(), Error> {
+    for (topic, partition) in shard.store.missing() {
+        let hosted = shard.catalog.entries().into_iter().find(|hosted| hosted.topic.name == topic);
+        // The files may be back.
+        if let Some(spec) = hosted.as_ref().and_then(|hosted| hosted.spec().ok())
+            && let Err(Error::Missing { dir }) = shard.store.stats(spec, partition)
+        {
+            let reason = format!("{topic}/{partition}: {}", BrokerError::Missing(Arc::clone(&topic)));
+            return Err(Error::Unusable { path: dir, reason });
+        }
+    }
+    Ok(())
+}
