@@ -3,13 +3,16 @@
 //! A damaged or replaced file can make a log shorter than its consumers and children remember. Otherwise a new message
 //! would count as acked, as copied, or as delivered before.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use narad_core::{identity::PartitionId, log::Log, store::TopicSpec};
 use narad_meta::Topic;
 use narad_queue::{fanout, leases::Queues};
 
 use super::{Hosted, catalog::Catalog, groups::Groups};
+
+/// The pauses between the attempts of a cut.
+const PAUSES_MS: [u64; 3] = [10, 100, 500];
 
 /// The parts of a shard that remember offsets.
 #[derive(Debug)]
@@ -50,9 +53,13 @@ impl Catalog {
                 let children = children.iter().map(|link| link.cut(&store, spec, partition, end));
                 children.fold(queues.cut(spec, partition, end, &groups), Result::and)
             };
-            // Files of consumers that cannot be read must not stop the producers.
-            if let Err(error) = self.runtime().run_blocking(&spec.name, work).await {
-                tracing::warn!(topic = %spec.name, %partition, %error, "the positions of readers could not be checked");
+            // A passing error must not let the commit through, and files that can never be read must not stop it.
+            let mut pauses = PAUSES_MS.into_iter();
+            while let Err(error) = self.runtime().run_blocking(&spec.name, work.clone()).await {
+                let Some(pause_ms) = pauses.next() else {
+                    return tracing::warn!(topic = %spec.name, %partition, %error, "the positions of readers could not be checked");
+                };
+                tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             }
         };
         state.readers_cut.get_or_init(cut).await;
