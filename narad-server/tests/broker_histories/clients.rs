@@ -259,7 +259,9 @@ impl History {
         if self.model.topic(topic).groups.remove(group).is_some() {
             self.note(format!("delete group {group} of {topic}"));
             session.consumer(topic).unwrap().delete_group(group).await.unwrap();
-            self.strand_dead_letters(|died_in| topic == ORDERS && died_in == group);
+            if topic == ORDERS {
+                self.strand_dead_letters(|died_in| died_in == group);
+            }
             return;
         }
         let start = self.pick([GroupStart::Earliest, GroupStart::Latest]);
@@ -283,5 +285,10 @@ impl History {
         for letter in self.model.topic(DEAD).records.values_mut() {
             letter.can_return &= !of(letter.died_in());
         }
+        // After a crash, the model does not know which messages are on their way to the dead letters.
+        let orders = &self.model.topics[ORDERS];
+        let ids: Vec<Id> =
+            orders.records.values().map(|stored| stored.id).filter(|_| orders.has_crashed).collect();
+        self.model.topic(DEAD).may_come.extend(ids);
     }
 }

@@ -49,6 +49,7 @@ pub(crate) struct Topic {
     pub(crate) max_acked_ahead: Option<usize>,
     /// True if the bucket does not keep it.
     pub(crate) is_local: bool,
+    pub(crate) has_crashed: bool,
     pub(crate) has_schema: bool,
     pub(crate) has_quota: bool,
     pub(crate) is_encrypted: bool,
@@ -149,10 +150,9 @@ impl Model {
         let id = str::from_utf8(&record.payload).unwrap().trim_start_matches("text-").parse().unwrap();
         let is_redriven = header(&record, "narad-group").is_some();
         let due_ms = if name == DEAD || is_redriven { 0 } else { due_ms(id) };
-        let stored =
-            Stored { id, record, due_ms, can_return: name == DEAD, may_go: false, is_deleted: false };
+        let mut stored = Stored { id, record, due_ms, can_return: false, may_go: false, is_deleted: false };
         if name == DEAD {
-            self.died(&stored);
+            stored.can_return = self.died(&stored);
         } else if is_redriven && name == ORDERS {
             self.returned(&stored);
         } else {
@@ -174,7 +174,8 @@ impl Model {
         topic.give_claims();
     }
 
-    fn died(&mut self, letter: &Stored) {
+    /// Checks a dead letter. Returns true if its message and its group still exist.
+    fn died(&mut self, letter: &Stored) -> bool {
         let number = |name| header(&letter.record, name).unwrap().parse::<u64>().unwrap();
         let partition = u32::try_from(number("narad-dead-partition")).unwrap();
         let place = Place { partition, offset: number("narad-dead-offset") };
@@ -184,8 +185,14 @@ impl Model {
         let limit = orders.max_deliveries;
         let claim = orders.groups.get_mut(letter.died_in()).and_then(|group| group.claims.get_mut(&place));
         match claim.filter(|claim| is_same && claim.deliveries > 0) {
-            Some(claim) if claim.is_uncertain || claim.must_die(limit) => claim.is_settled = true,
-            claim => assert!(may_come, "message {} is a dead letter without a reason: {claim:?}", letter.id),
+            Some(claim) if claim.is_uncertain || claim.must_die(limit) => {
+                claim.is_settled = true;
+                true
+            }
+            claim => {
+                assert!(may_come, "message {} is a dead letter without a reason: {claim:?}", letter.id);
+                false
+            }
         }
     }
 
@@ -250,7 +257,7 @@ impl Claim {
         !self.is_settled || self.is_uncertain
     }
 
-    fn must_die(&self, limit: u32) -> bool {
+    pub(crate) fn must_die(&self, limit: u32) -> bool {
         let is_used_up = limit > 0 && self.deliveries >= limit && self.lease.is_none();
         !self.is_settled && (self.is_rejected || is_used_up)
     }
@@ -356,9 +363,12 @@ impl Topic {
             own.find(|place| is_open(group.claims.get(place)))
                 .map_or(0, |first| self.end(partition) - first.offset)
         };
-        from_first(|claim| claim.is_some_and(|claim| !claim.is_settled))..=from_first(|claim| {
-            claim.is_none_or(Claim::may_be_open)
-        })
+        // Until a group notices that retention has passed it, its acks behind the lost messages do not count.
+        let mut claims = group.claims.iter().filter(|(place, _)| place.partition == partition);
+        let is_passed = claims.any(|(place, claim)| claim.may_be_open() && self.records[place].is_deleted);
+        let most =
+            from_first(if is_passed { |_| true } else { |claim| claim.is_none_or(Claim::may_be_open) });
+        from_first(|claim| claim.is_some_and(|claim| !claim.is_settled))..=most
     }
 
     /// Returns how many messages a group can have lost to retention.
@@ -374,6 +384,7 @@ impl Topic {
 
     /// Ends all leases. After a crash, the broker may also have forgotten what consumers did.
     pub(crate) fn restarted(&mut self, is_crash: bool) {
+        self.has_crashed |= is_crash;
         for group in self.groups.values_mut() {
             group.has_restarted = true;
             for (place, claim) in &mut group.claims {

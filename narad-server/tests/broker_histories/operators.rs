@@ -47,7 +47,9 @@ impl History {
         let session = self.machine.session();
         session.delete_topic(&session.topic(name).await.unwrap()).await.unwrap();
         self.unlink();
-        self.strand_dead_letters(|_| name == ORDERS);
+        if name == ORDERS {
+            self.strand_dead_letters(|_| true);
+        }
     }
 
     pub(crate) async fn delete_and_create(&mut self) {
@@ -124,7 +126,11 @@ impl History {
                 orders.is_encrypted = number == 0;
                 json!({"codec": ([aead, "zstd".into(), "lz4".into(), "zstd-dict".into()][number as usize])})
             }
-            6 if std::mem::take(&mut orders.is_local) => json!({"durability": "shared"}),
+            6 if std::mem::take(&mut orders.is_local) => {
+                // The idempotency keys of a local topic stay on its disk.
+                orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+                json!({"durability": "shared"})
+            }
             6 => {
                 orders.max_acked_ahead = (number > 0).then_some(number as usize);
                 json!({"max_acked_ahead_per_partition": number})

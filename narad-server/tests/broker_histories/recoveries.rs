@@ -86,13 +86,19 @@ impl History {
         let id = session.begin_backup(&url).await.unwrap().id;
         // A cancel fails if the backup is done by then.
         let is_cancelled = cancels && session.cancel_backup(&id).await.is_ok();
-        let (state, patience) = (|| session.backups().unwrap().remove(0).state, Patience::new());
-        while state() == BackupState::Running {
-            patience.wait("the backup does not end").await;
-        }
-        match state() {
+        match self.end_of_backup().await {
             BackupState::Done { .. } => self.backup = Some((url, self.model.clone())),
             state => assert!(is_cancelled, "{state:?}"),
+        }
+    }
+
+    async fn end_of_backup(&self) -> BackupState {
+        let (session, patience) = (self.machine.session(), Patience::new());
+        loop {
+            match session.backups().unwrap().remove(0).state {
+                BackupState::Running => patience.wait("the backup does not end").await,
+                state => return state,
+            }
         }
     }
 
@@ -147,6 +153,11 @@ impl History {
         self.machine.lose_partition(ORDERS, partition);
         self.machine.start().await;
         let session = self.machine.session();
+        session.begin_backup("sim://incomplete").await.unwrap();
+        let state = self.end_of_backup().await;
+        let names_it =
+            matches!(&state, BackupState::Failed { error } if error.contains(&format!("orders/{partition}")));
+        assert!(names_it, "a backup without a partition is {state:?}");
         session.accept_loss(&session.topic(ORDERS).await.unwrap()).await.unwrap();
         self.model.give_up_copies(|place| place.partition == partition);
         let orders = self.model.topic(ORDERS);

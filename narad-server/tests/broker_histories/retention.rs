@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::model::{AUDIT, DEFAULT, Group, HOUR_MS, Model, Name, ORDERS, Place, Topic};
+use crate::model::{AUDIT, Claim, DEFAULT, Group, HOUR_MS, Model, Name, ORDERS, Place, Topic};
 
 /// A retention policy.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,13 +77,19 @@ impl Model {
         let copies = self.topics[AUDIT].coming.iter().filter(|_| name == ORDERS);
         let uncopied: BTreeMap<Place, i64> = copies.filter_map(|one| Some((one.from?, one.at_ms))).collect();
         let has_child = name == ORDERS && self.link_ms.is_some();
-        let Topic { records, groups, retention, .. } = self.topic(name);
+        let Topic { records, groups, retention, max_deliveries, .. } = self.topic(name);
         // A default group that has never acked holds nothing back, if there are other groups or a child.
         let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
         let waited_for: Vec<_> =
             groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
         for (place, stored) in records.iter_mut() {
-            let has_settled = |group: &&Group| group.claims.get(place).is_none_or(|claim| claim.is_settled);
+            // A message is settled before the model can see its dead letter.
+            let is_over = |claim: &Claim| {
+                claim.is_settled
+                    || claim.must_die(*max_deliveries)
+                    || claim.is_uncertain && *max_deliveries > 0
+            };
+            let has_settled = |group: &&Group| group.claims.get(place).is_none_or(is_over);
             let is_settled = waited_for.iter().all(has_settled) && !uncopied.contains_key(place);
             let is_held = !is_settled && stored.delivery_ms().is_some_and(|at| now_ms < at + HOUR_MS)
                 || uncopied.get(place).is_some_and(|at| now_ms < *at);
