@@ -206,15 +206,22 @@ impl History {
 
     /// Lets a consumer wait, and makes a change that may free a message for it.
     pub(crate) async fn wait_to_be_woken(&mut self) {
-        let (topic, group) = self.pick(self.consumers());
+        let mut consumers = self.consumers();
+        consumers.retain(|(topic, _)| *topic == ORDERS || self.rng.random_bool(0.4));
+        let (topic, group) = self.pick(consumers);
         while self.consume(topic, group, 100).await {}
         self.note(format!("{group:?} of {topic} waits"));
         let (session, wait) = (self.machine.session(), Duration::from_secs(3600));
         let waiting =
             tokio::spawn(async move { consumer(&session, topic, group).consume(request(1, wait)).await });
         self.catch_up().await;
-        if self.leased(topic, group).is_empty() {
+        let (leased, known) = (self.leased(topic, group), &self.model.topics[topic]);
+        let blocker =
+            leased.iter().copied().find(|place| known.has_dead_letter && known.holds_up(group, *place));
+        if leased.is_empty() {
             self.produce().await;
+        } else if let Some(place) = blocker.filter(|_| self.rng.random_bool(0.7)) {
+            self.settle(topic, group, place, None).await;
         } else {
             self.settle_any(topic, group).await;
         }

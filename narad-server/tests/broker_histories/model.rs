@@ -306,6 +306,12 @@ impl Topic {
             .filter(move |one| self.is_ordered && !key.is_empty() && one.record.key == key)
     }
 
+    /// Returns true if a later message waits for the one at `place`.
+    pub(crate) fn holds_up(&self, group: &str, place: Place) -> bool {
+        let id = self.records[&place].id;
+        self.owed(group).any(|(later, ..)| self.ahead_of(group, later).any(|ahead| ahead.id == id))
+    }
+
     /// Returns a message that a consumer of the group must be able to get now.
     pub(crate) fn available(&self, group: &str, now_ms: i64) -> Option<Id> {
         let has_room = |partition| {

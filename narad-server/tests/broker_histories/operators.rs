@@ -171,6 +171,8 @@ impl History {
 
     /// A delay, a retry and the delay of a child take two seconds, although the wall clock is an hour behind meanwhile.
     pub(crate) async fn set_clock_back(&mut self) {
+        // Nothing else may be stored meanwhile: retention would take it for an hour older.
+        self.pass(Duration::from_secs(60)).await;
         let (session, delay) = (self.machine.session(), Duration::from_secs(2));
         let create = async |name: &str| {
             let new = NewTopic {
@@ -208,7 +210,10 @@ impl History {
             let mut count = 0;
             while count < 2 {
                 patience.wait(&format!("a message of {topic} waits for the wall clock")).await;
-                count += take(topic).await.len();
+                for delivery in take(topic).await {
+                    session.consumer(topic).unwrap().settle(delivery.receipt, Settle::Ack).await.unwrap();
+                    count += 1;
+                }
                 // If the child notices a message only after the step, it counts from then on.
                 if count < 2 && self.machine.now_ms() < set_back_to + HOUR_MS / 2 {
                     self.machine.pass(Duration::from_millis(100)).await;
