@@ -208,10 +208,18 @@ async fn the_lag_of_a_partition_whose_files_do_not_state_its_end_is_not_zero() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sum_is_unknown_while_a_partition_is_missing_and_an_accepted_loss_is_not_one_to_retention() {
     let bed = Bed::with_groups(&["billing"]).await;
+    let child =
+        bed.session.create_topic(NewTopic { name: "u".to_owned(), ..NewTopic::default() }).await.unwrap();
+    bed.session.attach(&bed.session.topic("t").await.unwrap(), &child, 0).await.unwrap();
     bed.close_partitions().await;
 
     bed.disk.rename(Path::new("/data/topics/t/p00000"), Path::new("/elsewhere")).unwrap();
 
+    let due_lag = |partition| {
+        format!("narad_fanout_due_lag_seconds{{parent=\"t\",child=\"u\",partition=\"{partition}\"}}")
+    };
+    let text = bed.until(|text| text.contains(&due_lag(1))).await;
+    assert!(!text.contains(&due_lag(0)), "{text}");
     assert_eq!(value(&bed.metrics().await, LAG, "billing"), None);
     bed.broker.sample_activity().await;
     let activity = bed.session.activity(0).await.topics.remove(0);

@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use narad_core::{disk::Disk, testkit::SimDisk};
+use narad_core::{
+    disk::Disk,
+    testkit::{CallKind, Failure, Fault, SimDisk},
+};
 use narad_server::broker::{GivenSettings, GroupStart, Message, PartitionId, Settle};
 use serde_json::json;
 
@@ -98,9 +101,12 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
             .for_each(|(path, bytes)| disk.plant(path, bytes));
         let mut narad = Simulated::start_on(disk, clock).await;
 
+        // One passing error must not end the check.
+        narad.disk.inject(Fault::fail(CallKind::Open, Failure::Io).named("t/p00000/consumer.offset"));
         for payload in ["a", "b", "c"] {
             narad.put("t", message(payload)).await;
         }
+        narad.disk.clear_faults();
 
         if crashes {
             narad.disk.power_loss();

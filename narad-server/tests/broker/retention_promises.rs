@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use narad_core::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{
     BrokerError, Consume, GroupStart, Message, PartitionId, Settle, Topic, TopicEdit,
 };
@@ -96,6 +97,38 @@ async fn ms_40_retention_deletes_the_segments_before_a_message_that_is_not_due()
     narad.pass(DAY).await;
 
     assert_eq!(narad.kept("t").await, 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_that_cannot_be_read_does_not_take_the_delayed_messages_behind_it_along() {
+    let narad = Simulated::start().await;
+    narad.create("t", any_with_one_hour()).await;
+    narad.put("t", after(2 * HOUR, "first")).await;
+    narad.pass(2 * HOUR).await;
+    narad.put("t", after(2 * DAY, "second")).await;
+    let narad = narad.restart().await;
+    narad.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("t/p00000/*0.log").onwards());
+
+    for _ in 0..3 {
+        narad.pass(2 * HOUR).await;
+    }
+
+    assert_eq!(narad.kept("t").await, 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_moves_a_message_that_was_just_rejected() {
+    let narad = Simulated::start().await;
+    narad.create("dead", json!({})).await;
+    narad.create("t", json!({"dead_letter": "dead"})).await;
+    narad.put("t", message("x")).await;
+    let leased = narad.take("t", "").await;
+    narad.consumer("t", "").reject(leased[0].receipt, None).await.unwrap();
+
+    assert_eq!(narad.consumer("dead", "").redrive(None, 10).await.unwrap(), 1);
+
     narad.stop().await;
 }
 
