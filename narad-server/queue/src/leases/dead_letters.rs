@@ -95,7 +95,11 @@ impl Shared {
                 tracing::error!(topic = %queue.id.topic, %partition, %offset, %error, "a dead message cannot be read and is passed over");
                 true
             }
-            Ok(Err(Error::Expired { .. })) => true,
+            Ok(Err(Error::Expired { oldest, .. })) => {
+                // Retention came first, so the message counts as lost.
+                queue.with(|state| state.jump(partition, oldest, &self.store));
+                true
+            }
             Ok(Err(_)) | Err(_) => false,
         };
         queue.with(|state| state.moved(partition, offset, copied, &self.store));
