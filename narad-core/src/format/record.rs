@@ -166,12 +166,20 @@ impl Batch {
     /// Adds a record with a key and a payload. A record that is too large for a frame is accepted here. The log refuses
     /// it with [`Error::RecordTooLarge`](crate::Error::RecordTooLarge) before it writes anything.
     pub fn push(&mut self, key: &[u8], payload: &[u8]) {
+        /// All that comes before the payload if the key is empty.
+        const WITHOUT_KEY: [u8; LEN_PREFIX + 2 + TIME_LEN] =
+            [0, 0, 0, 0, RECORD_VERSION, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+
         let start = self.raw.len();
-        self.raw.extend_from_slice(&[0; LEN_PREFIX]);
-        self.raw.push(RECORD_VERSION);
-        write_varint(key.len() as u64, &mut self.raw);
-        self.raw.extend_from_slice(key);
-        self.raw.extend_from_slice(&[0; TIME_LEN]);
+        if key.is_empty() {
+            self.raw.extend_from_slice(&WITHOUT_KEY);
+        } else {
+            self.raw.extend_from_slice(&[0; LEN_PREFIX]);
+            self.raw.push(RECORD_VERSION);
+            write_varint(key.len() as u64, &mut self.raw);
+            self.raw.extend_from_slice(key);
+            self.raw.extend_from_slice(&[0; TIME_LEN]);
+        }
         self.raw.extend_from_slice(payload);
         self.end_record(start);
     }

@@ -146,7 +146,10 @@ impl ProduceLog {
                 }
             }
         }
-        if Direct::is_bulk(&messages) && inner.may_skip() && inner.direct.commit_bulk(&messages).await {
+        if Direct::is_bulk(&messages)
+            && inner.may_skip()
+            && Box::pin(inner.direct.commit_bulk(&messages, bytes)).await
+        {
             return Ok(());
         }
         inner.log(messages, bytes, None).await.map(drop)

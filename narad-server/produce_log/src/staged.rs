@@ -55,6 +55,7 @@ impl Staged {
     }
 
     /// Returns the parts of the message's record.
+    #[inline]
     pub(crate) fn parts(&self) -> RecordParts<'_> {
         RecordParts {
             key: (!self.null_key).then_some(&*self.key),

@@ -40,7 +40,7 @@ pub fn check_headers<'h>(headers: impl IntoIterator<Item = Header<'h>>) -> Resul
 /// Adds the request's trace headers, unless the message has its own `traceparent`.
 pub(super) fn with_trace(headers: Headers, trace: Headers) -> Headers {
     let is = |name: &str, wanted: &str| name.eq_ignore_ascii_case(wanted);
-    if trace.is_empty() || headers.iter().any(|(name, _)| is(name, TRACEPARENT)) {
+    if headers.iter().any(|(name, _)| is(name, TRACEPARENT)) {
         return headers;
     }
     if headers.is_empty() {

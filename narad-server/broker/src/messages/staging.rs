@@ -86,7 +86,9 @@ impl Messages {
         turn: &LazyCell<PartitionId, impl FnOnce() -> PartitionId>,
     ) -> Result<Staged, BrokerError> {
         let Message { key, payload, partition, deliver, headers, trace } = message;
-        headers::check_headers(headers.iter())?;
+        if !headers.is_empty() {
+            headers::check_headers(headers.iter())?;
+        }
         let deliver_at = match deliver {
             Some(time) => deliver_at(entry, time, self.clock.unix_ms())?,
             None => None,
@@ -109,7 +111,8 @@ impl Messages {
             None if key.is_empty() => **turn,
             None => partitioner::of_key(&key, partitions),
         };
-        let mut headers = if self.trace_headers { headers::with_trace(headers, trace) } else { headers };
+        let is_traced = self.trace_headers && !trace.is_empty();
+        let mut headers = if is_traced { headers::with_trace(headers, trace) } else { headers };
         if let Some(at_ms) = deliver_at {
             let due = match deliver {
                 Some(DeliverTime::After(pause)) => Some(self.shard.due_after(pause)),

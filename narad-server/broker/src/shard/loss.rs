@@ -151,7 +151,7 @@ pub(super) async fn check_present(
     for message in staged.iter().filter(|message| message.pinned || !has_others) {
         // The files may be back.
         if store.is_missing(spec, message.partition)
-            && let Err(Error::Missing { .. }) = store.log_async(spec, message.partition).await
+            && let Err(Error::Missing { .. }) = Box::pin(store.log_async(spec, message.partition)).await
         {
             return Err(BrokerError::Missing(Arc::clone(&spec.name)));
         }

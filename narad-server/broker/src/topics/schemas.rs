@@ -154,7 +154,7 @@ impl Schemas {
             return Ok(Some(checker));
         }
         let removals = self.removals.load(Ordering::SeqCst);
-        let Some(schema) = self.schema(topic, version).await? else { return Ok(None) };
+        let Some(schema) = Box::pin(self.schema(topic, version)).await? else { return Ok(None) };
         let checker = self.runtime.run_blocking(GROUP, move || schema.checker()).await;
         let checker = Arc::new(checker.map_err(|error| BrokerError::invalid("schema", error.to_string()))?);
         self.checkers.put(id, version, &checker);

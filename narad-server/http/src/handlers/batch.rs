@@ -109,7 +109,9 @@ pub(crate) async fn produce(
     let reading = app.0.decoders.read(encoding, body, MAX_BATCH_BYTES, session.identity(), parse);
     let (mut messages, _held) = reading.await?;
     let trace = headers::trace_of(&request);
-    messages.iter_mut().for_each(|message| message.trace = trace.clone());
+    if !trace.is_empty() {
+        messages.iter_mut().for_each(|message| message.trace = trace.clone());
+    }
     let accepted = producer.produce_batch(messages).await?;
     Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
 }

@@ -88,7 +88,7 @@ impl Direct {
             return Tried::No;
         }
         let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
-        let mut commit = commit(&log, std::slice::from_ref(message), noted.clone());
+        let mut commit = commit(&log, std::slice::from_ref(message), message.size(), noted.clone());
         match timeout(options.direct_patience, &mut commit).await {
             Ok(Ok(_)) => Tried::Done,
             Ok(Err(_)) => Tried::No,
@@ -119,9 +119,9 @@ impl Direct {
         (LARGE..=LARGEST).contains(&messages.iter().map(size).sum()) && route_of(messages).is_some()
     }
 
-    /// Commits a large request. Returns true if its messages are durable and visible; otherwise, none was kept. A slow
+    /// Commits a large request of about `bytes` bytes. Returns true if its messages are durable and visible; otherwise, none was kept. A slow
     /// partition delays only the requests in flight: until they end, all others use the produce log.
-    pub(crate) async fn commit_bulk(&self, messages: &[Staged]) -> bool {
+    pub(crate) async fn commit_bulk(&self, messages: &[Staged], bytes: usize) -> bool {
         let none_is_late = || Arc::strong_count(&self.late) == 1;
         let route = messages.first().map(Route::of).filter(|_| none_is_late());
         let Some((log, turn)) = route.and_then(|route| self.free_turn(&route)) else { return false };
@@ -131,9 +131,8 @@ impl Direct {
         if !none_is_late() || log.committing_for().is_some_and(|time| time > PATIENCE) {
             return false;
         }
-        let bytes: usize = messages.iter().map(size).sum();
         let may_take = PATIENCE + Duration::from_millis(bytes as u64 / SLOW_DISK);
-        let (mut commit, late) = (commit(&log, messages, None), Arc::downgrade(&self.late));
+        let (mut commit, late) = (commit(&log, messages, bytes, None), Arc::downgrade(&self.late));
         // Runs to the end even if the producer disconnects: the commit keeps its slot while it occupies a worker.
         let see_through = async move {
             let _held = (slot, turn);
@@ -162,8 +161,10 @@ impl Direct {
         });
         let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
-        let Route { topic, id, partition } = &route;
-        match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, None)).await {
+        let (Route { topic, id, partition }, bytes) = (&route, messages.iter().map(Staged::size).sum());
+        match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, bytes, None))
+            .await
+        {
             Lookup::Here(first) => Ok(first),
             Lookup::Gone => Err(invalid("topic", "it was deleted")),
             Lookup::Unavailable(Error::Closed) => Err(ProduceLogError::Failed(Error::Closed)),
@@ -193,11 +194,11 @@ fn route_of(messages: &[Staged]) -> Option<Route> {
     messages.first().filter(|first| messages.iter().all(|one| one.goes_with(first))).map(Route::of)
 }
 
-/// Commits messages to their common partition, all or none, in this order.
-fn commit(log: &Log, messages: &[Staged], noted: Option<Arc<NotedCommit>>) -> Commit {
+/// Commits messages of at most `bytes` bytes to their common partition, all or none, in this order.
+fn commit(log: &Log, messages: &[Staged], bytes: usize, noted: Option<Arc<NotedCommit>>) -> Commit {
     let span = spans::messaging(Operation::Commit, messages.first().map_or("", |message| &*message.topic));
     spans::messages(&span, messages.iter().map(|one| (one.partition.0, one.payload.len())));
-    let mut batch = Batch::with_room(messages.len(), messages.iter().map(Staged::size).sum());
+    let mut batch = Batch::with_room(messages.len(), bytes);
     messages.iter().for_each(|message| batch.push_parts(message.parts()));
     let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
     let committed = span.in_scope(|| log.commit_observed_async(batch, observer));
