@@ -127,7 +127,6 @@ impl Hosted {
 
     /// Prepares a message for a partition of this topic. On an ordered topic, it goes to no other partition.
     #[inline]
-    #[inline]
     pub(crate) fn staged(
         &self,
         partition: PartitionId,
