@@ -1,7 +1,8 @@
 //! Commits that a producer makes itself, in the turn of a lane that has no earlier message. They skip the produce log:
 //! one fsync makes their messages durable, acknowledged and visible, and each byte is written once.
 //!
-//! If such a commit fails, the produce log takes the messages, and the lane deals with the partition.
+//! If the commit of a lone message or a large request fails, the produce log takes the messages, and the lane deals
+//! with the partition. A failed append returns its error.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 

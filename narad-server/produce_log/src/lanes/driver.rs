@@ -22,7 +22,7 @@ use crate::log::destination::Route;
 
 /// What a driver does next.
 enum Plan {
-    /// Commit to its own partition. With a crowd, the sync policy may first wait for more messages.
+    /// Commit to its own partition. Unless `crowd` is `None`, first ask the sync policy how long to wait for more.
     Own { crowd: Option<usize> },
     /// Commit to a substitute. If there is none, wait until its own partition is to be tried again.
     Elsewhere(Instant),

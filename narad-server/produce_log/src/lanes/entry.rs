@@ -1,5 +1,5 @@
 //! Puts messages into their lanes, in the thread that has committed them to the produce log. So they enter in the order
-//! of their offsets, before their producer gets its answer, and also if it has gone.
+//! of their offsets, even if their producer has gone. Then it answers the producers of that commit.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -42,7 +42,8 @@ pub(super) struct Request {
 }
 
 impl Entry {
-    /// Also returns the answer for the producer: the offset of the first message, or an error if the commit has to say.
+    /// Creates an entry, and a receiver for the offset of its first message. If the receiver gets no offset, await the
+    /// commit to learn its outcome.
     pub(crate) fn new(
         lanes: Arc<Lanes>,
         messages: Vec<Staged>,

@@ -19,9 +19,9 @@ pub struct Load {
 
 #[derive(Clone, Copy)]
 pub enum Baseline {
-    /// The same load on one stream of Redis.
+    /// Redis, with the job's load on one stream.
     Redis,
-    /// The same load and build, with this many partitions.
+    /// The measured build, with the job's load on this many partitions.
     Partitions(usize),
 }
 
