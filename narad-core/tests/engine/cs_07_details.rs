@@ -1,0 +1,124 @@
+//! Tests the `consumer.details` state files: what a crash can lose, and when the files do not exist.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use narad_core::{
+    store::{ConsumerDetails, Store},
+    testkit::{Failure, Fault, seed},
+};
+
+use crate::store_support::{Bench, p, position, topic};
+
+const DIR: &str = "/data/topics/orders/p00000";
+
+/// Details that are a number, written out as many times.
+#[derive(Debug, Default)]
+struct Count(AtomicUsize);
+
+impl ConsumerDetails for Count {
+    fn encode(&self) -> Vec<u8> {
+        encoded(self.0.load(Ordering::Relaxed))
+    }
+}
+
+fn encoded(count: usize) -> Vec<u8> {
+    format!("{count} ").repeat(count).into_bytes()
+}
+
+fn record(store: &Store, count: &Arc<Count>, to: usize) {
+    count.0.store(to, Ordering::Relaxed);
+    let details: Arc<dyn ConsumerDetails> = Arc::<Count>::clone(count);
+    store.record_details(&topic("orders", 1), p(0), details);
+}
+
+fn recovered(bench: &Bench) -> Vec<u8> {
+    bench.open().consumer_details(&topic("orders", 1), p(0)).unwrap()
+}
+
+#[test]
+fn cs_07_without_details_there_are_no_files() {
+    let bench = Bench::new(1);
+    let (store, count) = (bench.open(), Arc::default());
+
+    record(&store, &count, 0);
+    store.record_position(&topic("orders", 1), p(0), position(3, &[]));
+    bench.ticks(&store, 20);
+    store.close().unwrap();
+
+    assert!(!bench.names(DIR).iter().any(|name| name.contains("details")), "{:?}", bench.names(DIR));
+    drop(store);
+    assert_eq!(recovered(&bench), b"");
+}
+
+#[test]
+fn cs_07_details_are_in_the_page_cache_after_a_tick_and_exact_after_a_close() {
+    let bench = Bench::new(seed());
+    let (store, count) = (bench.open(), Arc::default());
+
+    record(&store, &count, 7);
+    bench.ticks(&store, 1);
+    let crashed = Bench { disk: bench.disk.fork(), clock: bench.clock.clone() };
+    crashed.disk.crash_process();
+    record(&store, &count, 8);
+    store.close().unwrap();
+    drop(store);
+    bench.disk.power_loss();
+
+    assert_eq!(recovered(&crashed), encoded(7));
+    assert_eq!(recovered(&bench), encoded(8));
+    assert_eq!(bench.open().consumer_position(&topic("orders", 1), p(0)).unwrap(), position(None, &[]));
+}
+
+#[test]
+fn cs_07_large_details_are_written_at_most_once_a_second_for_each_mebibyte() {
+    let bench = Bench::new(1);
+    let (store, count) = (bench.open(), Arc::default());
+    record(&store, &count, 400_000);
+    bench.ticks(&store, 1);
+
+    record(&store, &count, 400_001);
+    bench.ticks(&store, 20);
+    assert_eq!(store.consumer_details(&topic("orders", 1), p(0)).unwrap(), encoded(400_000));
+    bench.ticks(&store, 20);
+
+    assert_eq!(store.consumer_details(&topic("orders", 1), p(0)).unwrap(), encoded(400_001));
+}
+
+/// Cuts the power at every file operation.
+#[test]
+fn cs_07_no_crash_loses_details_that_were_synced() {
+    let seed = seed();
+    for call in 1.. {
+        let bench = Bench::new(seed.wrapping_add(call));
+        let (store, count) = (bench.open(), Arc::default());
+        let cut = bench.disk.inject(Fault::fail_all(Failure::Io).at(call).onwards());
+        let mut safe = 0;
+        for round in 1..=8 {
+            // Each longer or shorter than the one before.
+            let value = 900 + round - 200 * (round % 2);
+            record(&store, &count, value);
+            bench.ticks(&store, 13);
+            if bench.disk.fired(cut) == 0 {
+                safe = value;
+            }
+        }
+        let is_uncut = bench.disk.fired(cut) == 0;
+        drop(store);
+        bench.disk.power_loss();
+        bench.disk.clear_faults();
+
+        let found = recovered(&bench);
+        let possible = (1..=8).map(|round| 900 + round - 200 * (round % 2)).chain([0]);
+        let found =
+            possible.into_iter().find(|&value| encoded(value) == found).expect("one that was written");
+        let order = |value: usize| if value == 0 { 0 } else { value % 100 };
+        assert!(order(found) >= order(safe), "call {call}: {found}, and {safe} was synced");
+        if is_uncut {
+            assert!(call > 20, "only {call} calls");
+            break;
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The tests of the engine that can share a process. As one binary, they compile their helpers once.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
+
+#[path = "../common/mod.rs"]
+mod common;
+#[path = "../common/disk.rs"]
+mod disk;
+#[path = "../common/model.rs"]
+mod model;
+#[path = "../common/needed.rs"]
+mod needed;
+#[path = "../store_support/mod.rs"]
+mod store_support;
+#[path = "../common/threads.rs"]
+mod threads;
+#[path = "../common/write_path.rs"]
+mod write_path;
+
+mod cm_03_every_fault;
+mod cm_04_group_commit;
+mod cm_commit;
+mod codec_maintain;
+mod codecs_in_use;
+mod conformance;
+mod cs_07_details;
+mod ct_01_commit_time;
+mod durability_table;
+mod field_clock;
+mod field_passing_faults;
+mod field_real_files;
+mod field_state_files;
+mod field_topics;
+mod fm_codecs;
+mod golden;
+mod hw_no_step_is_idle;
+mod hw_no_sync_is_idle;
+mod hw_watermark;
+mod in_04_directories;
+mod lf_01_lying_disk;
+mod metrics;
+mod ms_61_offset_at;
+mod plugin_dir;
+mod po_poison;
+mod rc_01_open;
+mod rc_02_torn_tail;
+mod rc_03_two_damages;
+mod rc_04_inner_frames;
+mod rc_04_linear;
+mod rc_04_one_damaged_frame;
+mod rc_04_power_loss_inner_frames;
+mod rc_05_sealed_damage;
+mod rc_06_offsets_never_step_back;
+mod rc_07_arbitrary_bytes;
+mod rd_reads;
+mod recovery_gives_way;
+mod registry;
+mod rt_02_reaper;
+mod rt_04_unlink;
+mod rt_06_codec_in_place;
+mod rt_07_cold_walk;
+mod rt_sweep;
+mod sg_03_roll_age;
+mod sg_07_preallocation;
+mod sg_roll;
+mod sh_03_missing_partitions;
+mod st_06_idle_files;
+mod st_06_store_descriptors;
+mod store_background;
+mod store_consumer_state;
+mod store_directories;
+mod store_lock;
+mod store_logs;
+mod store_no_sync_is_idle;
+mod store_retention;
+mod store_snapshot;
+mod wr_02_sync_policy;
+mod wr_03_timers;
+mod wr_drain;
+mod wr_full_disk;
