@@ -2,8 +2,9 @@
 
 use narad_core::format::{AheadRecord, FrameHeader, Offset};
 use narad_fuzz::{
-    dir_harm::{DirHarm, Number},
+    dir_harm::{DirHarm, Number, Small},
     directory::{Directory, Entry, Source, Start, segment_name},
+    harm::{Field, Harm, Place, Value},
 };
 
 use crate::{open, position};
@@ -54,4 +55,14 @@ fn an_offset_that_is_too_high_for_its_place_stays_so_after_a_torn_tail_was_cut()
     let first = [&FrameHeader { crc: first.crc_with(&stored), ..first }.encode()[..], &stored].concat();
     directory.0.insert(segment_name(0), Entry::File([first, vec![0x55; 1700]].concat()));
     open::check_directory(&directory);
+}
+
+#[test]
+fn a_false_last_frame_above_the_watermark_is_damage_with_and_without_a_torn_tail() {
+    let flags = Harm::Set { frame: 239, field: Field::Flags, value: Value::Near(-83), valid: true };
+    let harms = [
+        DirHarm::Watermark(Small::States(Number::End(-118))),
+        DirHarm::Twice(54, Harm::Flip(Place::Frame(175), 101), flags),
+    ];
+    open::check_directory(&harmed("segments_none", &harms));
 }
