@@ -83,6 +83,8 @@ pub(super) struct PartitionQueue {
     /// Offsets in `passed` that do not count against `max_acked_ahead`: set aside, or skipped as unreadable. Otherwise
     /// one large damaged frame would stop the queue.
     uncounted: OffsetSet,
+    /// The acks above the frontier in the last [`position`](Self::position).
+    acked_in_position: Vec<Offset>,
     leases: BTreeMap<Offset, Lease>,
     /// The leases that have an expiry time, earliest first.
     expiries: BTreeSet<(Duration, Offset)>,
@@ -111,6 +113,7 @@ impl PartitionQueue {
             next: base,
             passed: OffsetSet::default(),
             uncounted: OffsetSet::default(),
+            acked_in_position: Vec::new(),
             leases: BTreeMap::new(),
             expiries: BTreeSet::new(),
             returned: BTreeSet::new(),
@@ -138,11 +141,18 @@ impl PartitionQueue {
         self.parked.first(0).map_or(first, |parked| first.min(parking::at(parked)))
     }
 
-    /// Returns the position to store. While messages are set aside, it omits the acks above the frontier: there can be
-    /// very many, and the saved details include them.
-    pub(super) fn position(&self) -> ConsumerPosition {
-        let most = if self.unsettled.aside() > 0 || !self.parked.is_empty() { 0 } else { MAX_ACKED_SAVED };
-        ConsumerPosition { frontier: self.frontier(), acked: self.passed.iter().take(most).collect() }
+    /// Returns the position to store. While messages are set aside, it gets no new acks above the frontier: there can
+    /// be very many, and the saved details include them. It keeps those that it has, because a crash can keep a new
+    /// position and lose the details that were written with it.
+    pub(super) fn position(&mut self) -> ConsumerPosition {
+        let frontier = self.frontier();
+        if self.unsettled.aside() > 0 || !self.parked.is_empty() {
+            self.acked_in_position.retain(|&offset| Some(offset) > frontier);
+        } else {
+            self.acked_in_position.clear();
+            self.acked_in_position.extend(self.passed.iter().take(MAX_ACKED_SAVED));
+        }
+        ConsumerPosition { frontier, acked: self.acked_in_position.clone() }
     }
 
     /// Makes the queue save its details after every change. Used for groups whose position is stored nowhere else.
@@ -332,8 +342,11 @@ impl PartitionQueue {
 
     /// Returns a record that never reached a consumer, for immediate redelivery. This does not count as a delivery.
     pub(super) fn undeliver(&mut self, offset: Offset, nonce: u64, now: Duration) -> Result<(), LeaseGone> {
-        self.end_lease(offset, nonce, now)?;
-        self.offer(offset);
+        match self.end_lease(offset, nonce, now)?.deliveries.saturating_sub(1) {
+            0 => self.offer(offset),
+            // The saved count may include this lease, and the limit may have been lowered during it.
+            before => self.put_back(offset, before, RETURNED, None),
+        }
         Ok(())
     }
 

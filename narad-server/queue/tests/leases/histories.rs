@@ -2,9 +2,6 @@
 //! restarts and crashes. No message is lost, delivered early, or redelivered after its ack was synced.
 //!
 //! `NARAD_CASES` sets the number of histories (1000), whose seeds count from 0. `NARAD_SEED` runs one.
-//!
-//! A known fault: with `NARAD_SEED=10686197384441561675`, a message comes again after two power losses although its ack
-//! was synced.
 
 use std::{
     collections::BTreeSet,
@@ -334,8 +331,17 @@ fn ms_41_no_history_loses_a_message_or_delivers_one_early() {
     let cases = std::env::var("NARAD_CASES").map_or(1000, |text| text.parse().expect("NARAD_CASES"));
     let (first, cases) = if std::env::var("NARAD_SEED").is_ok() { (seed(), 1) } else { (0, cases) };
     for case in 0..cases {
-        let seed = SeedGuard::new(first.wrapping_add(case));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        runtime.unwrap().block_on(history(seed.get()));
+        run(first.wrapping_add(case));
     }
+}
+
+#[test]
+fn a_synced_ack_survives_a_power_loss_that_keeps_the_position_and_loses_the_details() {
+    run(10_686_197_384_441_561_675);
+}
+
+fn run(seed: u64) {
+    let seed = SeedGuard::new(seed);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.unwrap().block_on(history(seed.get()));
 }

@@ -191,6 +191,7 @@ impl PartitionQueue {
         for &offset in position.acked.iter().filter(|&&offset| offset < end) {
             queue.parked.unread.remove(offset.get());
             queue.settle(offset);
+            queue.acked_in_position.push(offset);
         }
         queue.advance();
         let free =

@@ -47,6 +47,22 @@ fn new_records_come_in_order_and_none_beyond_the_end() {
 }
 
 #[test]
+fn a_position_keeps_its_acks_when_a_message_is_set_aside() {
+    let mut queue = fresh();
+    lease_first(&mut queue, 4);
+    queue.ack(at(2), 2, NOW).unwrap();
+    assert_eq!(queue.position(), position(None, &[2]));
+    queue.release(at(0), 0, NOW, Some(Due::Steady(1))).unwrap();
+    queue.ack(at(3), 3, NOW).unwrap();
+    let stored = queue.position();
+    assert_eq!(stored, position(None, &[2]));
+
+    let saved = queue.save(false, crate::leases::due::Now::at(0)).unwrap();
+    let (mut restored, _) = PartitionQueue::restore(&saved, &stored, at(0), at(10));
+    assert_eq!(restored.position(), stored);
+}
+
+#[test]
 fn the_frontier_moves_over_acks_in_any_order() {
     let mut queue = fresh();
     lease_first(&mut queue, 4);
@@ -210,7 +226,7 @@ fn retention_moves_the_frontier_in_one_jump_and_counts_what_was_lost() {
 #[test]
 fn recovery_keeps_what_was_acked_ahead_and_corrects_what_cannot_be() {
     let recover = |frontier, acked: &[u32], oldest, end| {
-        let (queue, recovery) = recover(&position(frontier, acked), at(oldest), at(end));
+        let (mut queue, recovery) = recover(&position(frontier, acked), at(oldest), at(end));
         (queue.position(), recovery)
     };
     let good = Recovery::default();
@@ -345,7 +361,7 @@ mod model {
             let mut queue = recover(&ConsumerPosition::default(), at(0), at(0)).0;
             for step in steps {
                 run(&step, &mut model, &mut queue, caps)?;
-                check(&mut model, &queue)?;
+                check(&mut model, &mut queue)?;
             }
         }
     }
@@ -429,7 +445,7 @@ mod model {
         Ok(())
     }
 
-    fn check(model: &mut Model, queue: &PartitionQueue) -> Result<(), TestCaseError> {
+    fn check(model: &mut Model, queue: &mut PartitionQueue) -> Result<(), TestCaseError> {
         let base = model.base();
         prop_assert_eq!(queue.frontier(), base.checked_sub(1).map(at));
         let settled: Vec<Offset> = model
