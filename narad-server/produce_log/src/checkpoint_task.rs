@@ -24,7 +24,7 @@ pub(crate) struct CheckpointTask {
     pub(crate) runtime: Runtime,
     pub(crate) produce_log: Log,
     pub(crate) lanes: Arc<Lanes>,
-    pub(crate) file: Arc<Mutex<CheckpointFile>>,
+    pub(crate) file: Mutex<CheckpointFile>,
     pub(crate) commit_notes: Option<Arc<CommitNotes>>,
     /// How often the checkpoint is synced while it advances.
     pub(crate) interval: Duration,
@@ -32,7 +32,7 @@ pub(crate) struct CheckpointTask {
 
 impl CheckpointTask {
     /// Runs until the lanes stop, then writes and syncs the last value. The file has the checkpoint `written`.
-    pub(crate) async fn run(self, mut written: Offset) {
+    pub(crate) async fn run(self: Arc<Self>, mut written: Offset) {
         // When to sync the last write, or to retry a failed one.
         let mut sync_at: Option<Instant> = None;
         let mut failing = false;
@@ -69,19 +69,18 @@ impl CheckpointTask {
     }
 
     /// Writes the checkpoint. If `sync` is true, also makes it durable and deletes the segments behind it.
-    async fn write(&self, checkpoint: Offset, sync: bool) -> Result<(), Error> {
-        let (file, produce_log) = (Arc::clone(&self.file), self.produce_log.clone());
-        let commit_notes = self.commit_notes.clone();
+    pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
+        let task = Arc::clone(self);
         let work = move || {
-            let mut file = file.lock();
-            file.write(checkpoint)?;
-            if let Some(commit_notes) = commit_notes {
+            let mut file = task.file.lock();
+            let checkpoint = file.advance(checkpoint)?;
+            if let Some(commit_notes) = &task.commit_notes {
                 commit_notes.pass(checkpoint);
             }
             if sync {
                 file.sync()?;
                 let done = checkpoint.get().checked_sub(1).and_then(Offset::new);
-                if let Err(error) = produce_log.sweep(done) {
+                if let Err(error) = task.produce_log.sweep(done) {
                     tracing::warn!(%error, "old segments of the produce log could not be deleted");
                 }
             }

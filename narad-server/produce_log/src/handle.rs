@@ -38,6 +38,9 @@ use crate::{
     partitions::Partitions,
 };
 
+/// How long [`ProduceLog::sync_checkpoint`] waits for messages to reach their partitions.
+const CHECKPOINT_PATIENCE: Duration = Duration::from_millis(250);
+
 /// The produce log of a server. Clones share it. Dropping the last one stops its tasks like a crash would; use
 /// [`close`](Self::close) for a clean stop.
 #[derive(Debug, Clone)]
@@ -55,6 +58,7 @@ struct Inner {
     /// One permit for each byte that may wait for an fsync.
     pending: Semaphore,
     closed: AtomicBool,
+    checkpoints: Arc<CheckpointTask>,
     checkpoint_task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -94,14 +98,14 @@ impl ProduceLog {
 
         let (log, notes) = (produce_log.clone(), commit_notes.clone());
         let lanes = Lanes::start(runtime.clone(), log, partitions, Arc::clone(&options), notes, checkpoint);
-        let checkpoint_task = CheckpointTask {
+        let checkpoints = Arc::new(CheckpointTask {
             runtime: runtime.clone(),
             produce_log: produce_log.clone(),
             lanes: Arc::clone(&lanes),
-            file: Arc::new(Mutex::new(file)),
+            file: Mutex::new(file),
             commit_notes,
             interval: options.checkpoint_sync,
-        };
+        });
         let inner = Inner {
             runtime: runtime.clone(),
             produce_log,
@@ -111,7 +115,8 @@ impl ProduceLog {
             direct: Direct::new(Arc::clone(&lanes)),
             lanes,
             closed: AtomicBool::new(false),
-            checkpoint_task: Mutex::new(Some(tokio::spawn(checkpoint_task.run(checkpoint)))),
+            checkpoint_task: Mutex::new(Some(tokio::spawn(Arc::clone(&checkpoints).run(checkpoint)))),
+            checkpoints,
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -186,6 +191,16 @@ impl ProduceLog {
     /// Waits until the messages of the topic that were acknowledged before the call are in their partitions.
     pub async fn clear_of(&self, id: Incarnation) {
         self.inner.lanes.clear_of(id).await;
+    }
+
+    /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call. If
+    /// one does not reach its partition within a moment, this holds only for those before it.
+    ///
+    /// # Errors
+    /// The checkpoint could not be written or synced.
+    pub async fn sync_checkpoint(&self) -> Result<(), Error> {
+        _ = timeout(CHECKPOINT_PATIENCE, self.inner.lanes.clear()).await;
+        self.inner.checkpoints.write(self.inner.lanes.checkpoint(), true).await
     }
 
     /// Returns the partitions that failed at their last commit, if that was tried recently.

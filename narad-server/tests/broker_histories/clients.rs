@@ -177,6 +177,7 @@ impl History {
             release(Duration::ZERO),
             release(LONGEST_PAUSE),
             Some(Settle::Extend),
+            Some(Settle::Undelivered),
         ]);
         let place = self.pick(self.leased(topic, group));
         self.settle(topic, group, place, how).await;
@@ -200,7 +201,7 @@ impl History {
             Some(Settle::Ack) => claim.is_settled = true,
             Some(Settle::Extend) => (claim.lease, claim.busy_until_ms) = (Some(receipt), now_ms + LEASE_MS),
             Some(Settle::Release { after }) => claim.busy_until_ms = now_ms + after.as_millis() as i64,
-            Some(Settle::Undelivered) => unreachable!(),
+            Some(Settle::Undelivered) => (claim.deliveries, claim.busy_until_ms) = (claim.deliveries - 1, 0),
         }
     }
 

@@ -18,7 +18,7 @@ use narad_core::{
     disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
-    testkit::{ManualClock, SimDisk},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 use narad_server::{
     broker::{
@@ -142,7 +142,6 @@ impl Machine {
 
     /// Kills the broker and starts another one. `is_total` adds a power loss or, with a bucket, the loss of the disk.
     pub(crate) async fn crash(&mut self, is_total: bool) {
-        let killed = self.running.take().unwrap();
         if is_total {
             self.disk.power_loss();
         } else {
@@ -151,6 +150,17 @@ impl Machine {
         if is_total && self.has_bucket() {
             self.replace_disk();
         }
+        self.start_after_crash().await;
+    }
+
+    /// Cuts the power, which loses all that is not synced, and starts another broker on the same disk.
+    pub(crate) async fn crash_keeping_the_disk(&mut self) {
+        self.disk.power_loss_keeping(Survival::Nothing);
+        self.start_after_crash().await;
+    }
+
+    async fn start_after_crash(&mut self) {
+        let killed = self.running.take().unwrap();
         self.start().await;
         // This only ends its threads: it can reach neither the disk nor the bucket any more.
         tokio::spawn(async move { killed.broker.close(Duration::ZERO).await });

@@ -56,7 +56,18 @@ impl History {
         let is_total = self.rng.random_bool(0.6) && !self.model.topics[ORDERS].is_local;
         self.note(format!("crash, total: {is_total}"));
         self.machine.crash(is_total).await;
-        self.recover(&[ORDERS, AUDIT, DEAD]).await;
+        self.recover_from_crash().await;
+    }
+
+    /// Applies a crash to the model. If the bucket keeps `orders`, it stores nothing twice.
+    pub(crate) async fn recover_from_crash(&mut self) {
+        let orders = self.model.topic(ORDERS);
+        if self.machine.has_bucket() && !orders.is_local {
+            orders.restarted(true);
+            self.recover(&[AUDIT, DEAD]).await;
+        } else {
+            self.recover(&[ORDERS, AUDIT, DEAD]).await;
+        }
     }
 
     /// Applies a crash of these topics to the model: each message that they have had may be stored once more.

@@ -70,6 +70,22 @@ fn a_topic_is_backed_up_before_and_after_its_move_to_the_bucket() {
 }
 
 #[test]
+fn a_crash_right_after_the_move_to_the_bucket_repeats_no_local_message() {
+    run(WITH_A_BUCKET, async |history| {
+        history.make_orders_local().await;
+        let ids = [(); 3].map(|()| history.compose(Duration::ZERO, false));
+        history.send(&ids).await;
+        history.catch_up().await;
+        history.edit(ORDERS, json!({"durability": "shared"})).await.unwrap();
+        history.model.topic(ORDERS).is_local = false;
+
+        history.machine.crash_keeping_the_disk().await;
+
+        history.recover_from_crash().await;
+    });
+}
+
+#[test]
 fn the_metrics_forget_the_acks_that_a_restore_has_undone() {
     run(ON_A_DISK, async |history| {
         history.produce_with_a_key().await;

@@ -64,10 +64,16 @@ pub(super) async fn move_to_bucket(
     Ok(last_turn)
 }
 
-/// Waits until the accepted messages of a local topic are in their partitions.
+/// Waits until the accepted messages of a local topic are in their partitions, and a crash no longer repeats them.
 async fn messages_arrived(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
     let Some(log) = &shard.produce_logs.local else { return Ok(()) };
-    timeout(MOVE_WAIT, log.clear_of(topic.id)).await.map_err(|_| stuck(&log.failing()))
+    let arrived = async {
+        log.clear_of(topic.id).await;
+        if let Err(error) = log.sync_checkpoint().await {
+            tracing::warn!(topic = %topic.name, %error, "a crash may repeat the last local messages");
+        }
+    };
+    timeout(MOVE_WAIT, arrived).await.map_err(|_| stuck(&log.failing()))
 }
 
 /// Fails if files of a partition are missing, because the bucket would get an incomplete topic.

@@ -153,6 +153,13 @@ impl Lanes {
         self.until(|state| state.topic_has_passed(id, end).then_some(())).await;
     }
 
+    /// Waits for all messages that the produce log has now.
+    pub(crate) async fn clear(&self) {
+        let end = self.state.lock().logged;
+        let all_passed = |state: &State| state.lanes.keys().all(|route| state.has_passed(route, end));
+        self.until(|state| (state.entered >= end && all_passed(state)).then_some(())).await;
+    }
+
     /// Returns the partitions that failed at their last commit, if that was tried recently.
     pub(crate) fn failing(&self) -> Vec<FailingPartition> {
         self.state.lock().failing.list().collect()

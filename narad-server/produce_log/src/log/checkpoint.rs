@@ -27,12 +27,14 @@ pub(crate) struct CheckpointFile {
     path: PathBuf,
     /// Opened by the first write.
     file: Option<Box<dyn File>>,
+    /// The highest checkpoint that [`advance`](Self::advance) was given.
+    reached: Offset,
 }
 
 impl CheckpointFile {
     /// Creates a handle for the checkpoint of the produce log in `dir`. Touches no file.
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
-        Self { disk, path: dir.join(FILE_NAME), file: None }
+        Self { disk, path: dir.join(FILE_NAME), file: None, reached: Offset::ZERO }
     }
 
     /// Reads the checkpoint for a log that holds the offsets from `oldest` to below `end`. A position outside the log
@@ -65,6 +67,12 @@ impl CheckpointFile {
                 oldest
             }
         }
+    }
+
+    /// Like [`write`](Self::write), but never moves the checkpoint back. Returns what it has written.
+    pub(crate) fn advance(&mut self, checkpoint: Offset) -> Result<Offset, Error> {
+        self.reached = self.reached.max(checkpoint);
+        self.write(self.reached).map(|()| self.reached)
     }
 
     /// Writes the checkpoint without a sync. The first write also creates the file durably.
