@@ -48,7 +48,7 @@ const NO_CONTENT: u16 = 204;
         \n\
         A message is acked once it was written out; a receipt that is gone by then (the lease ran out, so others may \
         get the message too) is reported and makes the exit status 1. What could not be written goes back to the \
-        topic at once. Messages come in batches: to take a few and leave the rest, use --max and not a pipe to \
+        topic at once, and does not count as delivered. Messages come in batches: to take a few and leave the rest, use --max and not a pipe to \
         `head`. A slow reader gets smaller batches, and the leases of messages that wait for it are renewed.\n\
         \n\
         Once the broker has answered, a lost connection is tried again for some six seconds, as when the broker \
@@ -138,8 +138,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         batch_size = next_batch_size(batch_size, batch.len(), write_began.elapsed());
         drop(renewal);
         if let Err(error) = wrote {
-            // The write error is the one to report. Leases that are not released here expire by themselves.
-            let _ = client.settle(&args.topic, &group, Settle::Release, &receipts(&batch)).await;
+            give_back(client, (&args.topic, &group), &batch).await;
             return Err(error.into());
         }
         written += batch.len() as u64;
@@ -207,6 +206,17 @@ async fn take(
 fn write_out(batch: &[Message], style: Style, out: &mut Output) -> io::Result<()> {
     batch.iter().try_for_each(|message| style.write(message, out))?;
     out.flush()
+}
+
+/// Gives back messages that could not be written. That is not their fault, so it must not bring them closer to the
+/// dead-letter topic. If it fails, the leases expire by themselves.
+async fn give_back(client: &Client, (topic, group): (&str, &Group), batch: &[Message]) {
+    let receipts = receipts(batch);
+    let answer = client.settle(topic, group, Settle::Untouched, &receipts).await;
+    // An older broker may refuse the parameter.
+    if let Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) = answer {
+        _ = client.settle(topic, group, Settle::Release, &receipts).await;
+    }
 }
 
 /// Acks `batch`. Reports each expired lease, and returns their number.

@@ -133,7 +133,7 @@ async fn a_reader_that_goes_away_is_no_error_and_messages_go_back() {
     assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
     let acks = acks(&stub);
     assert_eq!(acks.len(), 1);
-    assert_eq!(acks[0].request, "POST /v1/topics/t/ack?extend=0", "given back, not acked");
+    assert_eq!(acks[0].request, "POST /v1/topics/t/ack?extend=0&untouched=true", "given back, not acked");
     assert_eq!(receipts(&acks[0]).len(), PAYLOADS.len());
 }
 

@@ -19,6 +19,24 @@ fn headers(message: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_goes_back_untouched_does_not_count_as_delivered() {
+    let narad = start().await;
+    narad.put("t", "partition=0", "x").await.is(202);
+    let first = narad.take_next("t", "").await;
+    for query in ["untouched=true", "extend=0&untouched=yes", "extend=0&untouched=true&retry_after=1s"] {
+        assert!(narad.settle("t", &first, query).await.error(400).contains("untouched"), "{query}");
+    }
+    narad.settle("t", &first, "extend=0").await.is(204);
+    for _ in 0..3 {
+        let last = narad.take_next("t", "").await;
+        assert_eq!(last["deliveries"], 2);
+        narad.settle("t", &last, "extend=0&untouched=true").await.is(204);
+    }
+    assert_eq!(narad.take("dead", "").await, None);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ms_31_ms_33_a_message_moves_after_its_last_lease() {
     let narad = start().await;
     let body =

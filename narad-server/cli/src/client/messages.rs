@@ -93,6 +93,8 @@ pub(crate) enum Settle {
     Ack,
     /// Give the messages back at once, for another consumer.
     Release,
+    /// Like `Release`, but the delivery does not count.
+    Untouched,
     /// Start the leases anew.
     Extend,
 }
@@ -227,6 +229,7 @@ impl Client {
         match how {
             Settle::Ack => {}
             Settle::Release => request = request.query(&[("extend", "0")]),
+            Settle::Untouched => request = request.query(&[("extend", "0"), ("untouched", "true")]),
             Settle::Extend => request = request.query(&[("extend", "true")]),
         }
         let results: Results = self.json(request.json(&Receipts { receipt_handles: receipts })).await?;

@@ -95,11 +95,12 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
     let refused = |message: String| Err(ApiError::bad_request(message));
     let (extend, reason) = (query.text("extend")?, query.text("reason")?);
     let pause = query.duration("retry_after", Duration::ZERO, LONGEST_LEASE)?;
-    let rejects = match query.text("reject")? {
-        None | Some("false") => false,
-        Some("true") => true,
-        Some(other) => return refused(format!("reject: \"{other}\" is neither true nor false")),
-    };
+    let (rejects, is_untouched) = (is_true(query, "reject")?, is_true(query, "untouched")?);
+    if is_untouched && (extend != Some("0") || pause.is_some()) {
+        return refused(
+            "untouched: needs extend=0, which gives the lease back, and no retry_after".to_owned(),
+        );
+    }
     if rejects {
         return match (extend, pause) {
             (Some(_), _) => refused("extend: not together with reject".to_owned()),
@@ -113,6 +114,7 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
     Ok(Verb::Settle(match (extend, pause) {
         (None | Some("false"), None) => Settle::Ack,
         (Some("true" | "1"), None) => Settle::Extend,
+        (Some("0"), _) if is_untouched => Settle::Undelivered,
         (Some("0"), pause) => Settle::Release { after: pause.unwrap_or_default() },
         (None | Some("false" | "true" | "1"), Some(_)) => {
             return refused("retry_after: needs extend=0, which gives the lease back".to_owned());
@@ -123,6 +125,14 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
             ));
         }
     }))
+}
+
+fn is_true(query: &Query, name: &'static str) -> Result<bool, ApiError> {
+    match query.text(name)? {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(other) => Err(ApiError::bad_request(format!("{name}: \"{other}\" is neither true nor false"))),
+    }
 }
 
 async fn one(consumer: &Consumer<'_>, handle: &str, verb: Verb<'_>) -> Result<(), ApiError> {

@@ -404,6 +404,11 @@ static ROUTES: &[Route] = &[
                     "With `extend=0`: deliver the message again after this time, at most `12h`",
                 ),
                 Parameter::new(
+                    "untouched",
+                    Kind::OneOf(&["true", "false"]),
+                    "With `extend=0`: `true` says that no work on the message began, so this delivery does not count",
+                ),
+                Parameter::new(
                     "reject",
                     Kind::OneOf(&["true", "false"]),
                     "`true` moves the message to the dead-letter topic",
