@@ -27,7 +27,6 @@ mod ct_01_commit_time;
 mod durability_table;
 mod field_clock;
 mod field_passing_faults;
-mod field_real_files;
 mod field_state_files;
 mod field_topics;
 mod fm_codecs;

@@ -1,5 +1,8 @@
 //! Tests unexpected files on a real file system: modes, links, FIFOs, foreign entries.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![allow(clippy::disallowed_methods, reason = "these are about real files")]
+
+mod store_support;
 
 use std::{
     collections::BTreeMap,
@@ -21,8 +24,7 @@ use narad_core::{
     store::{Store, StoreOptions},
 };
 use rustix::fs::{CWD, FileType, Mode, mknodat};
-
-use crate::store_support::{p, position, topic};
+use store_support::{p, position, topic};
 
 fn open(dir: &Path) -> Result<Store, Error> {
     Store::open(&Runtime::default(), dir, StoreOptions::default())
