@@ -193,14 +193,14 @@ impl ProduceLog {
         self.inner.lanes.clear_of(id).await;
     }
 
-    /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call. If
-    /// one does not reach its partition within a moment, this holds only for those before it.
+    /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call.
+    /// Returns false if one does not reach its partition within a moment. It then holds only for those before that one.
     ///
     /// # Errors
     /// The checkpoint could not be written or synced.
-    pub async fn sync_checkpoint(&self) -> Result<(), Error> {
-        _ = timeout(CHECKPOINT_PATIENCE, self.inner.lanes.clear()).await;
-        self.inner.checkpoints.write(self.inner.lanes.checkpoint(), true).await
+    pub async fn sync_checkpoint(&self) -> Result<bool, Error> {
+        let is_clear = timeout(CHECKPOINT_PATIENCE, self.inner.lanes.clear()).await.is_ok();
+        self.inner.checkpoints.write(self.inner.lanes.checkpoint(), true).await.map(|()| is_clear)
     }
 
     /// Returns the partitions that failed at their last commit, if that was tried recently.

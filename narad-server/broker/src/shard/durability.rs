@@ -64,16 +64,19 @@ pub(super) async fn move_to_bucket(
     Ok(last_turn)
 }
 
-/// Waits until the accepted messages of a local topic are in their partitions, and a crash no longer repeats them.
+/// Waits until the accepted messages of a local topic are in their partitions. Then tries to keep a crash from repeating
+/// them.
 async fn messages_arrived(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
     let Some(log) = &shard.produce_logs.local else { return Ok(()) };
-    let arrived = async {
-        log.clear_of(topic.id).await;
-        if let Err(error) = log.sync_checkpoint().await {
-            tracing::warn!(topic = %topic.name, %error, "a crash may repeat the last local messages");
-        }
+    timeout(MOVE_WAIT, log.clear_of(topic.id)).await.map_err(|_| stuck(&log.failing()))?;
+    let cause = match timeout(MOVE_WAIT, log.sync_checkpoint()).await {
+        Ok(Ok(true)) => return Ok(()),
+        Ok(Ok(false)) => stuck(&log.failing()).to_string(),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the disk is slow".to_owned(),
     };
-    timeout(MOVE_WAIT, arrived).await.map_err(|_| stuck(&log.failing()))
+    tracing::warn!(topic = %topic.name, cause, "a crash may repeat the last local messages");
+    Ok(())
 }
 
 /// Fails if files of a partition are missing, because the bucket would get an incomplete topic.
