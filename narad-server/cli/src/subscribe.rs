@@ -48,8 +48,9 @@ const NO_CONTENT: u16 = 204;
         \n\
         A message is acked once it was written out; a receipt that is gone by then (the lease ran out, so others may \
         get the message too) is reported and makes the exit status 1. What could not be written goes back to the \
-        topic at once, and does not count as delivered. Messages come in batches: to take a few and leave the rest, use --max and not a pipe to \
-        `head`. A slow reader gets smaller batches, and the leases of messages that wait for it are renewed.\n\
+        topic at once, and does not count as delivered. Messages come in batches: to take a few and leave the rest, \
+        use --max and not a pipe to `head`. A slow reader gets smaller batches, and the leases of messages that wait for \
+        it are renewed.\n\
         \n\
         Once the broker has answered, a lost connection is tried again for some six seconds, as when the broker \
         restarts. What was leased and not acked by then is delivered again.\n\

@@ -20,7 +20,7 @@ metrics! {
     CONSUME_WAIT = Histogram "narad_consume_wait_seconds", "How long consumes took until they had an answer, by outcome: hit, timeout, cancelled, no_wait.";
     CONSUME_EMPTY = Counter "narad_consume_empty_total", "Consumes that were answered with nothing.";
     ACK_EXTENDED = Counter "narad_ack_extended_total", "Leases renewed.";
-    NACK = Counter "narad_nack_total", "Leases given back.";
+    NACK = Counter "narad_nack_total", "Leases given back, except untouched ones.";
 
     HTTP_REQUESTS = Counter "narad_http_requests_total", "Requests answered.";
     HTTP_DURATION = Histogram "narad_http_request_duration_seconds", "How long requests took until their answer began; the wait of a consume included.";

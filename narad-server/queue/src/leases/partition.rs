@@ -340,13 +340,15 @@ impl PartitionQueue {
         self.begin(offset, nonce, expires)
     }
 
-    /// Returns a record that never reached a consumer, for immediate redelivery. This does not count as a delivery.
+    /// Returns a record on which no work has begun, for immediate redelivery. This does not count as a delivery.
     pub(super) fn undeliver(&mut self, offset: Offset, nonce: u64, now: Duration) -> Result<(), LeaseGone> {
         match self.end_lease(offset, nonce, now)?.deliveries.saturating_sub(1) {
             0 => self.offer(offset),
-            // The saved count may include this lease, and the limit may have been lowered during it.
+            // The limit may have been lowered during the lease.
             before => self.put_back(offset, before, RETURNED, None),
         }
+        // The saved count may include this lease.
+        self.has_changed |= self.unsettled.get(offset).is_some();
         Ok(())
     }
 

@@ -70,6 +70,7 @@ pub enum Settle {
         /// The delay before redelivery. Zero redelivers it at once.
         after: Duration,
     },
-    /// The consumer never got the record. It is delivered again at once, and this delivery does not count.
+    /// The consumer never got the record, or has not touched it. It is delivered again at once, and this delivery does
+    /// not count.
     Undelivered,
 }

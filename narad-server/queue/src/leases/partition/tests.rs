@@ -63,6 +63,18 @@ fn a_position_keeps_its_acks_when_a_message_is_set_aside() {
 }
 
 #[test]
+fn a_saved_delivery_is_saved_again_when_it_turns_out_not_to_count() {
+    let (mut queue, clocks) = (fresh(), crate::leases::due::Now::at(0));
+    lease_first(&mut queue, 1);
+    assert_eq!(queue.keep_order(at(0), 0, 7), Ok(true));
+    assert!(queue.take_change() && queue.save(false, clocks).unwrap().has_repeats());
+
+    queue.undeliver(at(0), 0, NOW).unwrap();
+
+    assert!(queue.take_change() && !queue.save(false, clocks).unwrap().has_repeats());
+}
+
+#[test]
 fn the_frontier_moves_over_acks_in_any_order() {
     let mut queue = fresh();
     lease_first(&mut queue, 4);
