@@ -4,6 +4,7 @@
 //! Messages come in through `entry.rs`, wait in `lane.rs`, and leave through `driver.rs` and `commit.rs`. `direct.rs`
 //! lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read the produce log.
 
+mod arrivals;
 mod catch_up;
 mod commit;
 mod direct;

@@ -16,7 +16,8 @@ use tokio::{
 
 use super::{
     FailingPartition,
-    entry::{Arrivals, Request},
+    arrivals::Arrivals,
+    entry::Request,
     failing::Failing,
     lane::{Held, Lane},
 };
