@@ -172,7 +172,8 @@ impl Machine {
 
     /// Takes the files of a partition away from a stopped broker.
     pub(crate) fn lose_partition(&self, topic: &str, partition: u32) {
-        let aside = format!("/lost-{}", self.disk.paths().len());
+        let mut names = (0..).map(|number| format!("/lost-{number}"));
+        let aside = names.find(|name| self.disk.metadata(Path::new(name)).is_err()).unwrap();
         self.disk
             .rename(Path::new(&format!("{DATA}/topics/{topic}/p{partition:05}")), Path::new(&aside))
             .unwrap();
