@@ -97,6 +97,8 @@ pub(crate) struct Group {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Claim {
     pub(crate) deliveries: u32,
+    /// The highest count since the last start. It is above `deliveries` if a delivery was taken back.
+    highest: u32,
     pub(crate) lease: Option<Receipt>,
     /// The end of the lease, or of the pause after it.
     pub(crate) busy_until_ms: i64,
@@ -356,7 +358,8 @@ impl Topic {
             delivery.deliveries
         );
         let (deliveries, lease) = (delivery.deliveries, Some(delivery.receipt));
-        *claim = Claim { deliveries, lease, busy_until_ms: now_ms + LEASE_MS, ..Claim::default() };
+        let (highest, busy_until_ms) = (claim.highest.max(deliveries), now_ms + LEASE_MS);
+        *claim = Claim { deliveries, highest, lease, busy_until_ms, ..Claim::default() };
     }
 
     /// Returns the lags that a group can have in a partition. It passes messages for other groups when it reaches them.
@@ -398,6 +401,10 @@ impl Topic {
                 if claim.lease.take().is_some() || is_crash {
                     claim.busy_until_ms = 0;
                 }
+                if is_crash {
+                    claim.deliveries = claim.highest;
+                }
+                claim.highest = claim.deliveries;
                 claim.is_uncertain |= is_crash && (claim.deliveries > 0 || claim.is_settled || is_deleted);
                 // A crash may bring a deleted segment back.
                 claim.is_settled |= is_crash && is_deleted;
