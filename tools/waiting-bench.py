@@ -2,6 +2,7 @@
 
 One partition gets MESSAGES (1,000,000) messages of 100 bytes that must wait, and GROUPS (15) consumer groups. `delayed` messages are
 due tomorrow. `key` sends one key to an ordered topic. `keys` sends delayed messages to an ordered topic, each with a key of its own.
+The consumers look for messages while these arrive. After a restart, they have to read all of them again.
 """
 
 import http.client
@@ -67,6 +68,11 @@ class Broker:
             self.call("POST", f"/v1/topics/t/ack?group={group}&receipt_handle={message['receipt_handle']}")
         return times
 
+    def look(self) -> None:
+        """Lets each group look for a message once. What it gets stays leased."""
+        for group in GROUPS:
+            self.call("GET", f"/v1/topics/t/consume?group={group}")
+
     def stop(self) -> None:
         self.process.terminate()
         self.process.wait()
@@ -95,8 +101,8 @@ def fill(broker: Broker) -> None:
             broker.call("POST", "/v1/topics/t/produce/batch", {"messages": batch})
         except RuntimeError as error:
             sys.exit(f"after {first} messages: {error}")
-    report("a message behind them, if no consumer has seen them", broker.new_message())
-    report("the next one", broker.new_message())
+        broker.look()
+    report("a message behind them", broker.new_message())
     print(f"{MESSAGES} waiting messages, {len(GROUPS)} groups: {broker.megabytes() - idle:.0f} MB more than {idle:.0f} MB")
 
 
