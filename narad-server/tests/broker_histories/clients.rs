@@ -109,7 +109,14 @@ impl History {
         let (session, patience) = (self.machine.session(), Patience::new());
         loop {
             let deliveries =
-                consumer(&session, topic, group).consume(request(max, Duration::ZERO)).await.unwrap();
+                match consumer(&session, topic, group).consume(request(max, Duration::ZERO)).await {
+                    // A step of the clock ends the requests to the bucket that are under way.
+                    Err(error) if error.to_string().contains("no answer in time") => {
+                        patience.wait(&error.to_string()).await;
+                        continue;
+                    }
+                    deliveries => deliveries.unwrap(),
+                };
             self.take(topic, group, &deliveries).await;
             match self.model.topics[topic].available(group, self.machine.now_ms()) {
                 Some(id) if deliveries.is_empty() => {

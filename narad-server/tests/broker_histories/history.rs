@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::{
     machine::Machine,
-    model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS, REDRIVEN},
+    model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS, REDRIVEN, is_redriven},
 };
 
 /// Longer than anything takes unless it is stuck.
@@ -191,14 +191,19 @@ impl History {
                     wait: Duration::ZERO,
                 };
                 let run = session.consumer(name).unwrap().read_run(request).await.unwrap();
-                found.push((name, partition, run.records));
+                found.extend(run.records.into_iter().map(|record| (name, partition, record)));
             }
         }
-        for (name, partition, records) in found.into_iter().rev() {
-            for record in records {
-                self.note(format!("    {name}/{partition} has {:?} at {}", record.payload, record.offset));
-                self.model.found(name, partition, record, |id| self.sent[id as usize].due_ms, now_ms);
-            }
+        // The model gets causes first. The cause of a redriven message is its dead letter.
+        found.sort_by_key(|(name, _, record)| match *name {
+            ORDERS if is_redriven(record) => 3,
+            ORDERS => 0,
+            AUDIT => 1,
+            _ => 2,
+        });
+        for (name, partition, record) in found {
+            self.note(format!("    {name}/{partition} has {:?} at {}", record.payload, record.offset));
+            self.model.found(name, partition, record, |id| self.sent[id as usize].due_ms, now_ms);
         }
         // A redrive settles a dead letter before the model can see which one it was.
         if self.model.topics[ORDERS].coming.iter().any(|coming| coming.id == REDRIVEN) {

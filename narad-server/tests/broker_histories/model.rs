@@ -113,6 +113,11 @@ fn header<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
     Some(str::from_utf8(found.1?).unwrap())
 }
 
+/// Returns true if a redrive has moved the message back.
+pub(crate) fn is_redriven(record: &Record) -> bool {
+    header(record, "narad-group").is_some()
+}
+
 impl Stored {
     /// Returns the group in which a dead letter has died.
     pub(crate) fn died_in(&self) -> &str {
@@ -150,7 +155,7 @@ impl Model {
     ) {
         let place = Place { partition, offset: record.offset.get() };
         let id = str::from_utf8(&record.payload).unwrap().trim_start_matches("text-").parse().unwrap();
-        let is_redriven = header(&record, "narad-group").is_some();
+        let is_redriven = is_redriven(&record);
         let due_ms = if name == DEAD || is_redriven { 0 } else { due_ms(id) };
         let mut stored = Stored { id, record, due_ms, can_return: false, may_go: false, is_deleted: false };
         if name == DEAD {
