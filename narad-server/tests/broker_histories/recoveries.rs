@@ -133,8 +133,10 @@ impl History {
         self.machine.restore_all(&url);
         self.machine.start().await;
         self.model = model;
-        // A new bucket gets the local topics too.
-        self.model.topic(ORDERS).is_local = false;
+        // A new bucket gets the local topics too, except one that has no files yet.
+        let stays_local = self.machine.session().topic(ORDERS).await.unwrap().settings.is_local();
+        let orders = self.model.topic(ORDERS);
+        orders.is_local &= stays_local && orders.records.is_empty();
         self.recover(&[ORDERS, AUDIT, DEAD]).await;
     }
 
