@@ -194,8 +194,8 @@ impl<'a> Evidence<'a> {
         let (mut contradicted, mut false_frames) = (HashSet::new(), HashSet::new());
         for (index, Stretch { last: frame, .. }) in self.intact.iter().enumerate() {
             let fits = self.is_next(frame.end(), Some(frame.header.end()));
-            // A torn write may follow the last frame, so only the high watermark can contradict that one. It must do
-            // so before that write is cut off as it does afterwards. A codec must not see an impossible count.
+            // A torn write may follow the last frame, so only the high watermark can contradict that one. The verdict
+            // must be the same after an open has cut that write off. A codec must not see an impossible count.
             let is_last = index + 1 == self.intact.len();
             let fits = if is_last {
                 let is_beyond = self.committed > Offset::ZERO && frame.header.end() > self.committed;

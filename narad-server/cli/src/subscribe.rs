@@ -209,8 +209,8 @@ fn write_out(batch: &[Message], style: Style, out: &mut Output) -> io::Result<()
     out.flush()
 }
 
-/// Gives back messages that could not be written. That is not their fault, so it must not bring them closer to the
-/// dead-letter topic. If it fails, the leases expire by themselves.
+/// Gives back messages that could not be written. The delivery does not count, so they come no closer to the
+/// dead-letter topic. If the request fails, the leases expire by themselves.
 async fn give_back(client: &Client, (topic, group): (&str, &Group), batch: &[Message]) {
     let receipts = receipts(batch);
     let answer = client.settle(topic, group, Settle::Untouched, &receipts).await;

@@ -194,7 +194,7 @@ impl ProduceLog {
     }
 
     /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call.
-    /// Returns false if one does not reach its partition within a moment. It then holds only for those before that one.
+    /// Returns false if one of them is not in its partition within 250 ms. A crash can then repeat it and all later ones.
     ///
     /// # Errors
     /// The checkpoint could not be written or synced.
