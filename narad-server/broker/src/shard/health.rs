@@ -124,7 +124,7 @@ fn ailing(shard: &Shard) -> Vec<String> {
 /// Describes a partition that gives out nothing new because too many of its messages have failed.
 fn crowded((topic, partition): (Arc<str>, PartitionId)) -> String {
     format!(
-        "{topic}/{partition}: more than a million messages wait for a retry or for the dead-letter topic, and their \
+        "{topic}/{partition}: more than ten million messages wait for a retry or for the dead-letter topic, and their \
          consumers get no new ones"
     )
 }

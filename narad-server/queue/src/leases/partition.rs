@@ -34,7 +34,7 @@ const MAX_ACKED_SAVED: usize = 4096;
 /// Once this many messages are set aside and tracked in full, further ones are parked if they were never delivered.
 const MOST_IN_FULL: usize = 1000;
 /// If more messages than this are set aside and cannot be parked, the partition gives out no new ones.
-const MAX_ASIDE: usize = 1_000_000;
+const MAX_ASIDE: usize = 10_000_000;
 
 /// Limits on a partition's unsettled records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

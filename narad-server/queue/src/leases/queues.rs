@@ -260,7 +260,7 @@ impl Queues {
         self.shared.known_details(topic, partition).map_or(0, |details| details.facts.len())
     }
 
-    /// Returns the partitions, with their topics, that give out nothing new to a group because more than a million
+    /// Returns the partitions, with their topics, that give out nothing new to a group because more than ten million
     /// delivered messages wait for a retry or for the dead-letter topic.
     pub fn crowded(&self) -> BTreeSet<(Arc<str>, PartitionId)> {
         let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
