@@ -14,7 +14,8 @@ impl fmt::Display for PartitionId {
 }
 
 /// Distinguishes topics that had the same name at different times. Written as 16 hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(transparent)]
 pub struct Incarnation(u64);
 
 impl Incarnation {

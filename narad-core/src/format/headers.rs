@@ -125,6 +125,27 @@ impl<'a> HeadersRef<'a> {
     }
 }
 
+/// For `#[serde(with = …)]`: headers as the bytes that they have inside a record.
+#[doc(hidden)]
+pub mod headers_as_bytes {
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    use super::{Bytes, Headers, HeadersRef};
+
+    pub fn serialize<S: Serializer>(headers: &Headers, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(headers.view().as_bytes())
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Headers, D::Error> {
+        let bytes = Bytes::deserialize(deserializer)?;
+        match HeadersRef::split(&bytes) {
+            Some((headers, [])) => Ok(headers.shared(&bytes)),
+            None if bytes.is_empty() => Ok(Headers::default()),
+            _ => Err(D::Error::custom("malformed headers")),
+        }
+    }
+}
+
 impl<'a> Iterator for HeadersIter<'a> {
     type Item = Header<'a>;
 

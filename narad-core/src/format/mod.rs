@@ -27,7 +27,7 @@ pub use frame::{
     CodecNumber, EXTENDED_CODEC, FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, MAX_FRAME_BYTES,
     StoredCodec, header_crc, read_extended_codec, write_extended_codec,
 };
-pub use headers::{Header, Headers, HeadersIter, HeadersRef};
+pub use headers::{Header, Headers, HeadersIter, HeadersRef, headers_as_bytes};
 pub use offset::Offset;
 pub use parts::RecordParts;
 pub use positions::{

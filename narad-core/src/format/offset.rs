@@ -5,8 +5,16 @@ use std::fmt;
 /// The position of a record in a partition: 0 for the first record ever written, and one more for each that follows.
 ///
 /// The format stores offsets as `i64 ≥ 0`, so the largest is 2⁶³ − 1. That value is only ever an exclusive end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, serde::Serialize)]
+#[serde(transparent)]
 pub struct Offset(u64);
+
+impl<'de> serde::Deserialize<'de> for Offset {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::new(u64::deserialize(deserializer)?)
+            .ok_or_else(|| serde::de::Error::custom("too large for an offset"))
+    }
+}
 
 impl Offset {
     /// The first offset of a partition.

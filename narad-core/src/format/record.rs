@@ -16,7 +16,7 @@ pub(super) const TIME_LEN: usize = 8;
 const MAX_VARINT_LEN: usize = 10;
 
 /// A committed record. It is a view into the decoded buffer of its frame.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Record {
     /// The record's position in the partition.
@@ -28,6 +28,7 @@ pub struct Record {
     /// The message itself; may be empty.
     pub payload: Bytes,
     /// The headers. [`is_empty`](Headers::is_empty) says if there are none.
+    #[serde(with = "super::headers_as_bytes")]
     pub headers: Headers,
     /// When the producer created the message, in Unix milliseconds, if the producer set it.
     pub created_at_ms: Option<i64>,

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The result of a search by commit time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct OffsetAt {
     /// The offset of the first record committed at or after that time, or the high watermark if there is none.

@@ -33,6 +33,12 @@ struct Inner {
     read_throttle: Arc<ReadThrottle>,
     reclaimer: Reclaimer,
     clock: Arc<dyn Clock>,
+    common: Arc<Common>,
+}
+
+/// What the runtimes of several disks can share.
+#[derive(Debug)]
+struct Common {
     /// `None` in a runtime that is driven by hand: work then runs in the calling thread.
     pool: Option<Pool>,
     timer: Timer,
@@ -56,23 +62,37 @@ impl Runtime {
 
     fn build(options: RuntimeOptions, pool: Option<Pool>) -> Self {
         let threaded = pool.is_some();
-        let snapshots = Arc::new(SnapshotDisk::new(options.disk));
+        let common = Common {
+            pool,
+            timer: Timer::new(Arc::clone(&options.clock), threaded),
+            notifications: Notifications::new(threaded),
+            cache: FrameCache::new(options.cache_bytes),
+            metrics: Metrics::new(Arc::clone(&options.clock)),
+        };
+        Self::on_disk(options.disk, options.clock, Arc::new(common))
+    }
+
+    /// Returns a runtime for another disk. It shares the threads, the cache and the counters of this one.
+    #[must_use]
+    pub fn with_disk(&self, disk: Arc<dyn Disk>) -> Self {
+        Self::on_disk(disk, Arc::clone(&self.0.clock), Arc::clone(&self.0.common))
+    }
+
+    fn on_disk(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, common: Arc<Common>) -> Self {
+        let threaded = common.pool.is_some();
+        let snapshots = Arc::new(SnapshotDisk::new(disk));
         let descriptors = Arc::new(RetryingDisk::new(Arc::<SnapshotDisk>::clone(&snapshots)));
         let read_throttle = Arc::<ReadThrottle>::default();
         let reclaimer = Reclaimer::new(threaded, Arc::clone(&read_throttle));
         descriptors.add_holder(Arc::downgrade(&reclaimer.holder()));
         Self(Arc::new(Inner {
-            timer: Timer::new(Arc::clone(&options.clock), threaded),
-            notifications: Notifications::new(threaded),
-            cache: FrameCache::new(options.cache_bytes),
-            metrics: Metrics::new(Arc::clone(&options.clock)),
             disk: Arc::<RetryingDisk>::clone(&descriptors),
             descriptors,
             snapshots,
             read_throttle,
             reclaimer,
-            clock: options.clock,
-            pool,
+            clock,
+            common,
         }))
     }
 
@@ -99,7 +119,7 @@ impl Runtime {
 
     /// The counters.
     pub fn metrics(&self) -> &Metrics {
-        &self.0.metrics
+        &self.0.common.metrics
     }
 
     /// Closes file descriptors that logs do not need now. An open that finds no descriptor does the same. Call it when
@@ -110,7 +130,7 @@ impl Runtime {
 
     /// Returns the statistics of the frame cache.
     pub fn cache_stats(&self) -> CacheStats {
-        self.0.cache.stats()
+        self.0.common.cache.stats()
     }
 
     /// Runs blocking work on the pool. `group`, for example a topic's name, limits how many workers the work can take.
@@ -138,34 +158,34 @@ impl Runtime {
 
     /// Calls the timers that are due, and returns how many. For a runtime driven by hand.
     pub fn run_due(&self) -> usize {
-        self.0.timer.run_due()
+        self.0.common.timer.run_due()
     }
 
     /// Returns the number of pending timers. It is 0 while every log is idle.
     pub fn pending_timers(&self) -> usize {
-        self.0.timer.len()
+        self.0.common.timer.len()
     }
 
     pub(crate) fn spawn(&self, group: &Arc<str>, job: impl FnOnce() + Send + 'static) {
-        match &self.0.pool {
+        match &self.0.common.pool {
             Some(pool) => pool.spawn(group, Box::new(job)),
             None => job(),
         }
     }
 
     pub(crate) fn schedule(&self, at: Duration, due: Weak<dyn Due>) -> TimerEntry {
-        self.0.timer.schedule(at, due)
+        self.0.common.timer.schedule(at, due)
     }
 
     pub(crate) fn cancel(&self, entry: TimerEntry) {
-        self.0.timer.cancel(entry);
+        self.0.common.timer.cancel(entry);
     }
 
     /// Delivers a notification to `notifier`, in order. Identical pending notifications are merged. The call happens in
     /// this thread if the notifier is prompt, and otherwise on the runtime's own thread. Use it in a notifier that
     /// forwards notifications to others.
     pub fn announce(&self, notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
-        self.0.notifications.announce(notifier, log, reason);
+        self.0.common.notifications.announce(notifier, log, reason);
     }
 
     /// Registers `holder`, which is asked to close descriptors when an open finds none.
@@ -184,7 +204,7 @@ impl Runtime {
     }
 
     pub(crate) fn cache(&self) -> &FrameCache {
-        &self.0.cache
+        &self.0.common.cache
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Inner, TopicSpec};
-use crate::{Result, format::CodecNumber, identity::PartitionId};
+use crate::{Result, format::CodecNumber};
 
 impl Inner {
     /// See [`Store::codecs_in_use`](super::Store::codecs_in_use).
@@ -11,7 +11,7 @@ impl Inner {
         self.check_open()?;
         let topic = self.topics.get_or_create(&spec.name)?;
         let mut all = BTreeSet::new();
-        for partition in (0..spec.partitions).map(PartitionId) {
+        for partition in spec.partitions_here() {
             let dir = match topic.find(spec.incarnation, partition) {
                 Some(open) if open.log.has_unsettled_frames() => return Ok(None),
                 Some(open) => open.log.dir().to_owned(),

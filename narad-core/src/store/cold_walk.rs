@@ -56,7 +56,7 @@ impl ColdWalk {
         let topics = store.topics.all();
         for topic in topics {
             let Some(spec) = topic.spec() else { continue };
-            for partition in (0..spec.partitions).map(PartitionId) {
+            for partition in spec.partitions_here() {
                 if store.check_open().is_err() {
                     break;
                 }

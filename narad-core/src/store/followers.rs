@@ -215,7 +215,7 @@ impl Inner {
             return Some(known);
         }
         let (disk, paths) = (&**self.runtime.disk(), self.layout.topic(&spec.name).ok()?);
-        let partitions = (0..spec.partitions).map(|partition| paths.partition(PartitionId(partition)));
+        let partitions = spec.partitions_here().map(|partition| paths.partition(partition));
         let mut kinds = partitions
             .flat_map(|paths| [paths.consumer_ahead(), paths.consumer_offset()])
             .map(|path| files::kind(disk, &path));

@@ -14,7 +14,9 @@ const STEP: u64 = 1 << 32;
 const AHEAD: u64 = 1 << 20;
 
 /// The history of one partition. The default is that of a partition that never had a message.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub struct PartitionHistory {
     /// Where its log begins. Above 0 if missing messages were given up.
     pub start: Offset,

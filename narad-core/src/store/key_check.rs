@@ -34,7 +34,7 @@ struct TopicFrames<'a> {
 impl StoredFrames for TopicFrames<'_> {
     fn visit(&self, each: &mut dyn FnMut(&FrameContext<'_>, &[u8])) -> Result<()> {
         let mut outcome = Ok(());
-        for partition in (0..self.spec.partitions).map(PartitionId) {
+        for partition in self.spec.partitions_here() {
             outcome = outcome.and(self.visit_partition(partition, each));
         }
         outcome

@@ -160,11 +160,10 @@ impl Inner {
                 self.count_error("open");
                 failures.lock().push(OpenFailure { topic: spec.name.clone(), partition, error });
             };
-            let mut next = 0;
-            while next < spec.partitions {
-                let helpers = idle.take((spec.partitions - next - 1) as usize);
-                let some: Vec<_> = (next..spec.partitions).take(1 + helpers).map(PartitionId).collect();
-                next += some.len() as u32;
+            let mut left: Vec<_> = spec.partitions_here().collect();
+            while !left.is_empty() {
+                let helpers = idle.take(left.len() - 1);
+                let some: Vec<_> = left.drain(..=helpers).collect();
                 self.open_some(spec, &some, &failed);
                 idle.give(helpers);
             }

@@ -108,7 +108,7 @@ impl Store {
         let mut guarded = topic.directory.lock();
         guarded.look_again();
         let (mut missing, mut absent) = (Vec::new(), Vec::new());
-        for partition in (0..spec.partitions).map(PartitionId) {
+        for partition in spec.partitions_here() {
             match guarded.existing(store, spec.incarnation, partition) {
                 Ok(Some(_)) => {}
                 Ok(None) => absent.push(partition),

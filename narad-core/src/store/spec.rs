@@ -58,6 +58,9 @@ pub struct TopicSpec {
     pub incarnation: Incarnation,
     /// How many partitions it has.
     pub partitions: u32,
+    /// Which of them this store keeps, if the topic is spread over several. The list repeats: partition `p` is here if
+    /// the entry `p % here.len()` is true. Empty means all. The store neither opens nor misses the others.
+    pub here: Arc<[bool]>,
     /// The codec for new frames.
     pub codec: Arc<dyn Codec>,
     /// The codecs that existing frames may use.
@@ -90,6 +93,7 @@ impl TopicSpec {
             name,
             incarnation,
             partitions,
+            here: Arc::default(),
             codec,
             readable,
             retention,
@@ -98,6 +102,17 @@ impl TopicSpec {
             segment_bytes,
             prepare_segments,
         }
+    }
+
+    /// Returns true if this store keeps `partition`, or would keep it once the topic has it.
+    pub fn is_here(&self, partition: PartitionId) -> bool {
+        let index = (partition.0 as usize).checked_rem(self.here.len());
+        index.is_none_or(|index| self.here.get(index) == Some(&true))
+    }
+
+    /// Returns the partitions that this store keeps.
+    pub fn partitions_here(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        (0..self.partitions).map(PartitionId).filter(|&partition| self.is_here(partition))
     }
 
     /// Returns the options for opening the log of a partition.
@@ -115,16 +130,19 @@ impl TopicSpec {
     }
 
     pub(super) fn check(&self, partition: PartitionId) -> Result<()> {
-        if partition.0 < self.partitions {
+        let reason = if partition.0 >= self.partitions {
+            format!("{partition}: topic {} has {}", self.name, self.partitions)
+        } else if self.is_here(partition) {
             return Ok(());
-        }
-        let reason = format!("{partition}: topic {} has {}", self.name, self.partitions);
+        } else {
+            format!("{partition} of topic {} is in another store", self.name)
+        };
         Err(Error::InvalidArgument { name: "partition", reason })
     }
 }
 
 /// Statistics of a partition, with its log open or closed.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct PartitionStats {
     /// True if its log is open.
@@ -143,6 +161,7 @@ pub struct PartitionStats {
     /// last write according to the file system.
     pub oldest_segment_ms: Option<i64>,
     /// The failure that poisoned the log, if it is poisoned.
+    #[serde(skip)]
     pub poisoned: Option<Error>,
 }
 

@@ -9,7 +9,7 @@ impl Inner {
         self.check_open()?;
         let topic = self.topics.get_or_create(&spec.name)?;
         let mut bytes = 0_u64;
-        for partition in (0..spec.partitions).map(PartitionId) {
+        for partition in spec.partitions_here() {
             let held = match known(&topic, spec, partition) {
                 Some(held) => held,
                 None => self.look_at_files(&topic, spec, partition)?,
