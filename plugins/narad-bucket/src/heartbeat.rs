@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use crate::{SharedLog, store::ATTEMPT};
+use crate::{Options, SharedLog, store::ATTEMPT};
 
 /// The interval between heartbeats.
 pub(crate) const BEAT: Duration = Duration::from_secs(2);
@@ -21,14 +21,15 @@ type Failure = Arc<Mutex<Option<(Instant, String)>>>;
 /// Sends heartbeats until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
-    task: JoinHandle<()>,
+    task: Option<JoinHandle<()>>,
     failure: Failure,
 }
 
 impl Heartbeat {
-    pub(crate) fn of(log: Arc<SharedLog>) -> Self {
+    pub(crate) fn of(log: &Arc<SharedLog>, options: &Options) -> Self {
         let failure = Failure::default();
-        Self { task: tokio::spawn(keep_beating(log, Arc::clone(&failure))), failure }
+        let beat = || tokio::spawn(keep_beating(Arc::clone(log), Arc::clone(&failure)));
+        Self { task: options.sends_heartbeats.then(beat), failure }
     }
 
     /// Returns for how long heartbeats have failed, and why. `None` if the last one was written.
@@ -39,7 +40,7 @@ impl Heartbeat {
 
 impl Drop for Heartbeat {
     fn drop(&mut self) {
-        self.task.abort();
+        self.task.iter().for_each(JoinHandle::abort);
     }
 }
 

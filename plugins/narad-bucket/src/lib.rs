@@ -54,6 +54,8 @@ mod names;
 #[cfg(feature = "cloud")]
 mod open;
 mod refusal;
+#[doc(hidden)]
+pub mod shards;
 mod standby;
 mod store;
 mod take_over;
@@ -69,5 +71,5 @@ pub use log::{Options, SharedLog};
 pub use names::Position;
 #[cfg(feature = "cloud")]
 pub use open::open;
-pub use standby::wait_for_turn;
+pub use standby::{last_owner, wait_for_turn};
 pub use take_over::Entries;

@@ -43,6 +43,9 @@ pub struct Options {
     /// For a [`BucketDisk`](crate::BucketDisk): when the local files take more than this, in bytes, local copies of old
     /// segments are removed.
     pub keep_local_bytes: u64,
+    /// For a [`BucketDisk`](crate::BucketDisk): false if another service tells who is alive. An idle disk then writes
+    /// nothing, and [`wait_for_turn`](crate::wait_for_turn) takes its owner for dead.
+    pub sends_heartbeats: bool,
 }
 
 impl Default for Options {
@@ -54,6 +57,7 @@ impl Default for Options {
             lazy_sync: |_| false,
             write_interval: Duration::ZERO,
             keep_local_bytes: 10 << 30,
+            sends_heartbeats: true,
         }
     }
 }

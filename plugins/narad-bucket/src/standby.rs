@@ -76,6 +76,17 @@ pub async fn wait_for_turn(
     }
 }
 
+/// Returns the name of the last owner of the log below `prefix`, alive or not. `None` if it never had one.
+///
+/// # Errors
+/// `Unavailable`.
+pub async fn last_owner(store: &dyn ObjectStore, prefix: &Path) -> Result<Option<String>, crate::Error> {
+    let names = Names::new(prefix);
+    let newest = newest_session(store, &names, None, PATIENCE).await.map_err(crate::Error::Unavailable)?;
+    let Some(session) = newest else { return Ok(None) };
+    name_of(store, &names, session).await.map(Some).map_err(crate::Error::Unavailable)
+}
+
 /// Returns the newest session, or `None` if there was none yet. `known` is the newest one that was seen before.
 async fn look(store: &dyn ObjectStore, names: &Names, known: Option<u64>) -> Result<Option<Seen>, Error> {
     let Some(session) = newest_session(store, names, known, PATIENCE).await? else { return Ok(None) };
@@ -95,8 +106,8 @@ pub(crate) async fn newest_session(
     Ok(sessions.keys().filter_map(|path| names.session_of(path)).max().or(known))
 }
 
-async fn name_of(store: &dyn ObjectStore, names: &Names, session: u64) -> Option<String> {
-    let content = store::read(store, &names.session(session), Instant::now() + PATIENCE).await.ok()??;
-    let text = String::from_utf8_lossy(&content).into_owned();
-    text.split_once(' ').map(|(_, name)| name.trim_end().to_owned())
+async fn name_of(store: &dyn ObjectStore, names: &Names, session: u64) -> Result<String, Error> {
+    let content = store::read(store, &names.session(session), Instant::now() + PATIENCE).await?;
+    let text = String::from_utf8_lossy(&content.unwrap_or_default()).into_owned();
+    Ok(text.split_once(' ').map_or("", |(_, name)| name.trim_end()).to_owned())
 }

@@ -58,7 +58,8 @@ impl Shared {
         let files = compare(&*disk, &dir, &*note, &*store, prefix, options.patience).await?;
         let (log, take_over) = TakeOver::begin(store, Names::new(prefix), &options).await?;
         let log = Arc::new(log);
-        let (Read { mut found, bucket, keep }, heartbeat) = read_patiently(&log, take_over, files).await?;
+        let (Read { mut found, bucket, keep }, heartbeat) =
+            read_patiently(&log, take_over, files, &options).await?;
         let mut originals = Vec::new();
         match files {
             LocalFiles::CopySince(session) => {
@@ -90,12 +91,13 @@ async fn read_patiently(
     log: &Arc<SharedLog>,
     mut take_over: TakeOver,
     files: LocalFiles,
+    options: &Options,
 ) -> Result<(Read, Heartbeat), Error> {
     // Only the first attempt sends heartbeats. After a failure, a standby that works better may take over.
-    let mut heartbeat = Some(Heartbeat::of(Arc::clone(log)));
+    let mut heartbeat = Some(Heartbeat::of(log, options));
     loop {
         match read(log, &mut take_over, files).await {
-            Ok(read) => return Ok((read, heartbeat.unwrap_or_else(|| Heartbeat::of(Arc::clone(log))))),
+            Ok(read) => return Ok((read, heartbeat.unwrap_or_else(|| Heartbeat::of(log, options)))),
             Err(error) if error.is_lasting() => return Err(error),
             Err(error) => tracing::warn!(%error, "the takeover waits for the bucket"),
         }

@@ -31,9 +31,9 @@ use super::{
 use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
-/// see.
-pub(super) const LOCAL_ONLY: [&str; 6] =
-    ["LOCK", "admin-password", "ingress-local", "lost+found", SET_ASIDE, super::note::NAME];
+/// see. Each directory below `shards` has a prefix of its own.
+pub(super) const LOCAL_ONLY: [&str; 7] =
+    ["LOCK", "admin-password", "ingress-local", "lost+found", "shards", SET_ASIDE, super::note::NAME];
 /// The folder to which startup moves local entries that the bucket does not have.
 pub(super) const SET_ASIDE: &str = "set-aside";
 /// Writes block while more than this many bytes are queued for the bucket.
