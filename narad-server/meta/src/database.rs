@@ -250,7 +250,7 @@ fn read<T>(
     work(&database.begin_read()?)
 }
 
-fn stored_version(transaction: &ReadTransaction) -> Result<u64, Failure> {
+pub(super) fn stored_version(transaction: &ReadTransaction) -> Result<u64, Failure> {
     let stored = transaction.open_table(NUMBERS)?.get("version")?;
     Ok(stored.map_or(0, |stored| stored.value()))
 }

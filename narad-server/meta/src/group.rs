@@ -35,7 +35,7 @@ pub enum GroupStart {
 }
 
 /// A consumer group of a topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// The topic.
     pub topic: Incarnation,

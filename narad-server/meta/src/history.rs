@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// New facts about the partitions of a topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Learned {
     /// The topic.
     pub topic: Arc<str>,

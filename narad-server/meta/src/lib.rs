@@ -1,14 +1,15 @@
 //! The metadata of a broker: topics, the links between them, schemas and users.
 //!
 //! Start with the trait [`MetaStore`], which lists every operation and its guarantees. [`RedbMetaStore`] implements it
-//! for a single node.
+//! for a single node, and [`copy::MetaCopy`] for the nodes of a cluster.
 //!
-//! A replicated store will implement the same trait. So callers must not assume that a write is local or instant, or
+//! So callers must not assume that a write is local or instant, or
 //! that a read sees it if the read began before the write was answered. This crate opens no logs, grants
 //! no leases and serves no HTTP.
 
 mod backend;
 mod compat;
+pub mod copy;
 mod database;
 mod embedded;
 mod error;

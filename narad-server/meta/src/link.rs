@@ -45,7 +45,7 @@ pub struct ParentLink {
 }
 
 /// A request to link a topic to a parent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct NewLink {
     /// The parent.
     pub parent: Arc<str>,
@@ -80,7 +80,7 @@ pub struct Linked {
 }
 
 /// Why two topics cannot be linked, or why a linked topic cannot be changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum LinkRefusal {
     /// A topic cannot be its own child.

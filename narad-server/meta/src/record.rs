@@ -6,9 +6,12 @@ use serde_json::Value;
 
 use crate::{ChildLink, MetaError, ParentLink, Topic, TopicSettings};
 
-/// The newest layout that this program reads: a topic with its own plugins. Programs that do not know plugins must not
-/// write to such a topic or delete from it.
-const LAYOUT: u32 = 3;
+/// The newest layout that this program reads: a topic with partitions in other shards than the first. Programs that do
+/// not know shards would take these partitions for empty.
+const LAYOUT: u32 = 4;
+/// The layout of a topic with its own plugins. Programs that do not know plugins must not write to such a topic or
+/// delete from it.
+const WITHOUT_PLACES: u32 = 3;
 /// The layout of a topic with a schema and without plugins.
 const WITHOUT_PLUGINS: u32 = 2;
 /// The layout of a topic without a schema. Programs that do not know schemas can read it.
@@ -41,6 +44,8 @@ struct Stored {
     history: Option<Vec<StoredHistory>>,
     #[serde(default, skip_serializing_if = "is_zero")]
     adopted: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    places: Vec<u32>,
     version: u64,
 }
 
@@ -100,14 +105,17 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         parent: topic.parent.as_ref().map(StoredLink::of_parent),
         history: topic.history.as_deref().map(|known| known.iter().map(StoredHistory::of).collect()),
         adopted: topic.is_adopted,
+        places: topic.places.to_vec(),
         version: topic.version,
     };
     serde_json::to_vec(&stored).map_err(|error| unreadable(&topic.name, error.to_string()))
 }
 
 fn layout_of(topic: &Topic) -> u32 {
-    if topic.settings.retention.is_some() || topic.settings.codec.is_some() {
+    if !topic.places.is_empty() {
         LAYOUT
+    } else if topic.settings.retention.is_some() || topic.settings.codec.is_some() {
+        WITHOUT_PLACES
     } else if topic.schema_version > 0 {
         WITHOUT_PLUGINS
     } else {
@@ -134,6 +142,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         parent: stored.parent.map(|link| link.into_parent(name)).transpose()?,
         history: stored.history.map(|known| known.iter().map(|one| one.read(name)).collect()).transpose()?,
         is_adopted: stored.adopted,
+        places: stored.places.into(),
         version: stored.version,
     })
 }
@@ -225,7 +234,11 @@ mod tests {
         let stored = encode(&with_plugins).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":3"));
         assert_eq!(decode("t", &stored).unwrap(), with_plugins);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":4");
+        let spread = Topic { places: [2, 0].into(), ..topic };
+        let stored = encode(&spread).unwrap();
+        assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
+        assert_eq!(decode("t", &stored).unwrap(), spread);
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":5");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

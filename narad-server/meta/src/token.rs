@@ -41,7 +41,7 @@ impl Token {
 }
 
 /// A change to the tokens of a user.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenChange {
     /// Adds a token, and removes the tokens that had expired by its creation time.
     Add(Token),

@@ -1,8 +1,11 @@
 //! A topic's record, and the rules for topic names.
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use narad_core::{identity::Incarnation, store::PartitionHistory};
+use narad_core::{
+    identity::{Incarnation, PartitionId},
+    store::PartitionHistory,
+};
 use serde_json::Value;
 
 use crate::{ChildLink, GivenSettings, ParentLink, TopicSettings, names::is_name};
@@ -40,6 +43,8 @@ pub struct Topic {
     pub history: Option<Arc<[PartitionHistory]>>,
     /// True if the topic was made from an existing directory, so it may have messages that no producer sent.
     pub is_adopted: bool,
+    /// The shards that keep its partitions, in turn: see [`shard_of`](Self::shard_of). Empty if shard 0 keeps all.
+    pub places: Arc<[u32]>,
     /// The metastore's version at the topic's last change. The store sets it.
     pub version: u64,
 }
@@ -61,13 +66,36 @@ impl Topic {
             parent: None,
             history: Some([].into()),
             is_adopted: false,
+            places: Arc::default(),
             version: 0,
         }
+    }
+
+    /// Returns the shard that keeps a partition. The list of places repeats, so a partition that is added later has its
+    /// place already.
+    pub fn shard_of(&self, partition: PartitionId) -> u32 {
+        let index = (partition.0 as usize).checked_rem(self.places.len());
+        index.and_then(|index| self.places.get(index)).copied().unwrap_or(0)
+    }
+
+    /// Returns the partitions that `shard` keeps.
+    pub fn partitions_in(&self, shard: u32) -> impl Iterator<Item = PartitionId> + '_ {
+        (0..self.settings.partitions)
+            .map(PartitionId)
+            .filter(move |&partition| self.shard_of(partition) == shard)
+    }
+
+    /// Returns the shards that keep at least one of its partitions, in ascending order.
+    pub fn shards(&self) -> Vec<u32> {
+        let first_turn = (0..self.settings.partitions).take(self.places.len().max(1));
+        let shards: BTreeSet<u32> =
+            first_turn.map(|partition| self.shard_of(PartitionId(partition))).collect();
+        shards.into_iter().collect()
     }
 }
 
 /// A change to a topic. Fields that are `None` stay unchanged.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct TopicChange {
     /// The new settings. A number of partitions below the current one is ignored, so that two concurrent requests
     /// cannot shrink a topic.
@@ -85,7 +113,7 @@ pub struct TopicChange {
 }
 
 /// Former codecs that no frame of the topic needs.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct UnusedCodecs {
     /// Their names.
     pub names: Vec<String>,
@@ -94,7 +122,7 @@ pub struct UnusedCodecs {
 }
 
 /// A new version of a topic's schema.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct SchemaChange {
     /// The version that the new one follows; 0 for the first. If the current version differs, nothing is changed.
     pub after: u32,

@@ -48,7 +48,7 @@ impl User {
 }
 
 /// A salted password hash as a PHC string. A leaked hash can be attacked offline, so `Debug` does not show it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordHash(Arc<str>);
 
 impl PasswordHash {
@@ -95,7 +95,7 @@ pub struct Grant {
 }
 
 /// A change to a user. Fields that are `None` stay as they are.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserChange {
     /// The new grants, replacing all old ones.
     pub grants: Option<Vec<Grant>>,

@@ -1,0 +1,189 @@
+//! The changes that a copy passes to the leader, and their answers, as JSON.
+
+use std::sync::Arc;
+
+use narad_core::identity::Incarnation;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::DeserializeOwned, ser};
+
+use crate::{
+    Group, Learned, LinkRefusal, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, Topic, TopicChange,
+    User, UserChange, record, user_record,
+};
+
+/// A call of [`MetaStore`] that changes something, with its arguments.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Change {
+    CreateTopic(Recorded<Topic>, Option<Arc<str>>),
+    CreateChild(Recorded<Topic>, Option<Arc<str>>, NewLink),
+    Attach(String, Incarnation, NewLink),
+    Detach(String, u64),
+    UpdateTopic(String, Incarnation, TopicChange),
+    Remember(Vec<Learned>),
+    DeleteTopic(String, Incarnation),
+    CreateGroup(String, Group),
+    TouchGroups(Vec<Group>),
+    DeleteGroup(Group),
+    CreateUser(Recorded<User>),
+    UpdateUser(String, UserChange),
+    DeleteUser(String),
+}
+
+impl RedbMetaStore {
+    /// Makes a change that a [`MetaCopy`](super::MetaCopy) has passed on, and returns the answer for it.
+    ///
+    /// # Errors
+    /// The bytes are no change.
+    pub async fn answer(&self, change: &[u8]) -> Result<Vec<u8>, MetaError> {
+        let both = |Linked { parent, child }| (Recorded(parent), Recorded(child));
+        match decode(change)? {
+            Change::CreateTopic(topic, schema) => {
+                answer(self.create_topic_with_schema(topic.0, schema).await.map(Recorded))
+            }
+            Change::CreateChild(child, schema, link) => {
+                answer(self.create_child(child.0, schema, link).await.map(both))
+            }
+            Change::Attach(child, id, link) => answer(self.attach(&child, id, link).await.map(both)),
+            Change::Detach(child, epoch) => answer(self.detach(&child, epoch).await),
+            Change::UpdateTopic(name, id, change) => {
+                answer(self.update_topic(&name, id, change).await.map(Recorded))
+            }
+            Change::Remember(learned) => answer(self.remember(learned).await),
+            Change::DeleteTopic(name, id) => answer(self.delete_topic(&name, id).await),
+            Change::CreateGroup(topic, group) => answer(self.create_group(&topic, group).await),
+            Change::TouchGroups(used) => answer(self.touch_groups(used).await),
+            Change::DeleteGroup(group) => answer(self.delete_group(group).await),
+            Change::CreateUser(user) => answer(self.create_user(user.0).await.map(Recorded)),
+            Change::UpdateUser(name, change) => answer(self.update_user(&name, change).await.map(Recorded)),
+            Change::DeleteUser(name) => answer(self.delete_user(&name).await),
+        }
+    }
+}
+
+fn answer(outcome: Result<impl Serialize, MetaError>) -> Result<Vec<u8>, MetaError> {
+    encode(&outcome.map_err(Refusal::from))
+}
+
+/// Reads what [`RedbMetaStore::answer`] has returned.
+pub(super) fn read_answer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MetaError> {
+    Ok(decode::<Result<T, Refusal>>(bytes)??)
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, MetaError> {
+    serde_json::to_vec(value).map_err(|error| MetaError::Failed { source: Arc::new(error) })
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MetaError> {
+    serde_json::from_slice(bytes).map_err(|error| MetaError::Failed { source: Arc::new(error) })
+}
+
+/// A [`MetaError`] on its way. Errors from below keep only their text.
+#[derive(Serialize, Deserialize)]
+enum Refusal {
+    Exists(Arc<str>, Arc<str>),
+    NotFound(String),
+    UserExists(String),
+    NoUser(String),
+    UserChanged(String),
+    SchemaMoved(String, u32),
+    TooManyGroups(String),
+    NotLinked(String),
+    Link(LinkRefusal),
+    DiskFull(String),
+    Unavailable(String),
+    Failed(String),
+}
+
+impl From<MetaError> for Refusal {
+    fn from(error: MetaError) -> Self {
+        match error {
+            MetaError::Exists { existing, wanted } => Self::Exists(existing, wanted),
+            MetaError::NotFound { name } => Self::NotFound(name),
+            MetaError::UserExists { name } => Self::UserExists(name),
+            MetaError::NoUser { name } => Self::NoUser(name),
+            MetaError::UserChanged { name } => Self::UserChanged(name),
+            MetaError::SchemaMoved { name, current } => Self::SchemaMoved(name, current),
+            MetaError::TooManyGroups { topic } => Self::TooManyGroups(topic),
+            MetaError::NotLinked { child } => Self::NotLinked(child),
+            MetaError::Link(refusal) => Self::Link(refusal),
+            MetaError::DiskFull { source } => Self::DiskFull(source.to_string()),
+            MetaError::Unavailable { source } => Self::Unavailable(source.to_string()),
+            MetaError::Failed { source } => Self::Failed(source.to_string()),
+            MetaError::CannotOpen { .. } | MetaError::Closed => Self::Unavailable(error.to_string()),
+            MetaError::Unreadable { .. } | MetaError::UnreadableUser { .. } => {
+                Self::Failed(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<Refusal> for MetaError {
+    fn from(refusal: Refusal) -> Self {
+        let source = |text: String| Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(text));
+        match refusal {
+            Refusal::Exists(existing, wanted) => Self::Exists { existing, wanted },
+            Refusal::NotFound(name) => Self::NotFound { name },
+            Refusal::UserExists(name) => Self::UserExists { name },
+            Refusal::NoUser(name) => Self::NoUser { name },
+            Refusal::UserChanged(name) => Self::UserChanged { name },
+            Refusal::SchemaMoved(name, current) => Self::SchemaMoved { name, current },
+            Refusal::TooManyGroups(topic) => Self::TooManyGroups { topic },
+            Refusal::NotLinked(child) => Self::NotLinked { child },
+            Refusal::Link(refusal) => Self::Link(refusal),
+            Refusal::DiskFull(text) => Self::DiskFull { source: source(text) },
+            Refusal::Unavailable(text) => Self::Unavailable { source: source(text) },
+            Refusal::Failed(text) => Self::Failed { source: source(text) },
+        }
+    }
+}
+
+/// A topic or a user that travels as its name and its stored record, so that the layout is checked.
+#[derive(Debug)]
+pub(super) struct Recorded<T>(pub(super) T);
+
+pub(super) trait HasRecord: Sized {
+    fn name(&self) -> &str;
+    fn encode(&self) -> Result<Vec<u8>, MetaError>;
+    fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError>;
+}
+
+impl HasRecord for Topic {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn encode(&self) -> Result<Vec<u8>, MetaError> {
+        record::encode(self)
+    }
+
+    fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError> {
+        record::decode(name, record)
+    }
+}
+
+impl HasRecord for User {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn encode(&self) -> Result<Vec<u8>, MetaError> {
+        user_record::encode(self)
+    }
+
+    fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError> {
+        user_record::decode(name, record)
+    }
+}
+
+impl<T: HasRecord> Serialize for Recorded<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let record = self.0.encode().map_err(ser::Error::custom)?;
+        (self.0.name(), String::from_utf8_lossy(&record)).serialize(serializer)
+    }
+}
+
+impl<'de, T: HasRecord> Deserialize<'de> for Recorded<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (name, record) = <(String, String)>::deserialize(deserializer)?;
+        T::decode(&name, record.as_bytes()).map(Self).map_err(de::Error::custom)
+    }
+}
