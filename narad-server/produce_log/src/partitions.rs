@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use narad_core::{
     Error, Result,
+    format::Record,
     identity::{Incarnation, PartitionId},
     log::Log,
     store::TopicSpec,
@@ -32,6 +33,24 @@ pub trait Partitions: Send + Sync + 'static {
     /// Returns the topic's number of partitions, or 0 while it is unknown. Never waits. Used only to choose a
     /// substitute for a failing partition.
     fn count(&self, topic: &str, id: Incarnation) -> u32;
+
+    /// Returns false if the partition is in another store. It is no substitute then. Never waits.
+    fn is_here(&self, topic: &str, id: Incarnation, partition: PartitionId) -> bool {
+        _ = (topic, id, partition);
+        true
+    }
+
+    /// Commits copies of `records` to a partition that is in another store.
+    async fn copy_elsewhere(
+        &self,
+        topic: &TopicSpec,
+        partition: PartitionId,
+        records: &[&Record],
+    ) -> Lookup<()> {
+        _ = records;
+        let reason = format!("{partition} of topic {} is in another store", topic.name);
+        Lookup::Unavailable(Error::InvalidArgument { name: "partition", reason })
+    }
 }
 
 /// The result of a lookup.

@@ -131,3 +131,21 @@ pub fn remote(traceparent: &str, tracestate: Option<&str>) -> Option<SpanContext
 pub fn link(span: &Span, cause: SpanContext) {
     span.add_link(cause);
 }
+
+/// Returns the current span as a `traceparent`, for a call to another node. `None` outside a trace.
+pub fn traceparent() -> Option<String> {
+    let context = Span::current().context();
+    let span = context.span().span_context().clone();
+    span.is_valid()
+        .then(|| format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), span.trace_flags().to_u8()))
+}
+
+/// Creates the span of a call that the node `from` has made within the span `traceparent`.
+pub fn call_of_node(call: &str, from: &str, traceparent: &str) -> Span {
+    let span = tracing::debug_span!("call", otel.name = call, otel.kind = "server", narad.caller = from);
+    if let Some(parent) = remote(traceparent, None) {
+        // This fails only if tracing is off.
+        _ = span.set_parent(Context::new().with_remote_span_context(parent));
+    }
+    span
+}

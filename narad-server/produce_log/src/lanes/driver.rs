@@ -104,7 +104,9 @@ impl Lanes {
             state.failing.of(target).is_some_and(|failure| failure.probe_at <= Instant::now())
                 && state.lanes.get(target).is_none_or(Lane::is_unused)
         };
-        for target in siblings(home, count).filter(works).chain(siblings(home, count).filter(is_due)) {
+        let is_here = |target: &Route| self.partitions.is_here(&target.topic, target.id, target.partition);
+        let here = || siblings(home, count).filter(is_here);
+        for target in here().filter(works).chain(here().filter(is_due)) {
             if let Ok(turn) = timeout(self.options.reroute_after, self.turn(&target).write_owned()).await {
                 if self.state.lock().failing.rerouted(home) {
                     tracing::warn!(

@@ -174,7 +174,7 @@ impl Copy<'_> {
             return Ok(progress.next);
         }
         let (store, spec, partition) = (self.shared.store.clone(), Arc::clone(parent), self.partition);
-        if partition.0 >= spec.partitions {
+        if partition.0 >= spec.partitions || !spec.is_here(partition) {
             return Ok(None);
         }
         let link = self.link.clone();
@@ -299,11 +299,14 @@ impl Copy<'_> {
         groups.retain(|partition, _| !partial.done.contains(partition));
         // Commit concurrently, so that the child's partitions sync in parallel.
         let commits = join_all(groups.into_iter().map(async |(partition, records)| {
+            if !child.is_here(partition) {
+                return (partition, self.shared.partitions.copy_elsewhere(&child, partition, &records).await);
+            }
             let commit = |log: Log| {
                 let mut batch =
                     Batch::with_room(records.len(), records.iter().map(|record| record.size()).sum());
                 records.iter().for_each(|record| batch.push_parts(record.parts()));
-                async move { log.commit_async(batch).await }
+                async move { log.commit_async(batch).await.map(drop) }
             };
             let (child, id) = (&self.link.child, self.link.child_id);
             (partition, on_log(&*self.shared.partitions, child, id, partition, commit).await)
@@ -311,7 +314,7 @@ impl Copy<'_> {
         let mut outcome = Ok(());
         for (partition, committed) in commits.await {
             match committed {
-                Lookup::Here(_) => drop(partial.done.insert(partition)),
+                Lookup::Here(()) => drop(partial.done.insert(partition)),
                 Lookup::Gone => outcome = Err(Stop::Ended),
                 Lookup::Unavailable(error) => outcome = Err(failed("commit")(error)),
             }

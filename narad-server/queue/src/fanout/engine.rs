@@ -133,7 +133,7 @@ impl Fanout {
         let Lookup::Here(spec) = shared.partitions.topic(&link.parent, link.parent_id).await else { return };
         let (store, group) = (shared.store.clone(), Arc::clone(&link.parent));
         let forget = move || {
-            for partition in (0..spec.partitions).map(PartitionId) {
+            for partition in spec.partitions_here() {
                 if let Err(error) = store.forget_fanout_cursor(&spec, partition, &link.child, epoch) {
                     tracing::debug!(child = %link.child, %partition, %error, "a cursor was left behind");
                 }

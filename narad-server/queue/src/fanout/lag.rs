@@ -42,8 +42,8 @@ async fn partitions(shared: &Shared, active: &ActiveLink) -> Vec<PartitionLag> {
     let Lookup::Here(spec) = shared.partitions.topic(&link.parent, link.parent_id).await else {
         return Vec::new();
     };
-    let progress: Vec<_> = (0..spec.partitions)
-        .map(PartitionId)
+    let progress: Vec<_> = spec
+        .partitions_here()
         .map(|partition| (partition, active.known_cursor(partition).map(|cursor| cursor.progress())))
         .collect();
     let (store, now_ms) = (shared.store.clone(), shared.now().steady);

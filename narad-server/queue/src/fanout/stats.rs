@@ -5,13 +5,24 @@ use std::sync::Arc;
 use narad_core::identity::PartitionId;
 
 /// The messages that a child has not received yet, including delayed ones that are not due.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Lag {
     /// Messages committed to the parent and not yet copied, summed over the partitions where this is known.
     pub messages: u64,
     /// True if the count is known for every partition.
     pub complete: bool,
+}
+
+impl Lag {
+    /// Adds the lag in other partitions of the parent.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            messages: self.messages.saturating_add(other.messages),
+            complete: self.complete && other.complete,
+        }
+    }
 }
 
 /// Statistics of one link since the process started.

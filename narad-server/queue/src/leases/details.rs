@@ -71,7 +71,7 @@ impl ConsumerDetails for PartitionDetails {
         let save = |shared: Arc<Shared>| {
             let save = |group| {
                 let queue = shared.find(QueueId { topic: self.topic, group })?;
-                Some((group, queue.save(self.partition, shared.is_closed(), shared.clocks())?))
+                Some((group, queue.save(self.partition, &shared)?))
             };
             changed.into_iter().filter_map(save).collect::<Vec<_>>()
         };

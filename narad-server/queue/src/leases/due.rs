@@ -80,4 +80,11 @@ impl Queues {
     pub fn due_after(&self, pause: Duration) -> String {
         format!("{}{}", self.shared.run, self.shared.steady_after(pause))
     }
+
+    /// Returns how long a message with the header [`DUE`] still has to wait. Other queues cannot read that header.
+    pub fn due_in(&self, headers: &Headers) -> Option<Duration> {
+        own(headers, DUE)?;
+        let left = self.shared.due(headers)?.left(self.shared.clocks());
+        Some(Duration::from_millis(u64::try_from(left).unwrap_or_default()))
+    }
 }

@@ -17,6 +17,7 @@ pub(crate) mod due;
 mod error;
 mod group;
 mod group_stats;
+mod hand_over;
 mod hold;
 mod offset_set;
 mod open;

@@ -123,6 +123,7 @@ impl Shared {
             let position = if group.is_default() { found.position } else { settled_below(start) };
             let (mut recovered, recovery) = PartitionQueue::restore(&saved, &position, oldest, end);
             recovered.share(&details.facts);
+            recovered.resume_leases(&saved, self.now());
             if !group.is_default() {
                 recovered.always_save();
             }

@@ -8,6 +8,7 @@
 mod aside;
 mod bits;
 mod facts;
+mod handed_over;
 mod parked;
 mod parking;
 mod saved;

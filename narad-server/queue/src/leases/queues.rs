@@ -82,6 +82,7 @@ impl Queues {
             signals: Arc::clone(&signals),
             topics: RwLock::default(),
             closed: watch::Sender::new(false),
+            hands_over: false.into(),
             details: Mutex::new(HashMap::new()),
             searched: Mutex::default(),
             expiries: Mutex::default(),
@@ -154,7 +155,7 @@ impl Queues {
     /// start, after [`load`](Self::load): messages that have reached the limit of deliveries then go to the dead-letter
     /// topic, even without consumers.
     pub fn watch(&self, topic: &QueueTopic) {
-        for partition in (0..topic.spec.partitions).map(PartitionId) {
+        for partition in topic.spec.partitions_here() {
             let details = self.shared.known_details(topic.spec.incarnation, partition);
             if details.is_some_and(|details| details.has_repeats(topic.group.id))
                 && let Some(queue) = self.shared.topic(topic)
@@ -201,7 +202,7 @@ impl Queues {
     pub fn forget_group(&self, topic: &QueueTopic) {
         let id = topic.id();
         self.remove(id, self.shared.find(id).as_slice());
-        for partition in (0..topic.spec.partitions).map(PartitionId) {
+        for partition in topic.spec.partitions_here() {
             if let Some(details) = self.shared.known_details(id.topic, partition) {
                 details.forget(id.group);
                 self.shared.store.record_details(&topic.spec, partition, details);

@@ -8,7 +8,7 @@ use narad_core::{format::Offset, identity::PartitionId};
 ///
 /// Each lease has a new random nonce. So a handle from before a restart, an expiry or a recreated topic never matches
 /// another consumer's lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Receipt {
     /// The partition of the record.
     pub partition: PartitionId,

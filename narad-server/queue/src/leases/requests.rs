@@ -31,7 +31,7 @@ pub struct QueueTopic {
 }
 
 /// A consumer's request. The default takes one record if one is available now.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Consume {
     /// How long to wait for the first record. Zero returns only what is available now.
     pub wait: Duration,
@@ -46,7 +46,7 @@ pub struct Consume {
 }
 
 /// A leased record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Delivery {
     /// The record's partition.
     pub partition: PartitionId,
@@ -59,7 +59,7 @@ pub struct Delivery {
 }
 
 /// What a consumer does with a lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Settle {
     /// The record is done and is not delivered again.
     Ack,

@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -32,6 +35,8 @@ pub(super) struct Shared {
     pub(super) signals: Arc<Signals>,
     pub(super) topics: RwLock<Topics>,
     pub(super) closed: watch::Sender<bool>,
+    /// True if open leases are saved for the next owner of the store.
+    pub(super) hands_over: AtomicBool,
     /// The stored queue state of the partitions that were opened.
     pub(super) details: Mutex<HashMap<(Incarnation, PartitionId), Arc<PartitionDetails>>>,
     /// How far retention has searched each partition for messages that are not due.
@@ -71,6 +76,10 @@ impl Shared {
 
     pub(super) fn is_closed(&self) -> bool {
         *self.closed.borrow()
+    }
+
+    pub(super) fn hands_over(&self) -> bool {
+        self.hands_over.load(Ordering::SeqCst)
     }
 
     /// Gives available records to the consumers in line. Wakes the pump if a partition has to be opened first.

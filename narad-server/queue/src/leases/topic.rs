@@ -11,7 +11,7 @@ use super::{
     Blocked, QueueStats, QueueTopic, Receipt, Settle,
     dead_letters::Dead,
     details::PartitionDetails,
-    due::{Due, Now},
+    due::Due,
     group::QueueId,
     opening::Opening,
     partition::{LeaseGone, PartitionQueue, SavedQueue},
@@ -60,6 +60,8 @@ pub(super) struct Cell {
     /// On an ordered topic, the consumer that is currently reading records. Other consumers wait, because the keys of
     /// these records decide what can be delivered next.
     pub(super) reader: Option<Ticket>,
+    /// True if the partition is in another store. It is never opened.
+    is_elsewhere: bool,
     /// True if the partition is in [`State::watched`].
     is_watched: bool,
     /// Records that could not be read and were skipped.
@@ -71,7 +73,7 @@ pub(super) struct Cell {
 impl Cell {
     /// Returns true if the partition must be opened before it can give out records.
     pub(super) fn is_shut(&self) -> bool {
-        self.queue.is_none() || self.log.as_ref().is_none_or(Log::is_closed)
+        !self.is_elsewhere && (self.queue.is_none() || self.log.as_ref().is_none_or(Log::is_closed))
     }
 }
 
@@ -156,8 +158,12 @@ impl TopicQueue {
     }
 
     /// Returns the state of a partition to store, or `None` if its position is enough.
-    pub(super) fn save(&self, partition: PartitionId, with_leases: bool, now: Now) -> Option<SavedQueue> {
-        self.with(|state| state.queue(partition)?.save(with_leases, now))
+    pub(super) fn save(&self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
+        self.with(|state| {
+            let queue = state.queue(partition)?;
+            let saved = queue.save(shared.is_closed(), shared.clocks())?;
+            Some(if shared.hands_over() { saved.with_leases_of(queue, shared.now()) } else { saved })
+        })
     }
 
     /// Returns the partitions that one message blocks.
@@ -196,10 +202,10 @@ impl TopicQueue {
 impl State {
     /// Adds cells for new partitions. The number never shrinks.
     fn grow(&mut self) {
-        let partitions = self.topic.spec.partitions as usize;
-        if self.cells.len() < partitions {
-            self.cells.resize_with(partitions, Cell::default);
-        }
+        let spec = &self.topic.spec;
+        let new = (0..spec.partitions).skip(self.cells.len()).map(PartitionId);
+        self.cells
+            .extend(new.map(|partition| Cell { is_elsewhere: !spec.is_here(partition), ..Cell::default() }));
     }
 
     pub(super) fn cell(&mut self, partition: PartitionId) -> Option<&mut Cell> {
@@ -259,7 +265,7 @@ impl State {
 
     /// Returns true if a consumer of `pinned` (any partition if `None`) can be served without opening a partition.
     pub(super) fn is_usable(&self, pinned: Option<PartitionId>) -> bool {
-        let needed = pinned.map_or(self.cells.len(), |_| 1);
+        let needed = pinned.map_or(self.cells.iter().filter(|cell| !cell.is_elsewhere).count(), |_| 1);
         self.shut(pinned).len() < needed
     }
 

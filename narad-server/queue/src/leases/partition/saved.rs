@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     PartitionQueue, Recovery,
     bits::{Bits, Part},
+    handed_over::SavedLease,
     unsettled::{Message, Wait},
 };
 use crate::leases::due::{Due, Now};
@@ -36,6 +37,9 @@ pub(in crate::leases) struct SavedQueue {
     /// Messages for the dead-letter topic, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     dead: Vec<(u64, Arc<str>)>,
+    /// The leases that go on after a hand-over.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) leases: Vec<SavedLease>,
 }
 
 impl SavedQueue {

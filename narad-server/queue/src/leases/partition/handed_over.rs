@@ -1,0 +1,94 @@
+//! Saves the open leases of a partition for another process, and resumes them there.
+
+use std::time::Duration;
+
+use narad_core::format::Offset;
+use serde::{Deserialize, Serialize};
+
+use super::{Lease, PartitionQueue, SavedQueue};
+
+/// An open lease. The two processes share no clock, so it has no point in time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedLease {
+    offset: Offset,
+    nonce: u64,
+    left: Duration,
+    length: Duration,
+}
+
+impl SavedQueue {
+    /// Adds the open leases of `queue`, which must have been saved with their deliveries.
+    pub(in crate::leases) fn with_leases_of(mut self, queue: &PartitionQueue, now: Duration) -> Self {
+        let save = |(&offset, &Lease { nonce, expires, length, .. })| {
+            Some(SavedLease { offset, nonce, left: expires?.checked_sub(now)?, length })
+        };
+        self.leases = queue.leases.iter().filter_map(save).collect();
+        self
+    }
+
+    pub(in crate::leases) fn has_leases(&self) -> bool {
+        !self.leases.is_empty()
+    }
+}
+
+impl PartitionQueue {
+    /// Leases the messages again that were leased in `saved`, from which this queue was just restored.
+    pub(in crate::leases) fn resume_leases(&mut self, saved: &SavedQueue, now: Duration) {
+        for &SavedLease { offset, nonce, left, length } in &saved.leases {
+            // The next save has no leases.
+            (self.has_details, self.has_changed) = (true, true);
+            let is_recalled = self.recalled.contains(&offset);
+            if self.deliveries(offset) == 0 || !is_recalled && self.passed.contains(offset) {
+                continue;
+            }
+            if !is_recalled {
+                self.return_below(offset);
+            }
+            // The saved count includes this lease.
+            self.unsettled.change(offset, |message| message.deliveries -= 1);
+            self.start_reading(offset, nonce, length);
+            _ = self.begin(offset, nonce, now.saturating_add(left));
+        }
+    }
+
+    /// Counts the unsettled messages below `end` as given out and returned.
+    fn return_below(&mut self, end: Offset) {
+        while let Some(fresh) = Some(self.passed.first_absent(self.next)).filter(|&fresh| fresh < end) {
+            self.returned.insert(fresh);
+            self.next = fresh.saturating_add(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use narad_core::store::ConsumerPosition;
+
+    use super::{super::Caps, *};
+    use crate::leases::due::Now;
+
+    const CAPS: Caps = Caps { max_in_flight: 100, max_acked_ahead: 100 };
+
+    #[test]
+    fn leases_go_on_for_the_time_that_they_had_left() {
+        let (at, seconds) = (|offset: u32| Offset::from(offset), Duration::from_secs);
+        let mut queue = PartitionQueue::from_start(Offset::ZERO);
+        for nonce in 0..4 {
+            let offset = queue.take(seconds(100), at(5), CAPS, nonce).unwrap();
+            queue.deliver(offset, nonce, seconds(100), seconds(30)).unwrap();
+        }
+        queue.undeliver(at(0), 0, seconds(100)).unwrap();
+        queue.ack(at(2), 2, seconds(100)).unwrap();
+        let saved = queue.save(true, Now::at(0)).unwrap().with_leases_of(&queue, seconds(110));
+
+        let (mut next, _) = PartitionQueue::restore(&saved, &ConsumerPosition::default(), at(0), at(5));
+        next.resume_leases(&saved, seconds(0));
+
+        let free: Vec<_> = std::iter::from_fn(|| next.take(seconds(19), at(5), CAPS, 9)).collect();
+        assert_eq!(free, [at(0), at(4)]);
+        assert_eq!(next.ack(at(1), 1, seconds(19)), Ok(()));
+        assert_eq!(next.take(seconds(20), at(5), CAPS, 9), Some(at(3)));
+        assert_eq!(next.deliver(at(3), 9, seconds(20), seconds(30)), Ok(2));
+        assert!(!next.save(false, Now::at(0)).unwrap().has_leases());
+    }
+}
