@@ -23,6 +23,6 @@ pub use self::{
     restore::{Restored, restore},
     target::{BackupDir, is_full_path, is_inside, without_password},
     topic_record::TopicRecord,
-    write::{Progress, clean_up, write},
+    write::{Part, Progress, clean_up, finish, write, write_part},
 };
 use manifest::{DATA, MANIFEST, hex};

@@ -1,12 +1,14 @@
 //! Writes a snapshot of the data directory to a target.
 
 use std::{
+    collections::HashSet,
     io,
     path::Path,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use narad_core::disk::{Disk, File, FileExt, FileKind, OpenMode, Snapshot, SnapshotFile, named};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, hex};
@@ -43,38 +45,95 @@ pub struct Progress {
 pub fn write(
     snapshot: Snapshot,
     about: Manifest,
-    BackupDir { disk, dir, can_link }: &BackupDir,
+    target: &BackupDir,
     reserve: u64,
     progress: &Progress,
 ) -> io::Result<Manifest> {
-    let (disk, data, mut manifest) = (&**disk, dir.join(DATA), about);
-    progress.files.store(snapshot.files().len() as u64, Relaxed);
-    progress.total.store(snapshot.files().iter().map(SnapshotFile::len).sum(), Relaxed);
-    for path in snapshot.dirs() {
-        let path = text(path)?;
-        disk.create_dir(&data.join(&path)).map_err(named(path.as_ref()))?;
-        manifest.dirs.push(path);
+    let part = write_part(snapshot, Path::new(""), target, reserve, progress)?;
+    finish(about, [part], target)
+}
+
+/// What [`write_part`] has written.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Part {
+    dirs: Vec<String>,
+    files: Vec<FileRecord>,
+    left_out: Vec<String>,
+}
+
+impl Part {
+    /// Returns the sizes of its files, in bytes.
+    pub fn sizes(&self) -> impl Iterator<Item = u64> {
+        self.files.iter().map(|file| file.len)
     }
-    manifest.left_out = snapshot.others().iter().map(|path| path.display().to_string()).collect();
-    let writer = Writer { snapshot: &snapshot, disk, can_link: *can_link, data: &data, reserve, progress };
+}
+
+/// Like [`write`](write()) for a snapshot of the directory `place` in the data directory, but writes no manifest. Call
+/// [`finish`] after the last part.
+///
+/// # Errors
+/// As [`write`](write()).
+pub fn write_part(
+    snapshot: Snapshot,
+    place: &Path,
+    BackupDir { disk, dir, can_link }: &BackupDir,
+    reserve: u64,
+    progress: &Progress,
+) -> io::Result<Part> {
+    let (disk, data, mut part) = (&**disk, dir.join(DATA), Part::default());
+    progress.files.fetch_add(snapshot.files().len() as u64, Relaxed);
+    progress.total.fetch_add(snapshot.files().iter().map(SnapshotFile::len).sum(), Relaxed);
+    let mut above: Vec<_> =
+        place.ancestors().filter(|dir| *dir != Path::new("")).map(Path::to_owned).collect();
+    above.reverse();
+    for path in above.into_iter().chain(snapshot.dirs().iter().map(|path| place.join(path))) {
+        match disk.create_dir(&data.join(&path)) {
+            // Parts share the directories above them.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && place.starts_with(&path) => {}
+            created => created.map_err(named(&path))?,
+        }
+        part.dirs.push(text(&path)?);
+    }
+    part.left_out = snapshot.others().iter().map(|path| place.join(path).display().to_string()).collect();
+    let writer =
+        Writer { snapshot: &snapshot, disk, can_link: *can_link, data: &data, place, reserve, progress };
     // Files that can change come first, because the broker keeps their old content until they are read.
     let (sealed, changing): (Vec<_>, Vec<_>) = snapshot.files().iter().partition(|file| file.is_sealed());
     for file in changing.into_iter().chain(sealed) {
-        manifest.files.push(writer.file(file).map_err(named(file.path()))?);
+        part.files.push(writer.file(file).map_err(named(file.path()))?);
     }
     drop(snapshot);
     if *can_link {
         // Sync only now: while the snapshot exists, the broker keeps old content for it, and each sync takes
         // milliseconds.
-        for file in manifest.files.iter().filter(|file| file.sha256.is_some()) {
+        for file in part.files.iter().filter(|file| file.sha256.is_some()) {
             let synced = disk.open(&data.join(&file.path), OpenMode::Read).and_then(|file| file.sync_data());
             synced.map_err(named(file.path.as_ref()))?;
         }
     }
-    for path in manifest.dirs.iter().rev() {
+    for path in part.dirs.iter().rev() {
         disk.sync_dir(&data.join(path)).map_err(named(path.as_ref()))?;
     }
     disk.sync_dir(&data).map_err(named(&data))?;
+    Ok(part)
+}
+
+/// Completes a backup with the manifest of its `parts`. `about` supplies the other fields.
+///
+/// # Errors
+/// The target cannot be written.
+pub fn finish(
+    about: Manifest,
+    parts: impl IntoIterator<Item = Part>,
+    BackupDir { disk, dir, .. }: &BackupDir,
+) -> io::Result<Manifest> {
+    let (mut manifest, mut seen) = (about, HashSet::new());
+    for Part { mut dirs, files, left_out } in parts {
+        dirs.retain(|dir| seen.insert(dir.clone()));
+        manifest.dirs.extend(dirs);
+        manifest.files.extend(files);
+        manifest.left_out.extend(left_out);
+    }
     let finish = || {
         // Makes the name of `data` durable before there is a manifest.
         disk.sync_dir(dir)?;
@@ -92,13 +151,14 @@ struct Writer<'a> {
     disk: &'a dyn Disk,
     can_link: bool,
     data: &'a Path,
+    place: &'a Path,
     reserve: u64,
     progress: &'a Progress,
 }
 
 impl Writer<'_> {
     fn file(&self, file: &SnapshotFile) -> io::Result<FileRecord> {
-        let (path, len) = (text(file.path())?, file.len());
+        let (path, len) = (text(&self.place.join(file.path()))?, file.len());
         let to = self.data.join(&path);
         if self.can_link && file.is_sealed() && self.snapshot.link(file, &to).is_ok() {
             self.check()?;
