@@ -113,6 +113,7 @@ impl Shared {
 
     /// Sends changes until another process takes over: at once if a call waits for them, and otherwise after a second.
     pub(super) async fn keep_sending(self: Arc<Self>) {
+        let _sender = Sender(&self);
         let (mut latest, mut group) = (Instant::now() + LATEST, 0);
         let mut earliest = Instant::now();
         loop {
@@ -134,5 +135,14 @@ impl Shared {
                 }
             }
         }
+    }
+}
+
+/// Fails the calls that wait for the bucket once nothing is sent any more. Otherwise their threads would never end.
+struct Sender<'a>(&'a Shared);
+
+impl Drop for Sender<'_> {
+    fn drop(&mut self) {
+        self.0.note_replaced();
     }
 }
