@@ -14,10 +14,12 @@ use narad_security::{Access, Caller};
 use crate::{
     BrokerError,
     backup::BackupDir,
+    cluster::{Cluster, View},
     parts::Parts,
+    routing::{OpenDisk, ShardHost, Shards},
     session::Session,
     settings::BrokerSettings,
-    shard::{Gauges, Readiness, ShardApi},
+    shard::{Common, Gauges, Readiness},
     tasks::blocking,
 };
 
@@ -56,7 +58,56 @@ impl Broker {
         settings: impl Into<BrokerSettings>,
         adjust: impl FnOnce(&mut StoreOptions),
     ) -> Result<Self, BrokerError> {
-        Ok(Self(Arc::new(Parts::open(runtime, registry, settings.into(), adjust).await?)))
+        Self::open_single(runtime, Common::new(registry, settings.into(), adjust), None).await
+    }
+
+    /// Like [`open_with`](Self::open_with), for a data directory in a bucket. If it has more shards than the first,
+    /// `open_disk` gets the number and the directory of each.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    #[doc(hidden)]
+    pub async fn open_shards(
+        runtime: Runtime,
+        registry: Registry,
+        settings: impl Into<BrokerSettings>,
+        adjust: impl FnOnce(&mut StoreOptions),
+        open_disk: OpenDisk<'_>,
+    ) -> Result<Self, BrokerError> {
+        Self::open_single(runtime, Common::new(registry, settings.into(), adjust), Some(open_disk)).await
+    }
+
+    async fn open_single(
+        runtime: Runtime,
+        common: Arc<Common>,
+        open_disk: Option<OpenDisk<'_>>,
+    ) -> Result<Self, BrokerError> {
+        let settings = common.settings.clone();
+        let shards = Box::pin(Shards::open(runtime.clone(), common, open_disk)).await?;
+        Ok(Self(Arc::new(Parts::on(shards, runtime, settings).await?)))
+    }
+
+    /// Opens a node of `cluster`. It has no shards until the returned host gets some.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    #[doc(hidden)]
+    pub async fn open_node(
+        runtime: Runtime,
+        registry: Registry,
+        settings: BrokerSettings,
+        adjust: impl FnOnce(&mut StoreOptions),
+        cluster: Arc<dyn Cluster>,
+    ) -> Result<(Self, ShardHost), BrokerError> {
+        let common = Common::new(registry, settings.clone(), adjust);
+        let shards = Box::pin(Shards::open_node(runtime.clone(), common, cluster)).await?;
+        let host = ShardHost(Arc::clone(&shards));
+        Ok((Self(Arc::new(Parts::on(shards, runtime, settings).await?)), host))
+    }
+
+    /// Returns the cluster as this node sees it. `None` for a single broker.
+    pub fn cluster(&self) -> Option<Arc<View>> {
+        self.0.shards.view()
     }
 
     /// Returns a session for `caller`.
@@ -78,7 +129,7 @@ impl Broker {
 
     /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted.
     pub fn stop_consumes(&self) {
-        self.0.shard.stop_consumes();
+        self.0.shards.home.stop_consumes();
     }
 
     /// Closes the broker: first consumes, then the produce log and the fan-out, then every log and consumer position.
@@ -88,7 +139,7 @@ impl Broker {
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.0.backups.cancel_all();
-        self.0.shard.close(deadline).await
+        self.0.shards.close(deadline).await
     }
 
     /// Lets backups go to object stores. `open` opens the target by its URL. It is called on a thread that may block,
@@ -97,7 +148,7 @@ impl Broker {
         &self,
         open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
     ) {
-        self.0.backups.set_stores(open);
+        self.0.shards.set_backup_stores(open);
     }
 }
 
@@ -168,7 +219,7 @@ impl Broker {
 
     /// Returns numbers for the metrics. Answers within seconds, even if the disk hangs.
     pub async fn gauges(&self) -> Gauges {
-        self.0.shard.gauges().await
+        self.0.shards.gauges().await
     }
 
     /// Registers `collect` as a source of extra series for `/metrics` and the export. Front ends use it to publish

@@ -264,13 +264,38 @@ pub enum BrokerError {
          accept-loss {0}`"
     )]
     Missing(Arc<str>),
+    /// A shard or the leader cannot be reached now. Nothing was changed.
+    #[error("{0}")]
+    Away(String),
+    /// Another node did not answer, or only some shards took their part of a batch. The request may have taken effect.
+    #[error("{0}")]
+    InDoubt(String),
+    /// The request is for a node of a cluster, and this broker is none.
+    #[error("this broker is no node of a cluster")]
+    NoCluster,
+    /// The cluster has no such node or shard.
+    #[error("the cluster has no {0}")]
+    NotInCluster(String),
+    /// The cluster cannot do that in its present state.
+    #[error("{0}")]
+    ClusterRefuses(String),
+    /// Another node has answered with an error that has no variant here.
+    #[error("{text}")]
+    Remote {
+        /// The error as that node describes it.
+        text: String,
+        /// Its kind.
+        kind: ErrorKind,
+        /// How long to wait before trying again, if that helps.
+        retry_after: Option<std::time::Duration>,
+    },
     /// A part of the broker stopped before it answered.
     #[error("the broker stopped before it answered")]
     Stopped,
 }
 
 /// The kind of an error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum ErrorKind {
     /// The request is not valid.
     Invalid,
@@ -326,6 +351,8 @@ impl BrokerError {
             | Self::NoUser(_)
             | Self::NoToken { .. }
             | Self::NoBackup(_)
+            | Self::NoCluster
+            | Self::NotInCluster(_)
             | Self::NoChild { .. }
             | Self::NoGroup { .. } => ErrorKind::NotFound,
             Self::TopicExists { .. }
@@ -343,12 +370,14 @@ impl BrokerError {
             | Self::Link(_)
             | Self::DelayedChild { .. }
             | Self::BackupRuns(_)
+            | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,
             Self::LeaseGone | Self::Expired { .. } | Self::Unreadable { .. } => ErrorKind::Gone,
             Self::MessageTooLarge { .. } => ErrorKind::TooLarge,
             Self::Throttled { .. } | Self::TooManyInFlight { .. } | Self::Quota(_) => ErrorKind::TooMany,
             Self::Message { source, .. } => source.kind(),
+            Self::Remote { kind, .. } => *kind,
             other if other.retry_after().is_some() => ErrorKind::Unavailable,
             _ => ErrorKind::Failed,
         }

@@ -16,10 +16,12 @@
 //! | `observe`, `backup` | metrics, activity, readiness and the audit log; backups |
 //! | `messages` | checks messages, gives them their partitions, and counts them |
 //! | `topics`, `users` | check and change the metadata |
+//! | `routing` | finds the shard of each partition, in this process or on another node |
 //! | `shard` | one data directory: stores, leases and reads messages |
 
 pub mod backup;
 mod broker;
+pub mod cluster;
 mod compat;
 mod error;
 pub mod front_end;
@@ -27,6 +29,7 @@ mod messages;
 mod observe;
 mod parts;
 mod retry_after;
+mod routing;
 mod session;
 pub mod settings;
 mod shard;
@@ -61,6 +64,7 @@ pub use self::{
         MAX_PAYLOAD_BYTES, Message, SHORTEST_LEASE, check_headers,
     },
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
+    routing::{Leave, ShardHost},
     session::{Consumer, Producer, Session},
     shard::{
         Gauges, IdempotencyKey, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,

@@ -1,16 +1,16 @@
 //! Puts the parts of a broker together.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use narad_core::{plugin::Registry, runtime::Runtime, store::StoreOptions};
+use narad_core::runtime::Runtime;
 
 use crate::{
     BrokerError,
     backup::Backups,
     messages::{Copies, Messages},
     observe::{AuditLog, Observer},
+    routing::Shards,
     settings::BrokerSettings,
-    shard::Shard,
     topics::Topics,
     users::Users,
 };
@@ -19,7 +19,7 @@ use crate::{
 pub(crate) struct Parts {
     pub(crate) node_id: String,
     pub(crate) runtime: Runtime,
-    pub(crate) shard: Arc<Shard>,
+    pub(crate) shards: Arc<Shards>,
     pub(crate) users: Arc<Users>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) messages: Arc<Messages>,
@@ -35,34 +35,31 @@ impl std::fmt::Debug for Parts {
 }
 
 impl Parts {
-    /// Opens the shard, and builds the other parts on it.
-    pub(crate) async fn open(
+    /// Builds the other parts on the open shards, and starts these.
+    pub(crate) async fn on(
+        shards: Arc<Shards>,
         runtime: Runtime,
-        registry: Registry,
         settings: BrokerSettings,
-        adjust: impl FnOnce(&mut StoreOptions),
     ) -> Result<Self, BrokerError> {
-        let (shard, meta) = Shard::open(runtime.clone(), registry, &settings, adjust).await?;
-        let users = match Users::open(&runtime, meta.clone(), &settings).await {
+        let users = match Users::open(&runtime, Arc::clone(&shards), &settings).await {
             Ok(users) => users,
             Err(error) => {
-                shard.abandon().await;
+                shards.abandon().await;
                 return Err(error.into());
             }
         };
-        let topics = Arc::new(Topics::new(&runtime, meta, Arc::clone(&shard), &settings));
+        let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
         let messages =
-            Messages::new(&runtime, Arc::clone(&topics), Arc::clone(&users), Arc::clone(&shard), &settings);
+            Messages::new(&runtime, Arc::clone(&topics), Arc::clone(&users), Arc::clone(&shards), &settings);
         let messages = Arc::new(messages);
-        let group_expiry = Duration::from_millis(settings.topic.group_expiry_ms);
-        shard.start(Arc::new(Copies(Arc::downgrade(&messages))), group_expiry);
+        shards.start(Arc::new(Copies(Arc::downgrade(&messages))));
         Ok(Self {
             node_id: settings.node.id,
-            backups: Arc::new(Backups::new(&runtime, Arc::clone(&shard), settings.storage.data_dir)),
-            observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shard)),
+            backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
+            observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
             audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
             runtime,
-            shard,
+            shards,
             users,
             topics,
             messages,

@@ -12,12 +12,14 @@ impl BrokerError {
         let seconds = match self {
             Self::Message { source, .. } => return source.retry_after(),
             Self::Quota(exceeded) => return exceeded.retry_after(),
+            Self::Remote { retry_after, .. } => return *retry_after,
             Self::Throttled { retry_after, .. } => *retry_after,
             Self::TooManyInFlight { .. } => 1,
             Self::Overloaded
             | Self::ShuttingDown
             | Self::TooManyLogins
             | Self::ReplicaAway
+            | Self::Away(_)
             | Self::Waiting(_) => 1,
             Self::Meta(MetaError::Unavailable { .. } | MetaError::CannotOpen { .. }) => 1,
             // File descriptors become free as connections end and idle logs close.

@@ -32,6 +32,8 @@ pub struct BrokerSettings {
     pub audit_topic: Option<String>,
     /// How many messages may wait in a partition for their time or their key; `None` means 10,000,000.
     pub max_waiting_messages: Option<u64>,
+    /// Over how many shards a single broker spreads new topics; 0 counts as 1. A cluster has its own number.
+    pub shards: u32,
 }
 
 /// The data directory and the plugins of its logs. A plugin is a name, or an object with `name` and the plugin's keys.

@@ -9,9 +9,10 @@ use std::{
 /// The modules from the bottom up. Those in one line may not use each other.
 const LAYERS: &[&[&str]] = &[
     &["security"],
-    &["error", "BrokerError", "settings"],
+    &["error", "BrokerError", "settings", "cluster"],
     &["tasks", "retry_after"],
     &["shard"],
+    &["routing"],
     &["topics", "users"],
     &["messages"],
     &["observe", "backup"],

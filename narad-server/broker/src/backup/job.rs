@@ -5,47 +5,41 @@ use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, OnceLock,
+        atomic::Ordering::Relaxed,
+        mpsc::{self, RecvTimeoutError},
+    },
     time::Duration,
 };
 
 use narad_backup::{
-    BackupDir, BackupReport, BackupState, Manifest, Progress, clean_up, is_full_path, is_inside,
-    without_password, write,
+    BackupDir, BackupReport, BackupState, Manifest, Part, Progress, clean_up, finish, is_full_path,
+    is_inside, without_password, write,
 };
 use narad_core::{
-    Error,
-    disk::{Disk, Snapshot, SnapshotAbort, named},
+    disk::{Disk, SnapshotAbort, named},
     runtime::Runtime,
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{
-    BrokerError,
-    shard::{Shard, ShardApi},
-    tasks::blocking,
-};
+use crate::{BrokerError, routing::Shards, shard::ShardApi, tasks::blocking};
 
-/// The maximum number of attempts to take a snapshot.
-const TRIES: u32 = 20;
-const PAUSE: Duration = Duration::from_millis(200);
 /// How many reports of earlier backups are kept.
 const KEPT: usize = 20;
 /// How long a cancellation waits until the backup has stopped and removed its files.
 const STOP_WAIT: Duration = Duration::from_secs(1);
+/// How often a backup of several shards looks whether it was cancelled.
+const LOOK: Duration = Duration::from_millis(100);
 /// The error of a backup that was cancelled.
 const CANCELLED: &str = "it was cancelled";
-
-/// Opens the target of a backup in an object store by its URL. Fails with the reason.
-type OpenTarget = Box<dyn Fn(&str) -> Result<BackupDir, String> + Send + Sync>;
 
 /// The backups since the broker started.
 pub(crate) struct Backups {
     runtime: Runtime,
-    shard: Arc<Shard>,
+    shards: Arc<Shards>,
     data_dir: PathBuf,
-    open: OnceLock<OpenTarget>,
     jobs: Mutex<VecDeque<Arc<Job>>>,
 }
 
@@ -108,17 +102,8 @@ impl Job {
 }
 
 impl Backups {
-    pub(crate) fn new(runtime: &Runtime, shard: Arc<Shard>, data_dir: PathBuf) -> Self {
-        Self { runtime: runtime.clone(), shard, data_dir, open: OnceLock::new(), jobs: Mutex::default() }
-    }
-
-    /// Lets backups go to the object stores that `open` opens.
-    pub(crate) fn set_stores(
-        &self,
-        open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
-    ) {
-        // A second call has no effect.
-        _ = self.open.set(Box::new(open));
+    pub(crate) fn new(runtime: &Runtime, shards: Arc<Shards>, data_dir: PathBuf) -> Self {
+        Self { runtime: runtime.clone(), shards, data_dir, jobs: Mutex::default() }
     }
 
     /// Starts a backup to a local directory or an object store. It includes every message accepted before this call.
@@ -131,7 +116,9 @@ impl Backups {
             Some("give the password in the broker's environment, not in the URL")
         } else if is_url {
             let none = "this broker takes only directories";
-            self.open.get().is_none().then_some(none)
+            (!self.shards.has_backup_stores()).then_some(none)
+        } else if self.shards.is_node() {
+            Some("each node of a cluster writes its own shards, so give the URL of an object store")
         } else {
             let reason = "give a URL or an absolute path without `..`, on the machine of the broker";
             (!is_full_path(Path::new(to))).then_some(reason)
@@ -198,50 +185,64 @@ impl Backups {
     /// Writes the backup, and sets the outcome if it succeeds.
     fn back_up(&self, job: &Job) -> io::Result<()> {
         let disk = Arc::clone(self.runtime.disk());
-        let target = match self.open.get().filter(|_| job.to.contains("://")) {
-            Some(open) => open(&job.to).map_err(io::Error::other)?,
-            None => BackupDir { disk: Arc::clone(&disk), dir: PathBuf::from(&job.to), can_link: true },
-        };
+        let target = self.shards.backup_target(&job.to)?;
         if target.can_link && is_inside(&*disk, &target.dir, &self.data_dir) {
             return Err(io::Error::other(format!("{} is in the data directory", job.to)));
         }
         target.claim().map_err(named(Path::new(&job.to)))?;
         let reserve = self.reserve(&*disk, &target);
-        let written = self.snapshot().and_then(|snapshot| {
-            _ = job.snapshot.set(snapshot.abort_handle());
-            // A cancellation may have come too early to abort the snapshot.
-            if job.outcome.lock().is_some() {
-                return Err(io::Error::other(CANCELLED));
-            }
-            let topics = self.shard.topics().iter().map(|hosted| hosted.topic.name.to_string()).collect();
-            let about = Manifest::new(self.runtime.clock().unix_ms(), topics);
-            let paused = snapshot.paused();
-            let Manifest { topics, left_out, .. } = write(snapshot, about, &target, reserve, &job.progress)?;
-            let (topics, left_out) = (topics.len(), left_out.len());
-            if !job.end(self.runtime.clock().monotonic(), Ok(Written { topics, left_out, paused })) {
-                return Err(io::Error::other(CANCELLED));
-            }
-            tracing::info!(to = job.to, topics, left_out, "the backup is complete");
-            Ok(())
-        });
+        let written =
+            self.write(job, &target, reserve).and_then(|(Manifest { topics, left_out, .. }, paused)| {
+                let (topics, left_out) = (topics.len(), left_out.len());
+                if !job.end(self.runtime.clock().monotonic(), Ok(Written { topics, left_out, paused })) {
+                    return Err(io::Error::other(CANCELLED));
+                }
+                tracing::info!(to = job.to, topics, left_out, "the backup is complete");
+                Ok(())
+            });
         written.inspect_err(|_| clean_up(&target))
     }
 
-    /// Takes a snapshot. Retries while a slow write blocks it.
-    fn snapshot(&self) -> io::Result<Snapshot> {
-        let mut tries = 1;
-        loop {
-            match self.shard.snapshot() {
-                Err(Error::Io { source, .. })
-                    if source.kind() == io::ErrorKind::TimedOut && tries < TRIES =>
-                {
-                    // Let the changes that waited for the last attempt run first.
-                    std::thread::sleep(PAUSE);
-                    tries += 1;
-                }
-                snapshot => return snapshot.map_err(io::Error::other),
-            }
+    /// Writes all shards to `target`. Also returns for how long they were paused.
+    fn write(&self, job: &Job, target: &BackupDir, reserve: u64) -> io::Result<(Manifest, Duration)> {
+        let about = || {
+            let topics =
+                self.shards.home.topics().iter().map(|hosted| hosted.topic.name.to_string()).collect();
+            Manifest::new(self.runtime.clock().unix_ms(), topics)
+        };
+        let Some(snapshot) = self.shards.only_snapshot().transpose()? else {
+            let about = about();
+            let (parts, paused) = self.write_parts(job, reserve)?;
+            return Ok((finish(about, parts, target)?, paused));
+        };
+        _ = job.snapshot.set(snapshot.abort_handle());
+        // A cancellation may have come too early to abort the snapshot.
+        if job.outcome.lock().is_some() {
+            return Err(io::Error::other(CANCELLED));
         }
+        let paused = snapshot.paused();
+        Ok((write(snapshot, about(), target, reserve, &job.progress)?, paused))
+    }
+
+    /// Lets each shard write its part, until the job is cancelled.
+    fn write_parts(&self, job: &Job, reserve: u64) -> io::Result<(Vec<Part>, Duration)> {
+        let (shards, to, (sender, outcome)) = (Arc::clone(&self.shards), job.to.clone(), mpsc::channel());
+        let writing = tokio::spawn(async move { _ = sender.send(shards.write_parts(&to, reserve).await) });
+        let (parts, paused) = loop {
+            match outcome.recv_timeout(LOOK) {
+                Ok(written) => break written.map_err(io::Error::other)?,
+                Err(RecvTimeoutError::Timeout) if !job.progress.is_cancelled.load(Relaxed) => {}
+                Err(_) => {
+                    writing.abort();
+                    return Err(io::Error::other("the broker is shutting down"));
+                }
+            }
+        };
+        let (Progress { files, total, copied, .. }, sizes) =
+            (&job.progress, || parts.iter().flat_map(Part::sizes));
+        files.store(sizes().count() as u64, Relaxed);
+        [total, copied].iter().for_each(|bytes| bytes.store(sizes().sum(), Relaxed));
+        Ok((parts, paused))
     }
 
     /// Returns how many bytes a backup must leave free: a tenth of what is free now, if the broker writes to the same

@@ -18,7 +18,6 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::ShardApi,
     topics::{Outcome, TopicEntry, TopicLife, check_group_name},
 };
 
@@ -94,7 +93,7 @@ impl Messages {
         entry.hosted.check_served()?;
         let mut deliveries = loop {
             let mut wait = Waiting::begin(&entry.life, &*self.clock);
-            match (self.shard.consume(&entry.hosted, group.map(|(name, _)| name), request).await, group) {
+            match (self.shards.consume(&entry.hosted, group.map(|(name, _)| name), request).await, group) {
                 (Ok(deliveries), _) => {
                     wait.outcome = Some(match (deliveries.is_empty(), request.wait.is_zero()) {
                         (false, _) => Outcome::Hit,
@@ -140,7 +139,7 @@ impl Messages {
             return Err(BrokerError::LeaseGone);
         }
         let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        let settled = pin!(self.shard.settle(&entry.hosted, group, receipt, how)).instrument(span).await;
+        let settled = pin!(self.shards.settle(&entry.hosted, group, receipt, how)).instrument(span).await;
         settled.map_err(lease_error)?;
         match how {
             Settle::Extend => _ = entry.life.extended.fetch_add(1, Ordering::Relaxed),

@@ -12,7 +12,7 @@ use narad_queue::{
 };
 
 use super::{Messages, consume::lease_error};
-use crate::{BrokerError, shard::ShardApi, topics::TopicEntry};
+use crate::{BrokerError, topics::TopicEntry};
 
 /// The headers with the original topic, partition and offset of a dead message.
 pub(super) const DEAD_TOPIC: &str = "narad-dead-topic";
@@ -102,7 +102,10 @@ impl Messages {
                 dead_letter: name,
             });
         }
-        self.shard.reject(&entry.hosted, group, receipt, reason).await.map_err(lease_error)
+        if receipt.partition.0 >= entry.topic.settings.partitions {
+            return Err(BrokerError::LeaseGone);
+        }
+        self.shards.reject(&entry.hosted, group, receipt, reason).await.map_err(lease_error)
     }
 }
 

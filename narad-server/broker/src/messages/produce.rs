@@ -1,7 +1,7 @@
 //! Produces messages. A single message is a batch of one, and every batch takes the same three steps: it is staged,
 //! admitted and written.
 
-use std::{ops::Range, pin::pin, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, pin::pin, sync::Arc};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_produce_log::{
@@ -13,6 +13,7 @@ use tracing::Instrument;
 use super::{Message, Messages, Payer};
 use crate::{
     BrokerError,
+    routing::Origin,
     shard::{FirstRun, IdempotencyKey, ShardApi},
     tasks::{run_to_completion, within},
     topics::TopicEntry,
@@ -32,9 +33,14 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
         let _producing = entry.life.turns.producing();
-        let staged = self.stage(&entry, messages)?;
+        let staged = self.stage(&entry, messages, None)?;
         self.admit(&entry, &staged, payer).await?;
-        write(&entry, staged, |staged| self.shard.store(&entry.hosted, staged, first_run)).await
+        if !self.shards.is_direct(&entry.hosted) {
+            // Boxed: a broker with one shard should not carry this future in each request.
+            return Box::pin(self.write_to_shards(&entry, staged, None, Origin::Producer)).await;
+        }
+        write(&entry, staged, |staged| self.shards.home.store(&entry.hosted, staged, first_run), |()| true)
+            .await
     }
 
     /// Like [`produce`](Self::produce), but stores nothing if a request with this key was stored before. Once it has
@@ -48,7 +54,12 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let work = async {
             let entry = self.topics.get(topic).await?;
-            let Some(first_run) = self.shard.first_run(&entry.hosted, key).await? else { return Ok(()) };
+            if !self.shards.is_direct(&entry.hosted) {
+                return self.produce_parts_once(&entry, messages, payer, key).await;
+            }
+            let Some(first_run) = self.shards.home.first_run(&entry.hosted, key).await? else {
+                return Ok(());
+            };
             let (this, payer) = (Arc::clone(self), payer.clone());
             run_to_completion(async move {
                 this.produce(&entry.topic.name, messages, &payer, Some(first_run)).await
@@ -56,7 +67,43 @@ impl Messages {
             .await
         };
         // It can wait for a bucket twice: before it stores the messages, and after.
-        within(self.shard.patience().map(|patience| patience * 2), work).await?
+        within(self.shards.home.patience().map(|patience| patience * 2), work).await?
+    }
+
+    /// Like [`produce_once`](Self::produce_once), where each shard knows the key only for its own part.
+    async fn produce_parts_once(
+        &self,
+        entry: &TopicEntry,
+        messages: impl ExactSizeIterator<Item = Message>,
+        payer: &Payer,
+        key: &IdempotencyKey,
+    ) -> Result<(), BrokerError> {
+        let (messages, partitions): (Vec<_>, _) = (messages.collect(), entry.topic.settings.partitions);
+        let turn = key.partition(partitions);
+        let shard_of = |message: &Message| entry.topic.shard_of(message.partition(partitions, || turn));
+        let shards: BTreeSet<u32> = messages.iter().map(shard_of).collect();
+        let admitted = async {
+            let staged = self.stage(entry, messages.into_iter(), Some(turn))?;
+            self.admit(entry, &staged, payer).await.map(|()| staged)
+        };
+        let staged = match admitted.await {
+            Ok(staged) => staged,
+            // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
+            Err(_) if self.shards.is_stored(&entry.hosted, shards, key).await => return Ok(()),
+            Err(refusal) => return Err(refusal),
+        };
+        self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
+    }
+
+    async fn write_to_shards(
+        &self,
+        entry: &TopicEntry,
+        staged: Vec<Staged>,
+        key: Option<&IdempotencyKey>,
+        origin: Origin,
+    ) -> Result<(), BrokerError> {
+        let store = |staged| self.shards.store(&entry.hosted, staged, key, origin);
+        write(entry, staged, store, |&is_new| is_new).await.map(drop)
     }
 
     /// Like [`produce`](Self::produce) for one partition, but waits until the messages are in it. Returns their offsets.
@@ -79,9 +126,10 @@ impl Messages {
         }
         let count = messages.len() as u64;
         let messages = messages.into_iter().map(|message| Message { partition: Some(partition), ..message });
-        let staged = self.stage(&entry, messages)?;
+        let staged = self.stage(&entry, messages, None)?;
         self.admit(&entry, &staged, payer).await?;
-        let first = write(&entry, staged, |staged| self.shard.append(&entry.hosted, staged)).await?;
+        let first =
+            write(&entry, staged, |staged| self.shards.append(&entry.hosted, staged), |_| true).await?;
         Ok(first..first.saturating_add(count))
     }
 
@@ -96,12 +144,15 @@ impl Messages {
         staged: &[Staged],
         payer: &Payer,
     ) -> Result<(), BrokerError> {
-        let present = self.shard.check_present(&entry.hosted, staged).await;
+        // Other shards make these two checks when the messages arrive.
+        let home = &self.shards.home;
+        let present = home.check_present(&entry.hosted, staged).await;
         present.inspect_err(|_| entry.life.reject("unserved", staged.len() as u64))?;
         if let Some((index, refusal)) = self.topics.schemas.refusal(entry, staged).await? {
             return Err(refusal.at(index));
         }
-        self.refuse_more_waiting(entry, staged)?;
+        let room = home.check_room_to_wait(&entry.hosted, staged);
+        room.inspect_err(|exceeded| entry.life.reject(exceeded.reason(), staged.len() as u64))?;
         self.count_against_quotas(entry, staged, payer).await
     }
 
@@ -111,15 +162,17 @@ impl Messages {
         entry: &TopicEntry,
         copies: Vec<Staged>,
     ) -> Result<(), BrokerError> {
-        write(entry, copies, |copies| self.shard.store(&entry.hosted, copies, None)).await
+        Box::pin(self.write_to_shards(entry, copies, None, Origin::Topic)).await
     }
 }
 
-/// Passes messages to `call`, a call of the shard. Traces it, and counts the messages as produced or as refused.
+/// Passes messages to `call`, a call of the shard. Traces it, and counts the messages as refused, or as produced if
+/// its answer `is_new`.
 async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
     entry: &TopicEntry,
     staged: Vec<Staged>,
     call: impl FnOnce(Vec<Staged>) -> F,
+    is_new: fn(&T) -> bool,
 ) -> Result<T, BrokerError> {
     let sizes: Vec<_> = staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
     let span = spans::messaging(Operation::Send, &entry.topic.name);
@@ -129,7 +182,7 @@ async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
             entry.life.reject(reason, sizes.len() as u64);
         }
     })?;
-    for run in sizes.chunk_by(|(one, _), (next, _)| one == next) {
+    for run in sizes.chunk_by(|(one, _), (next, _)| one == next).filter(|_| is_new(&written)) {
         if let Some(counters) = run.first().and_then(|(partition, _)| entry.counters(*partition)) {
             counters.produced(run.len() as u64, run.iter().map(|(_, bytes)| bytes).sum());
         }
@@ -145,6 +198,7 @@ fn reason(error: &BrokerError) -> Option<&'static str> {
         BrokerError::ProduceLog(_) => Some("wal_failed"),
         BrokerError::ShuttingDown => Some("shutting_down"),
         BrokerError::ReplicaAway => Some("bucket_away"),
+        BrokerError::Away(_) => Some("shard_away"),
         _ => None,
     }
 }

@@ -9,11 +9,7 @@ use narad_produce_log::Staged;
 use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
 
 use super::Messages;
-use crate::{
-    BrokerError,
-    shard::{ShardApi, due_ms},
-    topics::TopicEntry,
-};
+use crate::{BrokerError, shard::ShardApi, topics::TopicEntry};
 
 /// The source of a produce. It decides which quotas apply.
 #[derive(Debug, Clone)]
@@ -25,33 +21,6 @@ pub(crate) enum Payer {
 }
 
 impl Messages {
-    /// Refuses messages that may have to wait in a partition where too many wait already.
-    ///
-    /// # Errors
-    /// `Quota`.
-    pub(super) fn refuse_more_waiting(
-        &self,
-        entry: &TopicEntry,
-        staged: &[Staged],
-    ) -> Result<(), BrokerError> {
-        let (most, mut checked) = (self.max_waiting, None);
-        for message in staged {
-            let may_wait =
-                entry.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
-            let partition = message.partition;
-            if may_wait
-                && checked.replace(partition) != Some(partition)
-                && self.shard.waiting(&entry.hosted, partition) >= most
-            {
-                let topic = Arc::clone(&entry.topic.name);
-                let exceeded = Exceeded::Waiting { topic, partition: partition.0, most };
-                entry.life.reject(exceeded.reason(), staged.len() as u64);
-                return Err(exceeded.into());
-            }
-        }
-        Ok(())
-    }
-
     /// Counts messages against the quotas, or refuses all of them. Call it after all other checks, so that messages
     /// refused for another reason are not counted.
     ///
@@ -68,7 +37,7 @@ impl Messages {
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {
             // A quota may have been lifted.
-            self.shard.want_room(&entry.hosted, None);
+            self.shards.want_room(&entry.hosted, None);
             return Ok(());
         }
         // Boxed: most topics have no quotas, and their futures should stay small.
@@ -89,15 +58,15 @@ impl Messages {
         let max_bytes = entry.topic.settings.max_bytes;
         let mut storages = Vec::new();
         if max_bytes > 0 {
-            let measure = async { self.shard.stored_bytes(vec![Arc::clone(&entry.hosted)]).await };
+            let measure = async { self.shards.stored_bytes(vec![Arc::clone(&entry.hosted)]).await };
             entry.life.storage.refresh(clock.monotonic(), measure).await;
             storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
         }
         if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
             let measure = async {
-                let mut topics = self.shard.topics();
+                let mut topics = self.shards.home.topics();
                 topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
-                self.shard.stored_bytes(topics).await
+                self.shards.stored_bytes(topics).await
             };
             owner.storage.refresh(clock.monotonic(), measure).await;
             storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
@@ -110,13 +79,13 @@ impl Messages {
             if let Err(stored) = storage.check(amount.bytes, *most) {
                 *entry.life.full_at.lock() = Some(now);
                 if amount.bytes <= *most {
-                    self.shard.want_room(&entry.hosted, Some(amount.bytes));
+                    self.shards.want_room(&entry.hosted, Some(amount.bytes));
                 }
                 return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
             }
         }
         *entry.life.full_at.lock() = None;
-        self.shard.want_room(&entry.hosted, None);
+        self.shards.want_room(&entry.hosted, None);
         rates().for_each(|rates| rates.take(amount, now));
         storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
         Ok(())

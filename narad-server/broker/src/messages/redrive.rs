@@ -85,12 +85,12 @@ impl Messages {
         entry.hosted.check_served()?;
         let mut redrive = Redrive { caller, payer, from: &entry.hosted, to, moved: 0, refusal: None };
         // A message that was just rejected may still be in the produce log.
-        self.shard.arrived(&entry.hosted).await;
+        self.shards.arrived(&entry.hosted).await;
         let mut ends = Vec::new();
         for partition in entry.hosted.partitions() {
             let given = before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
             // A partition that cannot be opened fails the redrive only when its turn comes.
-            let end = self.shard.end(&entry.hosted, partition).await.unwrap_or(Offset::MAX);
+            let end = self.shards.end(&entry.hosted, partition).await.unwrap_or(Offset::MAX);
             ends.extend(given.map(|given| (partition, end.min(given))));
         }
         let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
@@ -113,7 +113,7 @@ impl Messages {
             // An empty partition is asked too: that tells retention that the default group is in use.
             while redrive.moved < max && (next < end || next == Offset::ZERO) {
                 let most = BATCH.min(max - redrive.moved);
-                let mut waiting = self.shard.pick(redrive.from, partition, next, most).await?;
+                let mut waiting = self.shards.pick(redrive.from, partition, next, most).await?;
                 let Some(last) = waiting.last() else { break };
                 next = last.record.offset.saturating_add(1);
                 let later =
@@ -192,10 +192,8 @@ impl Messages {
     }
 
     async fn settle_all(&self, topic: &Hosted, leases: Vec<Receipt>, how: Settle) {
-        for lease in leases {
-            // This fails only if the topic was deleted meanwhile.
-            _ = self.shard.settle(topic, None, lease, how).await;
-        }
+        // This fails if the topic was deleted meanwhile, or if its shard is away. The leases then run out.
+        _ = self.shards.settle_all(topic, None, leases, how).await;
     }
 
     /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or
@@ -205,7 +203,7 @@ impl Messages {
         let name = text(DEAD_TOPIC)?;
         let group = text(DEAD_GROUP).unwrap_or_default();
         let topic = self.topics.get(name).await.ok()?;
-        let has_group = group.is_empty() || self.shard.group(&topic.hosted, group).is_some();
+        let has_group = group.is_empty() || self.shards.home.group(&topic.hosted, group).is_some();
         let is_possible = has_group && caller.may(Action::Produce, name);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
     }

@@ -6,7 +6,7 @@ use super::{Messages, headers::hide_own};
 use crate::{
     BrokerError,
     error::check_time,
-    shard::{ReadRun, Replayed, Run, ShardApi},
+    shard::{ReadRun, Replayed, Run},
 };
 
 impl Messages {
@@ -18,7 +18,7 @@ impl Messages {
         offset: Offset,
     ) -> Result<Replayed, BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let mut found = self.shard.read(&entry.hosted, partition, offset).await?;
+        let mut found = self.shards.read(&entry.hosted, partition, offset).await?;
         if let Replayed::Record(record) = &mut found {
             hide_own(record);
         }
@@ -28,7 +28,7 @@ impl Messages {
     /// Reads consecutive messages.
     pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<Run, BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let mut run = self.shard.read_run(&entry.hosted, request).await?;
+        let mut run = self.shards.read_run(&entry.hosted, request).await?;
         run.records.iter_mut().for_each(hide_own);
         Ok(run)
     }
@@ -42,6 +42,6 @@ impl Messages {
     ) -> Result<OffsetAt, BrokerError> {
         let unix_ms = check_time("time", unix_ms)?;
         let entry = self.topics.get(topic).await?;
-        self.shard.offset_at(&entry.hosted, partition, unix_ms).await
+        self.shards.offset_at(&entry.hosted, partition, unix_ms).await
     }
 }

@@ -41,6 +41,18 @@ pub struct Message {
     pub trace: Headers,
 }
 
+impl Message {
+    /// Returns its partition among `partitions`: by number, by key, or else `turn`.
+    #[inline]
+    pub(super) fn partition(&self, partitions: u32, turn: impl FnOnce() -> PartitionId) -> PartitionId {
+        match self.partition {
+            Some(partition) => partition,
+            None if self.key.is_empty() => turn(),
+            None => partitioner::of_key(&self.key, partitions),
+        }
+    }
+}
+
 /// When consumers may get a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliverTime {
@@ -52,7 +64,7 @@ pub enum DeliverTime {
 
 impl Messages {
     /// Checks a batch and gives each message its partition. Messages without key and partition all go to the same one:
-    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit.
+    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `turn` names that partition.
     ///
     /// # Errors
     /// `Message` names the first refused message.
@@ -60,6 +72,7 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         messages: impl ExactSizeIterator<Item = Message>,
+        turn: Option<PartitionId>,
     ) -> Result<Vec<Staged>, BrokerError> {
         let count = messages.len();
         check_takes_produce(entry, count)?;
@@ -67,9 +80,10 @@ impl Messages {
             return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
         }
         let (turns, partitions) = (&entry.life.turns, entry.topic.settings.partitions);
-        let turn = LazyCell::new(|| match count {
-            1 => turns.for_one(partitions, self.clock.monotonic()),
-            _ => turns.next(partitions),
+        let turn = LazyCell::new(|| match (turn, count) {
+            (Some(turn), _) => turn,
+            (None, 1) => turns.for_one(partitions, self.clock.monotonic()),
+            (None, _) => turns.next(partitions),
         });
         let mut staged = Vec::with_capacity(count);
         for (index, message) in messages.enumerate() {
@@ -85,7 +99,11 @@ impl Messages {
         message: Message,
         turn: &LazyCell<PartitionId, impl FnOnce() -> PartitionId>,
     ) -> Result<Staged, BrokerError> {
-        let Message { key, payload, partition, deliver, headers, trace } = message;
+        let TopicSettings { partitions, ordered, .. } = entry.topic.settings;
+        // Another partition would break the order.
+        let (pinned, partition) =
+            (message.partition.is_some() || ordered, message.partition(partitions, || **turn));
+        let Message { key, payload, deliver, headers, trace, .. } = message;
         if !headers.is_empty() {
             headers::check_headers(headers.iter())?;
         }
@@ -103,19 +121,12 @@ impl Messages {
             let reason = format!("{} bytes; at most {MAX_KEY_BYTES} are taken", key.len());
             return Err(BrokerError::invalid("key", reason));
         }
-        let TopicSettings { partitions, ordered, .. } = entry.topic.settings;
-        // Another partition would break the order.
-        let pinned = partition.is_some() || ordered;
-        let partition = match partition {
-            Some(partition) => entry.hosted.check_partition(partition)?,
-            None if key.is_empty() => **turn,
-            None => partitioner::of_key(&key, partitions),
-        };
+        entry.hosted.check_partition(partition)?;
         let is_traced = self.trace_headers && !trace.is_empty();
         let mut headers = if is_traced { headers::with_trace(headers, trace) } else { headers };
         if let Some(at_ms) = deliver_at {
             let due = match deliver {
-                Some(DeliverTime::After(pause)) => Some(self.shard.due_after(pause)),
+                Some(DeliverTime::After(pause)) => Some(self.shards.home.due_after(pause)),
                 _ => None,
             };
             headers = headers::with_delivery(&headers, at_ms, due);

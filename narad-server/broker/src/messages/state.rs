@@ -4,21 +4,16 @@ use std::sync::Arc;
 
 use narad_core::{clock::Clock, runtime::Runtime};
 
-use crate::{settings::BrokerSettings, shard::Shard, topics::Topics, users::Users};
-
-/// The default of [`BrokerSettings::max_waiting_messages`].
-const MAX_WAITING: u64 = 10_000_000;
+use crate::{routing::Shards, settings::BrokerSettings, topics::Topics, users::Users};
 
 /// Produces, consumes and replays messages. Checks limits and quotas, but no rights.
 pub(crate) struct Messages {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) topics: Arc<Topics>,
     pub(super) users: Arc<Users>,
-    pub(super) shard: Arc<Shard>,
+    pub(super) shards: Arc<Shards>,
     /// True if messages get the trace context of their request.
     pub(super) trace_headers: bool,
-    /// How many messages may wait in a partition for their time or their key.
-    pub(super) max_waiting: u64,
 }
 
 impl Messages {
@@ -26,16 +21,15 @@ impl Messages {
         runtime: &Runtime,
         topics: Arc<Topics>,
         users: Arc<Users>,
-        shard: Arc<Shard>,
+        shards: Arc<Shards>,
         settings: &BrokerSettings,
     ) -> Self {
         Self {
             clock: Arc::clone(runtime.clock()),
             topics,
             users,
-            shard,
+            shards,
             trace_headers: settings.topic.trace_headers,
-            max_waiting: settings.max_waiting_messages.unwrap_or(MAX_WAITING),
         }
     }
 }

@@ -9,13 +9,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use async_trait::async_trait;
 use narad_core::identity::Incarnation;
 use narad_security::Caller;
 use parking_lot::Mutex;
 
 use super::Observer;
 use crate::{
-    shard::{PartitionGauges, ShardApi},
+    routing::{Counts, TopicTotals},
+    shard::PartitionGauges,
     tasks::periodically,
     topics::TopicEntry,
 };
@@ -76,7 +78,8 @@ pub(super) struct ActivityLog {
     last_scan: tokio::sync::Mutex<Option<(Instant, Arc<Lags>)>>,
 }
 
-type Lags = HashMap<Arc<str>, u64>;
+/// The lag of each topic in this process, and the number of partitions that it covers.
+type Lags = HashMap<Arc<str>, (u64, u32)>;
 
 #[derive(Debug, Default)]
 struct Samples {
@@ -175,14 +178,15 @@ impl Observer {
 
     /// Returns the totals and the lag of each topic, without samples.
     async fn activity_now(&self) -> Vec<(Incarnation, TopicActivity)> {
-        let lags = self.lags().await;
+        let (own, others) = tokio::join!(self.totals(), self.shards.totals_of_others());
+        let mut by_topic: HashMap<Incarnation, Vec<TopicTotals>> = HashMap::new();
+        own.into_iter().chain(others).for_each(|totals| by_topic.entry(totals.id).or_default().push(totals));
         let of = |entry: Arc<TopicEntry>| {
-            let (mut produced, mut consumed) = (0u64, 0u64);
-            for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
-                (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
-            }
-            let topic = Arc::clone(&entry.topic.name);
-            let lag = lags.get(&*topic).copied();
+            let nodes = by_topic.remove(&entry.topic.id).unwrap_or_default();
+            let sum = |of: fn(&TopicTotals) -> u64| nodes.iter().map(of).fold(0, u64::saturating_add);
+            let is_whole = sum(|node| node.partitions.into()) == u64::from(entry.topic.settings.partitions);
+            let (topic, lag) = (Arc::clone(&entry.topic.name), is_whole.then(|| sum(|node| node.lag)));
+            let (produced, consumed) = (sum(|node| node.produced), sum(|node| node.consumed));
             (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
         };
         self.topics.all().into_iter().map(of).collect()
@@ -198,8 +202,24 @@ impl Observer {
         }
         let begun = Instant::now();
         // Ages are not needed, so no record is read.
-        let gauges = self.shard.partition_gauges(Duration::ZERO).await;
+        let gauges = self.shards.partition_gauges(Duration::ZERO).await;
         Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
+    }
+}
+
+#[async_trait]
+impl Counts for Observer {
+    async fn totals(&self) -> Vec<TopicTotals> {
+        let lags = self.lags().await;
+        let of = |entry: Arc<TopicEntry>| {
+            let (mut produced, mut consumed) = (0u64, 0u64);
+            for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
+                (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
+            }
+            let (lag, partitions) = lags.get(&*entry.topic.name).copied().unwrap_or_default();
+            TopicTotals { id: entry.topic.id, produced, consumed, lag, partitions }
+        };
+        self.topics.all().into_iter().map(of).collect()
     }
 }
 
@@ -210,9 +230,9 @@ fn lags(gauges: &[PartitionGauges]) -> Lags {
             let of_default = if partition.uses_default_group { partition.lag? } else { 0 };
             let slowest =
                 partition.groups.values().try_fold(of_default, |most, group| Some(group.lag?.max(most)));
-            Some(sum.saturating_add(slowest?)).filter(|_| partition.is_topic_whole)
+            Some(sum.saturating_add(slowest?))
         });
-        Some((Arc::clone(topic), sum?))
+        Some((Arc::clone(topic), (sum?, u32::try_from(partitions.len()).ok()?)))
     });
     topics.collect()
 }

@@ -26,17 +26,19 @@ impl GroupGauges {
     }
 }
 
-/// Adds the series of a topic's groups. `partitions` holds those of its partitions that could be looked at.
+/// Adds the series of a topic's groups. This process serves `count` of its partitions, and `partitions` holds those that
+/// could be looked at.
 pub(super) fn add(
     entry: &TopicEntry,
     mut groups: Vec<Group>,
     partitions: &[PartitionGauges],
+    count: usize,
     out: &mut Families,
 ) {
     groups.sort_unstable_by_key(|group| group.id);
     let total = |group: &Group| {
         let of = |index: usize| partitions.get(index)?.groups.get(&group.id).copied();
-        let all = (0..entry.counters.len()).map(|index| of(index).unwrap_or(GroupGauges::UNKNOWN));
+        let all = (0..count).map(|index| of(index).unwrap_or(GroupGauges::UNKNOWN));
         all.reduce(|sum, one| sum.and(one, u64::saturating_add)).unwrap_or(GroupGauges::UNKNOWN)
     };
     for group in groups.iter().take(NAMED_GROUPS) {

@@ -16,7 +16,7 @@ metrics! {
     BYTES_PRODUCED = Counter "narad_bytes_produced_total", "Bytes of the payloads acknowledged to producers.";
     MESSAGES_CONSUMED = Counter "narad_messages_consumed_total", "Messages handed to consumers, repeats included.";
     BYTES_CONSUMED = Counter "narad_bytes_consumed_total", "Bytes of the payloads handed to consumers, repeats included.";
-    PRODUCE_REJECTIONS = Counter "narad_produce_rejections_total", "Messages that were not taken, by reason: disk_full, queue_full, wal_failed, shutting_down, delayed_child, bucket_away, too_many_waiting, and for quotas topic_rate, user_rate, topic_storage, user_storage.";
+    PRODUCE_REJECTIONS = Counter "narad_produce_rejections_total", "Messages that were not taken, by reason: disk_full, queue_full, wal_failed, shutting_down, delayed_child, bucket_away, shard_away, too_many_waiting, and for quotas topic_rate, user_rate, topic_storage, user_storage.";
     CONSUME_WAIT = Histogram "narad_consume_wait_seconds", "How long consumes took until they had an answer, by outcome: hit, timeout, cancelled, no_wait.";
     CONSUME_EMPTY = Counter "narad_consume_empty_total", "Consumes that were answered with nothing.";
     ACK_EXTENDED = Counter "narad_ack_extended_total", "Leases renewed.";
@@ -26,6 +26,15 @@ metrics! {
     HTTP_DURATION = Histogram "narad_http_request_duration_seconds", "How long requests took until their answer began; the wait of a consume included.";
     HTTP_IN_FLIGHT = Gauge "narad_http_requests_in_flight", "Requests under way.";
     TLS_EXPIRY = Gauge "narad_tls_certificate_expiry_timestamp_seconds", "When the certificate of the listeners expires, in Unix seconds; absent without TLS.";
+
+    CLUSTER_MEMBERS = Gauge "narad_cluster_members", "Living nodes, as this one sees them.";
+    CLUSTER_UNOWNED = Gauge "narad_cluster_shards_without_owner", "Shards that no node owns, as this one sees them.";
+    CLUSTER_EPOCH = Gauge "narad_cluster_shard_epoch", "For each shard that this node serves, the number of owners that it has had.";
+    CLUSTER_OPENS = Histogram "narad_cluster_shard_open_seconds", "How long this node took to open a shard, by how it got it: takeover, hand_over.";
+    CLUSTER_CALLS = Counter "narad_cluster_rpc_requests_total", "Calls to other nodes, by outcome: ok, refused, not_owner, not_sent, lost.";
+    CLUSTER_METADATA_AGE = Gauge "narad_cluster_metadata_age_seconds", "For how long this node has not reached the leader; 0 while it does.";
+    CLUSTER_ETCD = Histogram "narad_cluster_etcd_round_trip_seconds", "How long etcd took to answer the keep-alives of this node.";
+    CLUSTER_ETCD_AWAY = Gauge "narad_cluster_etcd_away_seconds", "For how long etcd has not answered; 0 while it does.";
 
     CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the end; absent where that would take an open, and if only named groups use the topic.";
     OLDEST_AGE = Gauge "narad_oldest_unconsumed_message_age_seconds", "Age of the oldest message that is not acked; 0 when there is none. Of a closed log, at least that of its oldest segment's last write.";

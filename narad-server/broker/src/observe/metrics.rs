@@ -56,14 +56,26 @@ impl Observer {
         for calls in engine.plugin_calls() {
             plugin(&calls, out);
         }
-        let gauges = self.shard.partition_gauges(READING).await;
+        let gauges = self.shards.partition_gauges(READING).await;
         partition_gauges(&gauges, out);
         let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
         for entry in &entries {
             let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
-            group_series::add(entry, self.shard.groups(&entry.hosted), partitions, out);
+            let (groups, count) =
+                (self.shards.home.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
+            group_series::add(entry, groups, partitions, count, out);
         }
-        self.whole(&self.shard.gauges().await, out).await;
+        if let Some((calls, metadata_age)) = self.shards.node_figures() {
+            out.add(metric_names::CLUSTER_METADATA_AGE, &Labels::none(), metadata_age);
+            for ((call, outcome), count) in calls {
+                out.add(
+                    metric_names::CLUSTER_CALLS,
+                    &Labels::new([("op", call), ("outcome", outcome)]),
+                    count,
+                );
+            }
+        }
+        self.whole(&self.shards.gauges().await, out).await;
         for collect in self.extra_series.0.read().iter() {
             collect(out);
         }
@@ -75,7 +87,7 @@ impl Observer {
         out.add(metric_names::DISPATCH_BACKLOG, &none, gauges.backlog);
         out.add(metric_names::PRODUCE_LOG_FAILED, &none, u64::from(gauges.produce_log_failed));
         out.add_known(metric_names::DATA_DIR_AVAILABLE, &none, gauges.available_bytes);
-        let usage = self.shard.usage().await;
+        let usage = self.shards.usage().await;
         out.add_known(metric_names::BOOT_DURATION, &none, usage.startup);
         if let Some(seen) = usage.files {
             out.add(metric_names::DATA_DIR_SIZE, &none, seen.bytes);

@@ -3,11 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::Observer;
-use crate::{
-    BrokerError,
-    shard::{Readiness, ShardApi},
-    topics::TopicEntry,
-};
+use crate::{BrokerError, shard::Readiness, topics::TopicEntry};
 
 /// How long a topic counts as full after a refusal. Producers are told to try again after one minute.
 const FULL_FOR: Duration = Duration::from_secs(120);
@@ -15,7 +11,7 @@ const FULL_FOR: Duration = Duration::from_secs(120);
 impl Observer {
     /// Returns the readiness of the shard, and adds what is wrong with topics.
     pub(crate) async fn readiness(&self) -> Readiness {
-        let mut readiness = self.shard.readiness().await;
+        let mut readiness = self.shards.readiness().await;
         if let Readiness::Ready { degraded } = &mut readiness {
             let topics = self.topics.all();
             for entry in &topics {

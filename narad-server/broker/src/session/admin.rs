@@ -8,7 +8,6 @@ use super::Session;
 use crate::{
     BrokerError,
     backup::{BackupReport, without_password},
-    shard::ShardApi,
 };
 
 impl Session {
@@ -19,7 +18,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; a failure of the disk or the metastore.
     pub async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
         self.check_admin()?;
-        self.parts.shard.directories().await
+        self.parts.topics.directories().await
     }
 
     /// Adopts a directory as a topic, with the messages and consumer positions in it. Unless `settings` says otherwise,

@@ -5,6 +5,7 @@
 mod admin;
 mod audit;
 mod caller;
+mod cluster;
 mod consumer;
 mod producer;
 mod tokens;

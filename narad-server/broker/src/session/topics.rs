@@ -96,6 +96,19 @@ impl Session {
     /// `TopicExistsInOtherCase`; `Storage` if something other than a topic's directory is in its place and cannot be
     /// moved. With a parent also the errors of [`attach`](Self::attach); no topic is created then.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
+        self.create(new, true).await
+    }
+
+    /// Like [`create_topic`](Self::create_topic), but in a cluster all partitions lie in one shard. So each batch is stored
+    /// whole or not at all, and one node does all the work of the topic.
+    ///
+    /// # Errors
+    /// As [`create_topic`](Self::create_topic).
+    pub async fn create_topic_in_one_shard(&self, new: NewTopic) -> Result<Topic, BrokerError> {
+        self.create(new, false).await
+    }
+
+    async fn create(&self, new: NewTopic, is_spread: bool) -> Result<Topic, BrokerError> {
         let change = Change::new("topic.create", &new.name)
             .with_settings(&new.settings)
             .with("schema", new.schema.is_some().then_some(true))
@@ -106,7 +119,7 @@ impl Session {
             if let Some(of) = &new.parent {
                 session.still_owned(&of.parent).await?;
             }
-            session.parts.topics.create(&session.caller, new).await
+            session.parts.topics.create(&session.caller, new, is_spread).await
         })
         .await
     }

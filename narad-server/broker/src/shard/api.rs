@@ -10,26 +10,26 @@ use narad_core::{
     log::OffsetAt,
     store::TopicDirectory,
 };
-use narad_meta::{GivenSettings, Group, GroupStart, Topic, TopicSettings};
+use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSettings};
 use narad_produce_log::Staged;
 use narad_queue::{
     fanout::{Lag, Linking},
     leases::{Consume, Delivery, Receipt, Settle},
 };
+use narad_security::quotas::Exceeded;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
-    FirstRun, Gauges, Hosted, IdempotencyKey, PartitionGauges, PartitionReport, ReadRun, Readiness, Replayed,
-    Run, stats::Usage,
+    FirstRun, Gauges, Hosted, IdempotencyKey, Parcel, PartitionGauges, PartitionReport, ReadRun, Readiness,
+    Replayed, Run, stats::Usage,
 };
 use crate::BrokerError;
 
 /// The calls of a shard. They check no rights and no quotas.
 ///
-/// No call takes a closure or hands out a log, a queue or the store, so a client for a shard on another node can
-/// implement them too. [`Hosted`] then stands for the name, id and version of a topic, and a guard or a snapshot for
-/// something that the other node holds. A call that is not `async` needs no round trip, unless it says that it blocks.
+/// No call takes a closure or hands out a log, a queue or the store, so `routing` can pass them on to another node. A
+/// call for all partitions of a topic means those that lie in this shard.
 pub(crate) trait ShardApi {
     // Topics
 
@@ -52,13 +52,27 @@ pub(crate) trait ShardApi {
     /// `before` was looked up before the change that the caller waits for.
     async fn catch_up(&self, before: &Hosted) -> Result<(), BrokerError>;
 
+    /// Like [`catch_up`](Self::catch_up), for a caller that has not looked the topic up in this shard.
+    async fn catch_up_by_name(&self, name: &str, id: Incarnation) -> Result<(), BrokerError>;
+
+    /// Catches up with the settings and groups of a topic that was just looked up. Costs nothing while the metadata
+    /// stay the same.
+    async fn keep_up(&self, hosted: &Hosted) -> Result<(), BrokerError>;
+
     // Writes
+
+    /// Prepares messages that this shard has staged for another one.
+    fn pack(&self, staged: Vec<Staged>) -> Vec<Parcel>;
+
+    /// Stages messages that come from another shard.
+    fn unpack(&self, hosted: &Hosted, parcels: Vec<Parcel>) -> Result<Vec<Staged>, BrokerError>;
 
     /// Fails with `Missing` if messages would have to wait for a partition whose files are missing.
     async fn check_present(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError>;
 
-    /// Returns how many messages are known to wait in a partition, for their time or for an earlier one of their key.
-    fn waiting(&self, hosted: &Hosted, partition: PartitionId) -> u64;
+    /// Refuses messages that may have to wait, for their time or for an earlier one of their key, in a partition where
+    /// too many wait already.
+    fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded>;
 
     /// Returns the header value that makes a message due after `pause`, by the shard's monotonic clock.
     fn due_after(&self, pause: Duration) -> String;
@@ -70,6 +84,9 @@ pub(crate) trait ShardApi {
 
     /// Returns how long a call waits for the bucket; `None` if there is no bucket.
     fn patience(&self) -> Option<Duration>;
+
+    /// Writes to the bucket. Success proves that no other process had taken the shard over when this call began.
+    async fn prove_ownership(&self) -> Result<(), BrokerError>;
 
     /// Claims an idempotency key for a write. Returns `None` if the messages of this request are stored already, and
     /// `KeyReused` if another request had the key. Waits while the same request runs.
@@ -92,8 +109,9 @@ pub(crate) trait ShardApi {
     /// behind every message that was stored before. Returns the offset of the first.
     async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError>;
 
-    /// Asks the topic's retention to make room for `bytes` that a quota has refused. `None` takes that back.
-    fn want_room(&self, hosted: &Hosted, bytes: Option<u64>);
+    /// Asks the topic's retention to make room for `bytes` that a quota has refused. `None` takes that back. Returns what
+    /// was asked for before.
+    fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64>;
 
     // Leases. Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.
 
@@ -132,6 +150,20 @@ pub(crate) trait ShardApi {
         receipt: Receipt,
         reason: &str,
     ) -> Result<(), BrokerError>;
+
+    /// Takes up the leases that the last owner of the shard has left in a partition. Call it before one is settled.
+    async fn resume_leases(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        partition: PartitionId,
+    ) -> Result<(), BrokerError>;
+
+    /// Notes that the default group is in use, although it may have consumed only from other shards so far.
+    async fn note_default_group(&self, hosted: &Hosted) -> Result<(), BrokerError>;
+
+    /// Waits until consumes are stopped.
+    async fn consumes_stopped(&self);
 
     // Reads
 
@@ -182,7 +214,7 @@ pub(crate) trait ShardApi {
 
     /// Prepares the directory of a new topic. Call it before the metastore gets the topic: otherwise a crash in between
     /// could leave a topic that accepts messages but delivers none.
-    async fn prepare(&self, topic: &Topic) -> Result<(), BrokerError>;
+    async fn prepare(&self, name: &str, durability: Option<Durability>) -> Result<(), BrokerError>;
 
     /// Keeps retention from counting messages of a topic as settled, until the guard is dropped. Hold it until the shard
     /// has caught up with a new child or group.
@@ -197,7 +229,7 @@ pub(crate) trait ShardApi {
 
     /// Removes the files of a topic that the metastore has deleted. Unlike the rest of a delete, this cannot be undone,
     /// so the shard waits to be asked.
-    async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError>;
+    async fn remove_files(self: &Arc<Self>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError>;
 
     // Directories that belong to no topic
 
@@ -227,8 +259,8 @@ pub(crate) trait ShardApi {
         group: Option<&str>,
     ) -> Result<Vec<PartitionReport>, BrokerError>;
 
-    /// Returns what each child of a topic has not received yet, in the order of the topic's record.
-    async fn lags(&self, hosted: &Hosted) -> Vec<Lag>;
+    /// Returns what the child of each link has not received yet.
+    async fn lags(&self, epochs: &[u64]) -> Vec<Lag>;
 
     /// Returns how many bytes the topics store; `None` if the disk does not answer.
     async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64>;

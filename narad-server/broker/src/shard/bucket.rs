@@ -52,6 +52,19 @@ impl Bucket {
         }
     }
 
+    /// See [`Replica::prove_ownership`].
+    ///
+    /// # Errors
+    /// `ReplicaAway`.
+    pub(super) async fn prove_ownership(&self) -> Result<(), BrokerError> {
+        let Some(replica) = self.replica() else { return Ok(()) };
+        timeout(PATIENCE, replica.prove_ownership())
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(BrokerError::ReplicaAway)
+    }
+
     /// Waits until the bucket has everything that was done before this call.
     ///
     /// # Errors

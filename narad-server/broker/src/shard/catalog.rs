@@ -14,6 +14,7 @@ use async_trait::async_trait;
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
 use narad_core::{
+    format::Record,
     identity::{Incarnation, PartitionId},
     log::Log,
     plugin::RegistryError,
@@ -25,7 +26,11 @@ use narad_produce_log::partitions::{Lookup, Partitions};
 use tokio::sync::watch;
 
 use super::{
-    Hosted, Metadata, hosted::Unserved, idempotency, loss::FirstMessages, plugins::Plugins,
+    Common, Hosted, Metadata, Parcel, Role,
+    hosted::{Unserved, places_here},
+    idempotency,
+    loss::FirstMessages,
+    plugins::Plugins,
     reused_offsets::Readers,
 };
 use crate::{BrokerError, tasks::blocking};
@@ -35,6 +40,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Catalog {
     runtime: Runtime,
+    role: Role,
+    common: Arc<Common>,
     meta: Metadata,
     version: watch::Receiver<u64>,
     store: Store,
@@ -47,6 +54,7 @@ pub(super) struct Catalog {
 impl Catalog {
     pub(super) fn new(
         runtime: Runtime,
+        (role, common): (Role, Arc<Common>),
         meta: Metadata,
         store: Store,
         plugins: Plugins,
@@ -55,6 +63,8 @@ impl Catalog {
         let (plugins, entries) = (Arc::new(plugins), DashMap::default());
         Self {
             runtime,
+            role,
+            common,
             version: meta.version(),
             meta,
             store,
@@ -75,6 +85,30 @@ impl Catalog {
 
     pub(super) fn runtime(&self) -> &Runtime {
         &self.runtime
+    }
+
+    /// Returns true if a partition of `topic` lies in this shard.
+    pub(super) fn is_here(&self, topic: &Topic, partition: PartitionId) -> bool {
+        self.role.number() == Some(topic.shard_of(partition))
+    }
+
+    /// Returns true if this shard should know `topic`: it has a partition of it, removes its unused groups, or looks
+    /// topics up for the broker.
+    pub(super) fn concerns(&self, topic: &Topic) -> bool {
+        match self.role {
+            Role::First | Role::Local | Role::Numbered(0) => true,
+            Role::Numbered(number) => topic.shards().contains(&number),
+        }
+    }
+
+    /// Waits until the metadata have every change that was made before this call. Only then does a topic that they lack
+    /// count as deleted.
+    pub(super) async fn confirm_metadata(&self) -> Result<(), BrokerError> {
+        if self.role.number() == Some(0) {
+            Ok(())
+        } else {
+            self.common.others.get()?.confirm_metadata().await
+        }
     }
 
     /// Returns the topic called `name`.
@@ -166,7 +200,7 @@ impl Catalog {
             }
             Unserved { why: Arc::new(why), since: self.runtime.clock().monotonic() }
         });
-        let entry = Arc::new(Hosted::new(topic, version, built, history, before.as_deref()));
+        let entry = Arc::new(Hosted::new(topic, self.role, version, built, history, before.as_deref()));
         place.insert(Arc::clone(&entry));
         Ok(entry)
     }
@@ -206,9 +240,12 @@ impl Catalog {
         before: Option<Arc<Hosted>>,
     ) -> Result<Result<TopicSpec, RegistryError>, BrokerError> {
         let (plugins, topic) = (Arc::clone(&self.plugins), topic.clone());
+        let here = places_here(&topic, self.role);
         blocking(move || {
             let before = before.as_deref().and_then(|entry| Some((&*entry.topic, &**entry.spec().ok()?)));
-            plugins.spec(&topic, before)
+            let mut spec = plugins.spec(&topic, before)?;
+            spec.here = here;
+            Ok(spec)
         })
         .await
     }
@@ -238,6 +275,12 @@ impl Catalog {
                 tracing::warn!(topic = %name, %error, "the topic's directory could not be looked at again");
             }
         });
+    }
+
+    /// Returns true if it is certain that the incarnation `id` of a topic does not exist.
+    async fn is_gone(&self, name: &str, id: Incarnation) -> Result<bool, BrokerError> {
+        self.confirm_metadata().await?;
+        Ok(self.meta.topic(name).await?.is_none_or(|topic| topic.id != id))
     }
 
     /// Returns a topic as it was last used. Does no I/O.
@@ -289,9 +332,9 @@ impl Partitions for Catalog {
             },
             // The cache may be older than the metastore, and the caller drops records on this answer. So ask the
             // metastore itself.
-            Ok(_) => match self.meta.topic(name).await {
-                Ok(current) if current.as_ref().is_none_or(|topic| topic.id != id) => Lookup::Gone,
-                Ok(_) => Lookup::Unavailable(unavailable("the metadata are changing")),
+            Ok(_) => match Box::pin(self.is_gone(name, id)).await {
+                Ok(true) => Lookup::Gone,
+                Ok(false) => Lookup::Unavailable(unavailable("the metadata are changing")),
                 Err(error) => Lookup::Unavailable(unavailable(error)),
             },
             Err(error) => Lookup::Unavailable(unavailable(error)),
@@ -328,6 +371,26 @@ impl Partitions for Catalog {
     fn count(&self, topic: &str, id: Incarnation) -> u32 {
         let cached = self.entries.get(topic).filter(|cached| cached.topic.id == id);
         cached.map_or(0, |cached| cached.topic.settings.partitions)
+    }
+
+    fn is_here(&self, topic: &str, id: Incarnation, partition: PartitionId) -> bool {
+        self.cached(topic, id).is_some_and(|cached| self.is_here(&cached.topic, partition))
+    }
+
+    async fn copy_elsewhere(
+        &self,
+        topic: &TopicSpec,
+        partition: PartitionId,
+        records: &[&Record],
+    ) -> Lookup<()> {
+        let copy = async {
+            let child = self.cached(&topic.name, topic.incarnation);
+            let child = child.ok_or_else(|| BrokerError::NoTopic(topic.name.to_string()))?;
+            let copies =
+                records.iter().map(|record| Parcel::of_record(record, partition, &self.readers.queues));
+            self.common.others.get()?.copy(&child.topic, copies.collect()).await
+        };
+        copy.await.map_or_else(|error| Lookup::Unavailable(unavailable(error)), Lookup::Here)
     }
 }
 

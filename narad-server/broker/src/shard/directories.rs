@@ -11,7 +11,7 @@ use std::{
 
 use narad_backup::TopicRecord;
 use narad_core::{Error, format::Offset, identity::Incarnation, store::TopicDirectory};
-use narad_meta::Topic;
+use narad_meta::{Durability, Topic};
 use tokio::time::timeout;
 
 use super::{Hosted, Shard, durability, former_codecs, idempotency, leases, writes};
@@ -30,14 +30,18 @@ const READ_BYTES: usize = 4 << 20;
 
 /// Moves aside anything that would keep the partitions of a new topic from opening, and includes its directory in the
 /// bucket or excludes it.
-pub(super) async fn prepare(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
-    if shard.meta.topic(&topic.name).await?.is_some() {
+pub(super) async fn prepare(
+    shard: &Shard,
+    name: &str,
+    durability: Option<Durability>,
+) -> Result<(), BrokerError> {
+    if shard.meta.topic(name).await?.is_some() {
         // The creation is about to be refused. Nothing of the existing topic may be moved.
         return Ok(());
     }
-    let (store, name) = (shard.store.clone(), Arc::clone(&topic.name));
-    blocking(move || store.free_name(&name)).await??;
-    durability::place(shard, &topic.name, topic.settings.durability).await
+    let (store, freed) = (shard.store.clone(), name.to_owned());
+    blocking(move || store.free_name(&freed)).await??;
+    durability::place(shard, name, durability).await
 }
 
 /// Returns the directories that belong to no topic.
@@ -154,8 +158,8 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
 
 /// Removes the files of a topic that the metastore no longer has. Waits, so that the space is free when this returns,
 /// unless there are very many files or the disk hangs.
-pub(super) async fn remove(shard: &Arc<Shard>, topic: &Topic) -> Result<(), BrokerError> {
-    let removal = tokio::spawn(delete_files(Arc::clone(shard), Arc::clone(&topic.name), topic.id));
+pub(super) async fn remove(shard: &Arc<Shard>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
+    let removal = tokio::spawn(delete_files(Arc::clone(shard), name, id));
     match timeout(FILES_WAIT, removal).await {
         Ok(Ok(outcome)) => outcome,
         // The removal is still running. Creating a new topic of that name waits for the move and reports its failure.
@@ -193,7 +197,7 @@ async fn reclaim(shard: &Shard, which: impl Fn(&TopicDirectory) -> bool) {
     };
     for directory in directories.into_iter().filter(|one| which(one)) {
         let Some(id) = directory.incarnation else { continue };
-        match shard.meta.is_deleted(id).await {
+        match is_deleted(shard, id).await {
             Ok(true) => {
                 let store = shard.store.clone();
                 if let Ok(Err(error)) = blocking(move || store.reclaim(&directory)).await {
@@ -208,9 +212,36 @@ async fn reclaim(shard: &Shard, which: impl Fn(&TopicDirectory) -> bool) {
     }
 }
 
+/// Returns true if it is certain that a topic is deleted. It may have been restored since a copy of the metadata said so.
+async fn is_deleted(shard: &Shard, id: Incarnation) -> Result<bool, BrokerError> {
+    if !shard.meta.is_deleted(id).await? {
+        return Ok(false);
+    }
+    shard.catalog.confirm_metadata().await?;
+    Ok(shard.meta.is_deleted(id).await?)
+}
+
+/// Removes the files of the topics that were deleted while the shard was away. Shard 0 never is: it has the metastore.
+/// There, such a directory was put in place to be adopted.
+async fn remove_missed(shard: &Arc<Shard>) {
+    let store = shard.store.clone();
+    let Ok(Ok(directories)) = blocking(move || store.directories()).await else { return };
+    for directory in directories.into_iter().filter(|directory| !directory.quarantined) {
+        if let Some(id) = directory.incarnation
+            && matches!(is_deleted(shard, id).await, Ok(true))
+        {
+            // A failure is logged.
+            _ = delete_files(Arc::clone(shard), directory.topic, id).await;
+        }
+    }
+}
+
 /// Deletes quarantined directories and forgets unused codecs, now and every few minutes until the shard is dropped.
 pub(super) fn tidy_periodically(shard: &Arc<Shard>) {
     periodically(shard, Duration::ZERO, RECLAIM_INTERVAL, |shard| async move {
+        if shard.metastore.is_none() {
+            remove_missed(&shard).await;
+        }
         reclaim(&shard, |_| true).await;
         former_codecs::forget_unused(&shard).await;
     });

@@ -10,7 +10,7 @@ use narad_core::{Error, identity::PartitionId};
 use narad_meta::{Durability, GivenSettings, Topic, TopicChange};
 use tokio::{sync::OwnedRwLockWriteGuard, time::timeout};
 
-use super::{Hosted, Shard, produce_logs::stuck};
+use super::{Hosted, Role, Shard, produce_logs::stuck};
 use crate::{BrokerError, tasks::blocking};
 
 /// How long the producers of a topic wait while its last local messages reach their partitions.
@@ -94,7 +94,7 @@ async fn require_all_files(shard: &Shard, entry: &Hosted) -> Result<(), BrokerEr
 /// Corrects a topic that is stored as local although the bucket has it. Either the broker died while it moved the
 /// topic, or a data directory with local topics was copied to a new bucket.
 pub(super) async fn correct(shard: &Shard, topic: Topic) -> Result<Topic, BrokerError> {
-    if !topic.settings.is_local() || shard.bucket.replica().is_none() {
+    if !topic.settings.is_local() || shard.bucket.replica().is_none() || shard.role != Role::First {
         return Ok(topic);
     }
     match place(shard, &topic.name, topic.settings.durability).await {

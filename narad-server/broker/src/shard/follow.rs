@@ -6,7 +6,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -15,7 +15,7 @@ use narad_meta::{Link, MetaError, Topic};
 use narad_queue::fanout;
 use tokio::time::{sleep, timeout};
 
-use super::{Hosted, Shard, former_codecs, leases, metadata::PAUSE};
+use super::{Hosted, Role, Shard, former_codecs, leases, metadata::PAUSE};
 use crate::BrokerError;
 
 /// How long a change waits to find out which codecs a topic that is not served still needs.
@@ -24,8 +24,16 @@ const CODECS_WAIT: Duration = Duration::from_secs(2);
 /// Catches up with all links, and starts to catch up with each topic that differs from the metadata.
 pub(super) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
     links(&shard).await?;
-    let topics = shard.meta.all_topics().await?.into_iter();
-    let versions: HashMap<Incarnation, u64> = topics.map(|topic| (topic.id, topic.version)).collect();
+    let topics = shard.meta.all_topics().await?;
+    // Elsewhere, topics are created without a lookup in this shard.
+    if shard.role != Role::First {
+        let is_new = |topic: &&Topic| shard.catalog.cached(&topic.name, topic.id).is_none();
+        for topic in topics.iter().filter(|topic| shard.catalog.concerns(topic)).filter(is_new) {
+            // After a failure, the first call for the topic looks it up.
+            _ = shard.catalog.read(&topic.name).await;
+        }
+    }
+    let versions: HashMap<Incarnation, u64> = topics.iter().map(|topic| (topic.id, topic.version)).collect();
     let mut groups: HashMap<Incarnation, BTreeSet<u64>> = HashMap::new();
     for group in shard.meta.groups().await? {
         groups.entry(group.topic).or_default().insert(group.id);
@@ -74,10 +82,31 @@ pub(super) async fn topic(shard: &Shard, before: &Hosted) -> Result<(), BrokerEr
     now.map(drop)
 }
 
+/// Catches up with the settings and groups of a topic, unless the metadata have not changed since the last time.
+pub(super) async fn keep_up(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
+    if hosted.state.caught_up.load(Ordering::Acquire) < hosted.checked.load(Ordering::Acquire) {
+        Box::pin(settings_and_groups(shard, hosted)).await?;
+    }
+    Ok(())
+}
+
+/// Catches up with a topic and all links, whether or not the shard has looked the topic up since its last change.
+pub(super) async fn by_name(shard: &Shard, name: &str, id: Incarnation) -> Result<(), BrokerError> {
+    let hosted = match shard.catalog.cached(name, id) {
+        None => shard.catalog.read(name).await?,
+        known => known,
+    };
+    if let Some(hosted) = hosted {
+        settings_and_groups(shard, &hosted).await?;
+    }
+    Ok(links(shard).await?)
+}
+
 /// Gives the logs and queues of a topic its current settings and groups. Returns the topic, unless it is deleted.
 async fn settings_and_groups(shard: &Shard, before: &Hosted) -> Result<Option<Arc<Hosted>>, BrokerError> {
     let id = before.topic.id;
     let mut followed = before.state.followed.lock().await;
+    let version = *shard.meta.version().borrow();
     let stored_groups = shard.meta.groups_of(id).await?;
     let now = shard.catalog.read(&before.topic.name).await?;
     let Some(mut now) = now.filter(|now| now.topic.id == id) else {
@@ -101,6 +130,7 @@ async fn settings_and_groups(shard: &Shard, before: &Hosted) -> Result<Option<Ar
     }
     let may_need_positions = is_unserved || now.topic.settings != followed.settings;
     *followed = Arc::clone(&now.topic);
+    before.state.caught_up.store(version, Ordering::Release);
     // The rest reads files. If they hang, the topic can still be changed and deleted.
     drop(followed);
 

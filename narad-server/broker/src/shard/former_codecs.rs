@@ -20,7 +20,9 @@ pub(super) async fn without_unused(shard: &Shard, entry: Arc<Hosted>) -> Arc<Hos
     // A message in the produce log may be encrypted with a former codec, so wait for the backlog. An unserved topic
     // is the exception: its messages wait until it is served again, which may require forgetting a codec.
     let may_be_needed = entry.queue().is_ok() && shard.produce_logs.backlog() > 0;
-    if entry.topic.former_codecs.is_empty() || may_be_needed {
+    // A shard sees only its own frames.
+    let has_all_frames = || entry.partitions_here().count() == entry.partitions().count();
+    if entry.topic.former_codecs.is_empty() || may_be_needed || !has_all_frames() {
         return entry;
     }
     match forget_those_of(shard, &entry.topic).await {

@@ -1,6 +1,8 @@
-//! Stores when consumer groups were last used, and removes those that are no longer used.
+//! Stores when consumer groups were last used, and removes those that are no longer used. Each shard stores the uses
+//! that it sees, and shard 0 removes.
 
 use std::{
+    collections::HashMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -8,11 +10,13 @@ use std::{
 use narad_core::units::duration::millis;
 use narad_meta::Group;
 
-use super::{Shard, follow, groups::KnownGroup, stats, total_lag};
-use crate::tasks::periodically;
+use super::{Role, Shard, follow, groups::KnownGroup, stats, total_lag};
+use crate::tasks::{periodically, within};
 
 /// The longest interval between two sweeps for unused groups.
 const SWEEP: Duration = Duration::from_secs(30);
+/// How long a shard that closes waits for the leader to store the uses.
+const LEADER_WAIT: Duration = Duration::from_millis(300);
 /// The stored time of last use may lag by the expiry divided by this: one hour for an expiry of seven days.
 const STORED_PART: u32 = 168;
 
@@ -25,33 +29,65 @@ pub(super) fn sweep_periodically(shard: &Arc<Shard>, expiry: Duration) {
 async fn sweep(shard: Arc<Shard>, expiry: Duration) {
     let clock = &**shard.runtime.clock();
     let mut used = Vec::new();
-    for group in shard.groups.all() {
+    for group in shard.groups.all().into_iter().filter(|_| shard.role != Role::Local) {
         let is_unused = !expiry.is_zero() && group.idle_ms(clock) >= millis(expiry);
-        if is_unused && clock.monotonic() >= group.kept_until {
-            remove(&shard, &group).await;
+        if is_unused && shard.metastore.is_some() && clock.monotonic() >= group.kept_until {
+            if !was_used_elsewhere(&shard, &group, expiry).await {
+                remove(&shard, &group).await;
+            }
             continue;
         }
         let (used_now, stored) = (group.record_now(clock), &group.stored_active_ms);
         let active = used_now.last_active_ms;
-        let slack = millis((expiry / STORED_PART).max(SWEEP));
+        let slack = (expiry / STORED_PART).max(SWEEP);
+        let is_awaited = shard.metastore.is_none() && !expiry.is_zero();
+        let slack = millis(if is_awaited { slack.min(expiry / 4) } else { slack });
         if active.saturating_sub(stored.load(Ordering::Relaxed)) > slack {
             stored.store(active, Ordering::Relaxed);
             used.push(used_now);
         }
     }
-    if !used.is_empty()
-        && let Err(error) = shard.meta.touch_groups(used).await
-    {
+    store(&shard, used).await;
+}
+
+/// Returns true unless it is certain that no other shard has stored a use of the group within `expiry`.
+async fn was_used_elsewhere(shard: &Shard, group: &KnownGroup, expiry: Duration) -> bool {
+    let Ok(stored) = shard.meta.groups_of(group.record.topic).await else { return true };
+    let Some(stored) = stored.iter().find(|stored| stored.id == group.record.id) else { return false };
+    stored.last_active_ms != group.stored_active_ms.load(Ordering::Relaxed)
+        && shard.runtime.clock().unix_ms().saturating_sub(stored.last_active_ms) < millis(expiry)
+}
+
+/// Stores when groups were last used. If this fails, they only expire a little earlier.
+async fn store(shard: &Shard, mut used: Vec<Group>) {
+    if used.is_empty() {
+        return;
+    }
+    let stored = async {
+        if shard.role != Role::First || shard.catalog.any(|hosted| !hosted.topic.places.is_empty()) {
+            // Another shard may have stored a later use.
+            let stored = shard.meta.groups().await?.into_iter();
+            let stored: HashMap<_, _> =
+                stored.map(|group| ((group.topic, group.id), group.last_active_ms)).collect();
+            used.retain(|group| {
+                stored.get(&(group.topic, group.id)).is_some_and(|&ms| ms < group.last_active_ms)
+            });
+        }
+        if used.is_empty() { Ok(()) } else { shard.meta.touch_groups(used).await }
+    };
+    if let Err(error) = stored.await {
         tracing::debug!(%error, "the last use of consumer groups could not be stored");
     }
 }
 
 async fn remove(shard: &Arc<Shard>, group: &KnownGroup) {
-    let topics = shard.catalog.entries();
-    let Some(entry) = topics.iter().find(|entry| entry.topic.id == group.record.topic) else { return };
+    let Ok(topics) = shard.meta.all_topics().await else { return };
+    let Some(topic) = topics.iter().find(|topic| topic.id == group.record.topic) else { return };
+    let Ok(entry) = &shard.catalog.same(topic).await else { return };
     let (topic, name) = (&entry.topic.name, &group.record.name);
     let reports = stats::partitions(shard, entry, None, Some(name)).await;
-    let unread = reports.ok().and_then(|reports| total_lag(&reports));
+    let unread = reports.ok().filter(|reports| reports.len() == entry.partitions().count());
+    let unread = unread.and_then(|reports| total_lag(&reports));
     let (owner, hosted, record) = (Arc::clone(shard), Arc::clone(entry), group.record.clone());
     let removed = shard.meta.change(async move {
         owner.meta.delete_group(record).await?;
@@ -74,9 +110,7 @@ async fn remove(shard: &Arc<Shard>, group: &KnownGroup) {
 /// Stores when each group was last used. Called at shutdown.
 pub(super) async fn store_uses(shard: &Shard) {
     let clock = &**shard.runtime.clock();
-    let used: Vec<Group> = shard.groups.all().iter().map(|group| group.record_now(clock)).collect();
-    if !used.is_empty() {
-        // If this fails, the groups only expire a little earlier.
-        _ = shard.meta.touch_groups(used).await;
-    }
+    let used = shard.groups.all().iter().map(|group| group.record_now(clock)).collect();
+    // The leader may be away.
+    _ = within(shard.metastore.is_none().then_some(LEADER_WAIT), store(shard, used)).await;
 }

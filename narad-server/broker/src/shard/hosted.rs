@@ -17,7 +17,7 @@ use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
 
-use super::{running_calls::RunningCalls, waiting::Delayed};
+use super::{Role, running_calls::RunningCalls, waiting::Delayed};
 use crate::BrokerError;
 
 /// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
@@ -27,6 +27,7 @@ const TRY_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Hosted {
     pub(crate) topic: Arc<Topic>,
+    role: Role,
     /// The version of the metadata at which `topic` was last known to be current.
     pub(super) checked: AtomicU64,
     served: Result<QueueTopic, Unserved>,
@@ -49,6 +50,8 @@ pub(super) struct Unserved {
 pub(super) struct TopicState {
     /// The record that the queues have. Locked while the shard catches up with the topic.
     pub(super) followed: tokio::sync::Mutex<Arc<Topic>>,
+    /// The version of the metadata at which the shard has last caught up with the topic.
+    pub(super) caught_up: AtomicU64,
     /// Writes that have not been answered yet.
     pub(super) writes: RunningCalls,
     /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
@@ -71,6 +74,7 @@ impl Hosted {
     /// `topic` was read at `version` of the metadata. It takes over the state of `before`, an earlier version of it.
     pub(super) fn new(
         topic: Topic,
+        role: Role,
         version: u64,
         spec: Result<TopicSpec, Unserved>,
         history: Arc<TopicHistory>,
@@ -92,6 +96,7 @@ impl Hosted {
             Some(before) => Arc::clone(&before.state),
             None => Arc::new(TopicState {
                 followed: Arc::clone(&topic).into(),
+                caught_up: 0.into(),
                 writes: RunningCalls::default(),
                 turns: Arc::default(),
                 wanted_bytes: Mutex::default(),
@@ -99,7 +104,7 @@ impl Hosted {
         };
         let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
         partitions.resize_with(topic.settings.partitions as usize, Arc::default);
-        Self { topic, checked: version.into(), served, history, state, partitions }
+        Self { topic, role, checked: version.into(), served, history, state, partitions }
     }
 
     /// # Errors
@@ -123,6 +128,22 @@ impl Hosted {
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..self.topic.settings.partitions).map(PartitionId)
+    }
+
+    /// Returns the partitions that lie in this shard.
+    pub(super) fn partitions_here(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        let (topic, shard) = (Arc::clone(&self.topic), self.role.number());
+        self.partitions().filter(move |&partition| shard == Some(topic.shard_of(partition)))
+    }
+
+    /// # Errors
+    /// `Invalid` if the topic has no such partition in this shard.
+    pub(super) fn check_here(&self, partition: PartitionId) -> Result<PartitionId, BrokerError> {
+        let shard = self.topic.shard_of(self.check_partition(partition)?);
+        if self.role.number() == Some(shard) {
+            return Ok(partition);
+        }
+        Err(BrokerError::invalid("partition", format!("{partition} lies in shard {shard}")))
     }
 
     /// Prepares a message for a partition of this topic. On an ordered topic, it goes to no other partition.
@@ -177,4 +198,10 @@ impl Hosted {
     pub(super) fn is_settled_at(&self, now: Duration) -> bool {
         self.served.as_ref().err().is_none_or(|unserved| now < unserved.since.saturating_add(TRY_AGAIN))
     }
+}
+
+/// Returns [`TopicSpec::here`] for the shard with `role`.
+pub(super) fn places_here(topic: &Topic, role: Role) -> Arc<[bool]> {
+    let places = if topic.places.is_empty() { &[0] } else { &*topic.places };
+    places.iter().map(|&shard| role.number() == Some(shard)).collect()
 }

@@ -24,7 +24,7 @@ use narad_core::{
     units::duration::millis,
 };
 use narad_meta::{Durability, Topic};
-use narad_produce_log::Staged;
+use narad_produce_log::{Staged, partitioner};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -52,7 +52,7 @@ const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 1 << 20;
 
 /// The idempotency key of a request, with the content that a retry must match.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct IdempotencyKey {
     key: String,
     content: u128,
@@ -69,6 +69,12 @@ impl IdempotencyKey {
             return Err(BrokerError::invalid("Idempotency-Key", reason));
         }
         Ok(Self { key: key.to_owned(), content: digest(content) })
+    }
+
+    /// Returns the partition for the messages of this request that have neither key nor partition. A repeat must reach
+    /// the shard that knows the key.
+    pub(crate) fn partition(&self, partitions: u32) -> PartitionId {
+        partitioner::of_key(self.key.as_bytes(), partitions)
     }
 
     fn name(&self, topic: &Topic) -> u128 {

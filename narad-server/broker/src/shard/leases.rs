@@ -44,6 +44,36 @@ pub(super) async fn reject(
     Ok(shard.queues.reject(&queue, receipt, reason.into()).await?)
 }
 
+pub(super) async fn resume(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    partition: PartitionId,
+) -> Result<(), BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    Ok(shard.queues.resume_leases(&queue, partition).await?)
+}
+
+/// Takes up all leases of a topic that the last owner of the shard has left, so that their time runs.
+pub(super) async fn resume_all(shard: &Shard, hosted: &Hosted) {
+    let Ok(queue) = hosted.queue() else { return };
+    let named: Vec<_> = shard.groups.of(hosted.topic.id).iter().map(|group| group.queue_of(queue)).collect();
+    for queue in named.iter().chain([queue]) {
+        for partition in hosted.partitions_here() {
+            // The start reports a partition that cannot be opened.
+            _ = shard.queues.resume_leases(queue, partition).await;
+        }
+    }
+}
+
+pub(super) async fn note_default_group(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
+    let (store, spec) = (shard.store.clone(), Arc::clone(hosted.spec()?));
+    let Some(partition) = hosted.partitions_here().next() else { return Ok(()) };
+    // The note needs the directory of the partition.
+    store.log_async(&spec, partition).await?;
+    Ok(shard.runtime.run_blocking(&hosted.topic.name, move || store.note_consumers(&spec, partition)).await?)
+}
+
 /// Returns the queue of a group, or of the default group. The group counts as used while the guard lives.
 fn queue_of<'a>(
     shard: &'a Shard,
@@ -61,7 +91,7 @@ pub(super) async fn load_positions(shard: &Shard, hosted: &Hosted) -> Result<(),
     let (queues, spec) = (Arc::clone(&shard.queues), Arc::clone(hosted.spec()?));
     let load = move || {
         let mut outcome = Ok(());
-        for partition in (0..spec.partitions).map(PartitionId) {
+        for partition in spec.partitions_here() {
             outcome = outcome.and(queues.load(&spec, partition));
         }
         outcome

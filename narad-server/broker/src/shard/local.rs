@@ -12,18 +12,20 @@ use narad_core::{
     log::OffsetAt,
     store::TopicDirectory,
 };
-use narad_meta::{GivenSettings, Group, GroupStart, Topic, TopicSettings};
+use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSettings};
 use narad_produce_log::Staged;
 use narad_queue::{
     fanout::{Lag, Linking},
     leases::{Consume, Delivery, Receipt, Settle},
 };
+use narad_security::quotas::Exceeded;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
-    FirstRun, Gauges, Hosted, IdempotencyKey, PartitionGauges, PartitionReport, ReadRun, Readiness, Replayed,
-    Run, Shard, ShardApi, directories, durability, follow, health, idempotency, leases, loss, reads,
+    FirstRun, Gauges, Hosted, IdempotencyKey, Parcel, PartitionGauges, PartitionReport, ReadRun, Readiness,
+    Replayed, Run, Shard, ShardApi, directories, durability, follow, health, idempotency, leases, loss,
+    reads,
     stats::{self, Usage},
     waiting, writes,
 };
@@ -55,6 +57,22 @@ impl ShardApi for Shard {
         follow::topic(self, before).await
     }
 
+    async fn catch_up_by_name(&self, name: &str, id: Incarnation) -> Result<(), BrokerError> {
+        follow::by_name(self, name, id).await
+    }
+
+    async fn keep_up(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        follow::keep_up(self, hosted).await
+    }
+
+    fn pack(&self, staged: Vec<Staged>) -> Vec<Parcel> {
+        staged.into_iter().map(|one| Parcel::of_staged(one, &self.queues)).collect()
+    }
+
+    fn unpack(&self, hosted: &Hosted, parcels: Vec<Parcel>) -> Result<Vec<Staged>, BrokerError> {
+        parcels.into_iter().map(|parcel| parcel.unpack(hosted, &self.queues)).collect()
+    }
+
     fn check_present(
         &self,
         hosted: &Hosted,
@@ -63,8 +81,8 @@ impl ShardApi for Shard {
         loss::check_present(&self.store, hosted, staged)
     }
 
-    fn waiting(&self, hosted: &Hosted, partition: PartitionId) -> u64 {
-        waiting::count(self, hosted, partition)
+    fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
+        waiting::check_room(self, hosted, staged)
     }
 
     fn due_after(&self, pause: Duration) -> String {
@@ -73,6 +91,10 @@ impl ShardApi for Shard {
 
     fn patience(&self) -> Option<Duration> {
         self.bucket.patience()
+    }
+
+    async fn prove_ownership(&self) -> Result<(), BrokerError> {
+        self.bucket.prove_ownership().await
     }
 
     async fn first_run(
@@ -100,8 +122,8 @@ impl ShardApi for Shard {
         writes::append(self, hosted, staged)
     }
 
-    fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) {
-        *hosted.state.wanted_bytes.lock() = bytes;
+    fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64> {
+        std::mem::replace(&mut *hosted.state.wanted_bytes.lock(), bytes)
     }
 
     fn consume(
@@ -141,6 +163,23 @@ impl ShardApi for Shard {
         reason: &str,
     ) -> Result<(), BrokerError> {
         leases::reject(self, hosted, group, receipt, reason).await
+    }
+
+    async fn resume_leases(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        partition: PartitionId,
+    ) -> Result<(), BrokerError> {
+        leases::resume(self, hosted, group, partition).await
+    }
+
+    async fn note_default_group(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        leases::note_default_group(self, hosted).await
+    }
+
+    async fn consumes_stopped(&self) {
+        self.queues.closed().await;
     }
 
     fn read(
@@ -196,8 +235,8 @@ impl ShardApi for Shard {
         self.catalog.check_keys(codec, topic).await
     }
 
-    async fn prepare(&self, topic: &Topic) -> Result<(), BrokerError> {
-        directories::prepare(self, topic).await
+    async fn prepare(&self, name: &str, durability: Option<Durability>) -> Result<(), BrokerError> {
+        directories::prepare(self, name, durability).await
     }
 
     async fn hold_retention(&self, topic: Incarnation) -> Linking {
@@ -212,8 +251,8 @@ impl ShardApi for Shard {
         loss::accept(self, hosted).await
     }
 
-    async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
-        directories::remove(self, topic).await
+    async fn remove_files(self: &Arc<Self>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
+        directories::remove(self, name, id).await
     }
 
     async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
@@ -245,9 +284,8 @@ impl ShardApi for Shard {
         stats::partitions(self, hosted, only, group).await
     }
 
-    async fn lags(&self, hosted: &Hosted) -> Vec<Lag> {
-        let epochs: Vec<u64> = hosted.topic.children.iter().map(|link| link.epoch).collect();
-        self.fanout.lags(&epochs).await
+    async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
+        self.fanout.lags(epochs).await
     }
 
     async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64> {

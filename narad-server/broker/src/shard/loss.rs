@@ -50,9 +50,12 @@ impl Catalog {
     pub(super) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
         // No log is opened under a name that the store refuses.
         let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
-        let partitions = (0..topic.settings.partitions).map(PartitionId);
+        let partitions =
+            (0..topic.settings.partitions).map(PartitionId).filter(|&one| self.is_here(topic, one));
         match &topic.history {
-            Some(known) => history.learn(partitions.zip(known.iter().copied())),
+            Some(known) => {
+                history.learn(partitions.filter_map(|one| Some((one, *known.get(one.0 as usize)?))))
+            }
             None if is_known => {}
             None => {
                 // The topic was adopted, or comes from an earlier release and is not known to be unused: see
@@ -94,20 +97,25 @@ impl Catalog {
     pub(super) async fn learn(&self, entries: &[Arc<Hosted>], failures: &[OpenFailure]) {
         let learned = entries.iter().filter_map(|entry| {
             let spec = entry.spec().ok()?;
+            entry.partitions_here().next()?;
             // A partition that could not be opened may have messages. The next start looks again.
             let fails = || failures.iter().any(|failure| failure.topic == entry.topic.name);
             if entry.topic.history.is_none() && fails() {
                 return None;
             }
-            for partition in (0..spec.partitions).map(PartitionId) {
+            for partition in spec.partitions_here() {
                 let known = entry.history.of(partition);
                 let next = self.store().open_stats(spec, partition).and_then(|stats| stats.next);
                 if let Some(next) = next.filter(|&next| next > known.start) {
                     entry.history.learn([(partition, known.reaching(next))]);
                 }
             }
-            let known = entry.history.all();
-            (entry.topic.history.as_deref() != Some(&*known)).then(|| learned(entry, true))
+            let lacks = |stored: &[PartitionHistory]| {
+                let stored =
+                    |partition: PartitionId| stored.get(partition.0 as usize).copied().unwrap_or_default();
+                spec.partitions_here().any(|partition| stored(partition) != entry.history.of(partition))
+            };
+            entry.topic.history.as_deref().is_none_or(lacks).then(|| learned(entry, true))
         });
         let learned: Vec<_> = learned.collect();
         if !learned.is_empty()
@@ -147,7 +155,7 @@ pub(super) async fn check_present(
     if !staged.iter().any(|message| store.is_missing(spec, message.partition)) {
         return Ok(());
     }
-    let has_others = hosted.partitions().any(|partition| !store.is_missing(spec, partition));
+    let has_others = hosted.partitions_here().any(|partition| !store.is_missing(spec, partition));
     for message in staged.iter().filter(|message| message.pinned || !has_others) {
         // The files may be back.
         if store.is_missing(spec, message.partition)

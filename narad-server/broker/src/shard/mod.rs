@@ -25,6 +25,8 @@ mod local;
 mod loss;
 mod metadata;
 mod open;
+mod others;
+mod parcel;
 mod partition_gauges;
 mod plugins;
 mod produce_logs;
@@ -45,10 +47,12 @@ pub(crate) use self::{
     hosted::Hosted,
     idempotency::FirstRun,
     metadata::Metadata,
+    open::{Common, Role},
+    others::OtherShards,
+    parcel::Parcel,
     partition_gauges::{GroupGauges, PartitionGauges},
     state::Shard,
-    stats::total_lag,
-    waiting::due_ms,
+    stats::{Usage, total_lag},
 };
 pub use self::{
     health::Readiness,

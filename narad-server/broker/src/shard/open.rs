@@ -1,6 +1,10 @@
 //! Opens, starts and closes a shard.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_core::{
     disk::Disk,
@@ -23,6 +27,7 @@ use super::{
     data_dir::DataDir,
     directories, follow, group_expiry,
     groups::Groups,
+    others::Others,
     partition_gauges::PartitionGaugeCache,
     plugins::{Plugins, WakeRelay},
     produce_logs::ProduceLogs,
@@ -37,43 +42,99 @@ use crate::{
     tasks::blocking,
 };
 
+/// What all shards of a process are opened with.
+pub(crate) struct Common {
+    pub(crate) settings: BrokerSettings,
+    pub(crate) others: Others,
+    registry: Arc<Registry>,
+    options: StoreOptions,
+}
+
+impl Common {
+    /// `adjust` can change the store options that follow from `settings`.
+    pub(crate) fn new(
+        registry: Registry,
+        settings: BrokerSettings,
+        adjust: impl FnOnce(&mut StoreOptions),
+    ) -> Arc<Self> {
+        let mut options = store_options(&settings.storage);
+        adjust(&mut options);
+        Arc::new(Self { settings, others: Others::default(), registry: Arc::new(registry), options })
+    }
+}
+
+/// Which shard a directory is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Shard 0 of a single broker: its data directory itself.
+    First,
+    /// A shard below `shards/`. Shard 0 has the metastore.
+    Numbered(u32),
+    /// The shard that never leaves a node. It knows all topics and keeps no partition.
+    Local,
+}
+
+impl Role {
+    pub(crate) fn number(self) -> Option<u32> {
+        match self {
+            Self::First => Some(0),
+            Self::Numbered(number) => Some(number),
+            Self::Local => None,
+        }
+    }
+
+    /// Returns its directory in the data directory of the process.
+    pub(crate) fn dir(self, data_dir: &Path) -> PathBuf {
+        match self {
+            Self::First => data_dir.to_owned(),
+            Self::Numbered(number) => data_dir.join(format!("shards/{number}")),
+            Self::Local => data_dir.join("shards/local"),
+        }
+    }
+}
+
 impl Shard {
-    /// Opens the data directory and everything in it except the partitions. Also returns the metadata, which lie in
-    /// the same directory. `adjust` can change the store options that follow from `settings`.
+    /// Opens the shard's directory and everything in it except the partitions. Each shard but shard 0 needs the
+    /// `metadata` from elsewhere.
     ///
     /// # Errors
     /// The directory is in use or cannot be used, or a plugin of the configuration cannot be built.
     pub(crate) async fn open(
         runtime: Runtime,
-        registry: Registry,
-        settings: &BrokerSettings,
-        adjust: impl FnOnce(&mut StoreOptions),
-    ) -> Result<(Arc<Self>, Metadata), BrokerError> {
-        let startup = Startup::begin(&runtime);
-        let mut options = store_options(&settings.storage);
-        adjust(&mut options);
+        common: &Arc<Common>,
+        role: Role,
+        metadata: Option<Arc<dyn MetaStore>>,
+    ) -> Result<Arc<Self>, BrokerError> {
+        let (startup, settings) = (Startup::begin(&runtime), &common.settings);
+        let dir = role.dir(&settings.storage.data_dir);
         // Check the plugins first, so that an invalid configuration leaves the directory untouched.
-        let plugins = Plugins::new(registry, settings.storage.clone())?;
+        let plugins = Plugins::new(Arc::clone(&common.registry), settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
         let sync = plugins.produce_log_sync()?;
         let (last_run, files) = {
-            let (runtime, dir) = (runtime.clone(), settings.storage.data_dir.clone());
-            blocking(move || (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options)))
-                .await?
+            let (runtime, dir, options) = (runtime.clone(), dir.clone(), common.options.clone());
+            let open = move || {
+                (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options, metadata))
+            };
+            blocking(open).await?
         };
-        let (store, meta) = files?;
+        let Files { store, metadata, metastore } = files?;
         let bucket = Bucket::of(&runtime);
-        let meta = Metadata::new(Arc::new(meta), bucket.clone());
+        let meta = Metadata::new(metadata, bucket.clone());
 
         let queues = Arc::new(Queues::new(&runtime, store.clone()));
         let signals = Arc::<fanout::Signals>::default();
         let own_wakes = [queues.notifier(), Arc::<fanout::Signals>::clone(&signals)];
         let wake = WakeRelay::new(own_wakes, &runtime, configured_wake);
-        let plugins = plugins.with_store(store.clone(), Arc::new(wake));
+        let plugins = plugins.with_store(store.clone(), role.number(), Arc::new(wake));
         let groups = Arc::<Groups>::default();
         let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
-        let catalog = Arc::new(Catalog::new(runtime.clone(), meta.clone(), store.clone(), plugins, readers));
-        catalog.recognize_unused_topics(last_run).await;
+        let place = (role, Arc::clone(common));
+        let catalog =
+            Arc::new(Catalog::new(runtime.clone(), place, meta.clone(), store.clone(), plugins, readers));
+        if metastore.is_some() {
+            catalog.recognize_unused_topics(last_run).await;
+        }
 
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
         let produce_logs = async {
@@ -84,7 +145,7 @@ impl Shard {
         let produce_logs = match produce_logs.await {
             Ok(produce_logs) => produce_logs,
             Err(error) => {
-                warn_if_unclean(close_files(&*meta, store).await);
+                warn_if_unclean(close_files(metastore.as_deref(), store).await);
                 return Err(error);
             }
         };
@@ -92,11 +153,14 @@ impl Shard {
         let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
         store.set_followers(Arc::new(needs));
 
-        let shard = Self {
+        Ok(Arc::new(Self {
+            role,
+            common: Arc::clone(common),
+            metastore,
             runtime,
             store,
             bucket,
-            meta: meta.clone(),
+            meta,
             catalog,
             produce_logs,
             requests: Arc::default(),
@@ -105,15 +169,28 @@ impl Shard {
             fanout,
             links: tokio::sync::Mutex::default(),
             startup,
-            data_dir: DataDir::new(settings.storage.data_dir.clone()),
+            data_dir: DataDir::new(dir),
             partition_gauges: PartitionGaugeCache::default(),
-        };
-        Ok((Arc::new(shard), meta))
+        }))
     }
 
-    /// Opens the partitions in the background, and begins the work that runs until the shard is dropped. Groups are
-    /// removed when they were not used for `group_expiry`.
-    pub(crate) fn start(self: &Arc<Self>, dead_letters: Arc<dyn DeadLetters>, group_expiry: Duration) {
+    pub(crate) fn role(&self) -> Role {
+        self.role
+    }
+
+    /// Returns the metadata that this shard follows.
+    pub(crate) fn metadata(&self) -> &Metadata {
+        &self.meta
+    }
+
+    /// Returns the metastore, if it lies in this shard.
+    pub(crate) fn metastore(&self) -> Option<&RedbMetaStore> {
+        self.metastore.as_deref()
+    }
+
+    /// Opens the partitions in the background, and begins the work that runs until the shard is dropped.
+    pub(crate) fn start(self: &Arc<Self>, dead_letters: Arc<dyn DeadLetters>) {
+        let group_expiry = Duration::from_millis(self.common.settings.topic.group_expiry_ms);
         self.queues.set_dead_letters(dead_letters);
         startup::open_partitions(self);
         group_expiry::sweep_periodically(self, group_expiry);
@@ -126,6 +203,11 @@ impl Shard {
         self.queues.close();
     }
 
+    /// Like [`stop_consumes`](Self::stop_consumes), and the open leases go on at the next owner.
+    pub(crate) fn begin_hand_over(&self) {
+        self.queues.hand_over();
+    }
+
     /// Closes the shard: first consumes, then the produce logs and the fan-out, then every log and consumer position.
     /// The produce logs have up to `deadline` to move their backlog to the partitions.
     ///
@@ -135,7 +217,7 @@ impl Shard {
         self.stop_consumes();
         tokio::join!(self.produce_logs.close(deadline), self.fanout.close(deadline));
         group_expiry::store_uses(self).await;
-        close_files(&*self.meta, self.store.clone()).await
+        close_files(self.metastore(), self.store.clone()).await
     }
 
     /// Closes the shard of a broker that could not start. The caller returns the error of the start itself.
@@ -145,8 +227,10 @@ impl Shard {
 }
 
 /// Closes the metadata, then the store. After that, the next process can use the directory.
-async fn close_files(meta: &dyn MetaStore, store: Store) -> Result<(), BrokerError> {
-    meta.close().await;
+async fn close_files(metastore: Option<&RedbMetaStore>, store: Store) -> Result<(), BrokerError> {
+    if let Some(metastore) = metastore {
+        metastore.close().await;
+    }
     let (done, closed) = tokio::sync::oneshot::channel();
     // Runs on a thread of its own: a disk that hangs must not keep the process alive after the shutdown grace period.
     std::thread::spawn(move || done.send(store.close()));
@@ -165,28 +249,39 @@ fn store_options(settings: &Storage) -> StoreOptions {
     options
 }
 
-fn open_files(
-    runtime: &Runtime,
-    data_dir: &Path,
-    options: StoreOptions,
-) -> Result<(Store, RedbMetaStore), BrokerError> {
-    let store = Store::open(runtime, data_dir, options)?;
-    match open_metadata(runtime, &store) {
-        Ok(meta) => Ok((store, meta)),
-        Err(error) => {
-            // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
-            warn_if_unclean(store.close());
-            Err(error)
-        }
-    }
+struct Files {
+    store: Store,
+    metadata: Arc<dyn MetaStore>,
+    metastore: Option<Arc<RedbMetaStore>>,
 }
 
-fn open_metadata(runtime: &Runtime, store: &Store) -> Result<RedbMetaStore, BrokerError> {
-    refuse_lost_metadata(&**runtime.disk(), store)?;
+fn open_files(
+    runtime: &Runtime,
+    dir: &Path,
+    options: StoreOptions,
+    metadata: Option<Arc<dyn MetaStore>>,
+) -> Result<Files, BrokerError> {
+    let store = Store::open(runtime, dir, options)?;
+    // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
+    start_store(runtime, store.clone(), metadata).inspect_err(|_| warn_if_unclean(store.close()))
+}
+
+fn start_store(
+    runtime: &Runtime,
+    store: Store,
+    metadata: Option<Arc<dyn MetaStore>>,
+) -> Result<Files, BrokerError> {
+    if metadata.is_none() {
+        refuse_lost_metadata(&**runtime.disk(), &store)?;
+    }
     // Which topics have children is unknown until the metadata are open.
     store.set_followers(Arc::new(fanout::NotKnownYet));
     store.start()?;
-    Ok(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?)
+    if let Some(metadata) = metadata {
+        return Ok(Files { store, metadata, metastore: None });
+    }
+    let metastore = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
+    Ok(Files { store, metadata: Arc::<RedbMetaStore>::clone(&metastore), metastore: Some(metastore) })
 }
 
 /// Logs that the store of a failed start did not close cleanly. The caller returns the error of the start itself.

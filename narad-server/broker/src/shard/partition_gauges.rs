@@ -39,8 +39,6 @@ pub(crate) struct PartitionGauges {
     pub(crate) groups: HashMap<u64, GroupGauges>,
     /// True if the default group has consumed from any partition of the topic, or if there is no other group.
     pub(crate) uses_default_group: bool,
-    /// False if a partition of the topic could not be looked at.
-    pub(crate) is_topic_whole: bool,
     pub(crate) oldest_age: Option<Duration>,
     /// Leases and acks; `None` if the partition was not consumed since the start.
     pub(crate) queue: Option<QueueStats>,
@@ -173,7 +171,7 @@ impl Look<'_> {
         };
         let groups: Vec<GroupQueues> = self.groups.of(entry.topic.id).into_iter().map(with_queues).collect();
         let mut partitions = Vec::new();
-        for partition in (0..entry.topic.settings.partitions).map(PartitionId) {
+        for partition in entry.partitions_here() {
             let key = (entry.topic.id, partition);
             let adoption = entry.topic.adoption;
             let seen = before.get(&key).filter(|seen| seen.adoption == adoption).cloned();
@@ -183,12 +181,7 @@ impl Look<'_> {
             partitions.extend(gauges);
         }
         let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
-        let is_topic_whole = partitions.len() == entry.topic.settings.partitions as usize;
-        found.extend(partitions.into_iter().map(|one| PartitionGauges {
-            uses_default_group,
-            is_topic_whole,
-            ..one
-        }));
+        found.extend(partitions.into_iter().map(|one| PartitionGauges { uses_default_group, ..one }));
     }
 
     fn partition(
@@ -282,7 +275,6 @@ impl Look<'_> {
                 lag,
                 groups,
                 uses_default_group,
-                is_topic_whole: false,
                 oldest_age,
                 queue,
             }),

@@ -22,7 +22,7 @@ const WRITES_WAIT: Duration = Duration::from_secs(10);
 const ARRIVAL: Duration = Duration::from_secs(1);
 
 /// What a replay found at an offset.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Replayed {
     /// The record.
     Record(Record),
@@ -31,7 +31,7 @@ pub enum Replayed {
 }
 
 /// A request for consecutive messages of a partition, without leases.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ReadRun {
     /// The partition.
     pub partition: PartitionId,
@@ -46,7 +46,7 @@ pub struct ReadRun {
 }
 
 /// Consecutive messages of a partition, without those that were deleted or cannot be read.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Run {
     /// The messages, by offset. Empty only at the end of the partition.
     pub records: Vec<Record>,
@@ -136,7 +136,7 @@ pub(super) async fn arrived(shard: &Shard, hosted: &Hosted) {
 
 pub(super) async fn ends(shard: &Shard, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
     let mut offsets = Vec::new();
-    for partition in hosted.partitions() {
+    for partition in hosted.partitions_here() {
         offsets.push(end(shard, hosted, partition).await?);
     }
     // A message can be in its partition before it is acknowledged.
@@ -163,7 +163,7 @@ pub(super) async fn starts(
         }
         GroupStart::At(unix_ms) => {
             let mut offsets = Vec::new();
-            for partition in hosted.partitions() {
+            for partition in hosted.partitions_here() {
                 offsets.push(offset_at(shard, hosted, partition, unix_ms).await?.offset);
             }
             Ok(offsets.into())

@@ -16,7 +16,7 @@ use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{Shard, produce_logs::stuck, startup};
+use super::{Common, Role, Shard, produce_logs::stuck, startup};
 use crate::{BrokerError, settings::BrokerSettings, tasks::blocking};
 
 /// How long messages may wait for a partition that fails.
@@ -52,7 +52,7 @@ pub async fn separate_topic(
     };
     // Send no notifications for restored messages.
     settings.storage.wake = Value::from("silent");
-    let (shard, _) = Shard::open(runtime, registry, &settings, |_| ()).await?;
+    let shard = Shard::open(runtime, &Common::new(registry, settings, |_| ()), Role::First, None).await?;
     startup::open_partitions(&shard);
     let spec = shard.catalog.topic(name).await?.spec().ok().map(|spec| TopicSpec::clone(spec));
     let (store, opened) = (shard.store.clone(), spec.clone());
@@ -82,6 +82,11 @@ fn has_only_plain_frames(store: &Store, spec: &TopicSpec) -> bool {
 /// Deletes all other topics from the metadata and returns the record of this one. Also sets its retention to `forever`.
 async fn keep_only(meta: &RedbMetaStore, name: &str) -> Result<TopicRecord, BrokerError> {
     let Some(topic) = meta.topic(name).await? else { return Err(BrokerError::NoTopic(name.to_owned())) };
+    if !topic.places.is_empty() {
+        let reason =
+            format!("{name} is spread over shards, so it can be restored only with the whole backup");
+        return Err(BrokerError::invalid("topic", reason));
+    }
     let schema = meta.schema(topic.id, topic.schema_version).await?;
     let record = TopicRecord::new(&topic, schema, &meta.groups().await?);
     loop {

@@ -11,7 +11,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use super::{Shard, durability, former_codecs, leases};
+use super::{Role, Shard, durability, former_codecs, leases};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
@@ -104,7 +104,7 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
 async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
     let version = *shard.meta.version().borrow();
     let mut entries = Vec::new();
-    for topic in shard.meta.all_topics().await? {
+    for topic in shard.meta.all_topics().await?.into_iter().filter(|topic| shard.catalog.concerns(topic)) {
         entries.push(shard.catalog.adopt(durability::correct(shard, topic).await?, version).await?);
     }
     let specs = entries.iter().filter_map(|entry| entry.spec().ok().map(|spec| TopicSpec::clone(spec)));
@@ -113,6 +113,9 @@ async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
     let failures = blocking(move || store.open_all(&specs, at_once)).await?;
     shard.catalog.learn(&entries, &failures).await;
     for entry in &entries {
+        if matches!(shard.role, Role::Numbered(_)) {
+            leases::resume_all(shard, entry).await;
+        }
         leases::watch_dead_letters(shard, entry).await;
     }
     Ok(failures)

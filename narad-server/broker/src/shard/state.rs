@@ -3,15 +3,21 @@
 use std::sync::Arc;
 
 use narad_core::{runtime::Runtime, store::Store};
+use narad_meta::RedbMetaStore;
 use narad_queue::{fanout::Fanout, leases::Queues};
 
 use super::{
-    Metadata, bucket::Bucket, catalog::Catalog, data_dir::DataDir, groups::Groups, idempotency::Requests,
-    partition_gauges::PartitionGaugeCache, produce_logs::ProduceLogs, startup::Startup,
+    Common, Metadata, Role, bucket::Bucket, catalog::Catalog, data_dir::DataDir, groups::Groups,
+    idempotency::Requests, partition_gauges::PartitionGaugeCache, produce_logs::ProduceLogs,
+    startup::Startup,
 };
 
 /// One data directory that this process has open.
 pub(crate) struct Shard {
+    pub(super) role: Role,
+    pub(super) common: Arc<Common>,
+    /// The metastore, if it lies in this shard.
+    pub(super) metastore: Option<Arc<RedbMetaStore>>,
     pub(super) runtime: Runtime,
     pub(super) store: Store,
     pub(super) bucket: Bucket,

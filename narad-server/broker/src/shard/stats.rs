@@ -12,13 +12,13 @@ use narad_queue::fanout::LinkStats;
 use tokio::time::timeout;
 
 use super::{Hosted, Shard, data_dir::Seen, leases};
-use crate::BrokerError;
+use crate::{BrokerError, cluster::Member};
 
 /// How long a measurement waits for the disk.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The state of a partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum PartitionStatus {
     /// It works.
     Ok,
@@ -29,7 +29,7 @@ pub enum PartitionStatus {
 }
 
 /// What a partition holds.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct PartitionReport {
     /// The partition.
@@ -42,9 +42,21 @@ pub struct PartitionReport {
     pub status: PartitionStatus,
     /// Why the partition is not served, and what to do about it, if that is known.
     pub reason: Option<String>,
+    /// The shard that keeps it; `None` if the broker has only one.
+    #[serde(skip)]
+    pub shard: Option<u32>,
+    /// The node of the cluster that owns that shard, if one does.
+    #[serde(skip)]
+    pub owner: Option<Member>,
 }
 
 impl PartitionReport {
+    /// Returns the report of a partition whose state could not be read.
+    pub(crate) fn unavailable(partition: PartitionId, reason: Option<String>) -> Self {
+        let status = PartitionStatus::Unavailable;
+        Self { partition, stats: None, frontier: None, status, reason, shard: None, owner: None }
+    }
+
     /// Returns the end of the partition. Falls back to the next offset if the files of a closed partition do not state
     /// the high watermark.
     pub fn end(&self) -> Offset {
@@ -89,6 +101,33 @@ pub struct Gauges {
     pub errors: Vec<((&'static str, &'static str), u64)>,
 }
 
+impl Gauges {
+    /// Adds the values of another shard of this process. Both have the same `errors`.
+    pub(crate) fn and(mut self, other: Self) -> Self {
+        self.backlog += other.backlog;
+        self.produce_log_failed |= other.produce_log_failed;
+        for link in other.links {
+            match self.links.iter_mut().find(|known| known.child == link.child && known.parent == link.parent)
+            {
+                Some(known) => {
+                    (known.committed, known.dropped) =
+                        (known.committed + link.committed, known.dropped + link.dropped);
+                    known.partitions.extend(link.partitions);
+                }
+                None => self.links.push(link),
+            }
+        }
+        let (sum, more) = (&mut self.store, other.store);
+        sum.evicted += more.evicted;
+        sum.cold_swept += more.cold_swept;
+        sum.cold_panics += more.cold_panics;
+        sum.reaper_restarts += more.reaper_restarts;
+        sum.lost_to_retention += more.lost_to_retention;
+        sum.open_logs += more.open_logs;
+        self
+    }
+}
+
 /// What a shard has measured about itself.
 #[derive(Debug)]
 pub(crate) struct Usage {
@@ -96,6 +135,17 @@ pub(crate) struct Usage {
     pub(crate) startup: Option<Duration>,
     /// What the data directory holds; `None` until it was measured.
     pub(crate) files: Option<Seen>,
+}
+
+impl Usage {
+    /// Adds the files of another shard.
+    pub(crate) fn and(self, other: Self) -> Self {
+        let add = |(one, other): (Seen, Seen)| Seen {
+            bytes: one.bytes + other.bytes,
+            quarantined: one.quarantined + other.quarantined,
+        };
+        Self { files: self.files.zip(other.files).map(add), ..self }
+    }
 }
 
 /// Adds up the lags of partitions; `None` if one of them is unknown.
@@ -112,13 +162,13 @@ pub(super) async fn partitions(
     let group = group.map(|name| shard.groups.get(&hosted.topic, name)).transpose()?;
     let wanted = match only {
         Some(partition) => vec![hosted.check_partition(partition)?],
-        None => hosted.partitions().collect(),
+        None => hosted.partitions_here().collect(),
     };
     let spec = match hosted.spec() {
         Ok(spec) => spec,
         Err(error) => {
             let reason = Some(error.to_string());
-            let report = |partition| PartitionReport { reason: reason.clone(), ..unavailable(partition) };
+            let report = |partition| PartitionReport::unavailable(partition, reason.clone());
             return Ok(wanted.into_iter().map(report).collect());
         }
     };
@@ -175,20 +225,20 @@ fn report(store: &Store, spec: &TopicSpec, partition: PartitionId) -> PartitionR
         Ok((stats, frontier)) => {
             let status =
                 if stats.poisoned.is_some() { PartitionStatus::Poisoned } else { PartitionStatus::Ok };
-            PartitionReport { partition, stats: Some(stats), frontier, status, reason: None }
+            PartitionReport {
+                stats: Some(stats),
+                frontier,
+                status,
+                ..PartitionReport::unavailable(partition, None)
+            }
         }
         Err(Error::Missing { .. }) => {
             let reason = BrokerError::Missing(Arc::clone(&spec.name)).to_string();
-            PartitionReport { reason: Some(reason), ..unavailable(partition) }
+            PartitionReport::unavailable(partition, Some(reason))
         }
         Err(error) => {
             tracing::warn!(topic = %spec.name, %partition, %error, "the partition could not be looked at");
-            unavailable(partition)
+            PartitionReport::unavailable(partition, None)
         }
     }
-}
-
-fn unavailable(partition: PartitionId) -> PartitionReport {
-    let status = PartitionStatus::Unavailable;
-    PartitionReport { partition, stats: None, frontier: None, status, reason: None }
 }

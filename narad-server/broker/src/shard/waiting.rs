@@ -1,13 +1,16 @@
 //! Counts the messages that wait in a partition, for their time or for an earlier one of their key.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::identity::PartitionId;
 use narad_produce_log::Staged;
 use narad_queue::headers::{DELIVER_AT, own};
+use narad_security::quotas::Exceeded;
 
 use super::{Hosted, Shard};
 
+/// The default of [`max_waiting_messages`](crate::settings::BrokerSettings::max_waiting_messages).
+const MAX_WAITING: u64 = 10_000_000;
 /// A message counts as due early by at most its delay divided by this. That keeps the number of times small.
 const PRECISION: i64 = 64;
 
@@ -35,7 +38,7 @@ impl Delayed {
 }
 
 /// Returns when a delayed message is due, in Unix milliseconds.
-pub(crate) fn due_ms(message: &Staged) -> Option<i64> {
+fn due_ms(message: &Staged) -> Option<i64> {
     if message.headers.is_empty() {
         return None;
     }
@@ -56,8 +59,28 @@ pub(super) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)
     }
 }
 
+/// Refuses messages that may have to wait in a partition where too many wait already.
+pub(super) fn check_room(shard: &Shard, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
+    let (most, mut checked) = (shard.common.settings.max_waiting_messages.unwrap_or(MAX_WAITING), None);
+    for message in staged {
+        let may_wait = hosted.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
+        let partition = message.partition;
+        if may_wait
+            && checked.replace(partition) != Some(partition)
+            && count(shard, hosted, partition) >= most
+        {
+            return Err(Exceeded::Waiting {
+                topic: Arc::clone(&hosted.topic.name),
+                partition: partition.0,
+                most,
+            });
+        }
+    }
+    Ok(())
+}
+
 /// Returns how many messages are known to wait in a partition.
-pub(super) fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
+fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
     let now_ms = shard.runtime.clock().unix_ms();
     let accepted = hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms));
     accepted.max(shard.queues.parked(hosted.topic.id, partition) as u64)

@@ -33,7 +33,7 @@ impl Topics {
         let (caller, name) = (caller.clone(), directory.to_owned());
         self.change(|topics| async move {
             let directory = topics.adoptable(name).await?;
-            let record = topics.shard.restored_record(&directory).await?;
+            let record = topics.shards.home.restored_record(&directory).await?;
             let settings = match &record {
                 Some(record) => record.complete(settings),
                 None => settings,
@@ -56,9 +56,20 @@ impl Topics {
         .await
     }
 
+    /// Returns the directories that belong to no topic.
+    ///
+    /// # Errors
+    /// `ClusterRefuses`: a node has only copies of shards, and they come and go.
+    pub(crate) async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
+        if self.shards.is_node() {
+            return Err(BrokerError::ClusterRefuses("only a single broker adopts directories".to_owned()));
+        }
+        self.shards.home.directories().await
+    }
+
     /// Returns the directory called `name`, if it belongs to no topic and the name of its topic is free.
     async fn adoptable(&self, name: String) -> Result<TopicDirectory, BrokerError> {
-        let found = self.shard.directories().await?.into_iter().find(|directory| directory.entry == name);
+        let found = self.directories().await?.into_iter().find(|directory| directory.entry == name);
         let Some(directory) = found else { return Err(BrokerError::NoDirectory(name)) };
         match self.meta.topic(&directory.topic).await? {
             Some(topic) => Err(BrokerError::NameTaken { existing: topic.name, directory: name }),
@@ -88,8 +99,8 @@ impl Topics {
         topic: Topic,
         record: Option<TopicRecord>,
     ) -> Result<Topic, BrokerError> {
-        let _held = self.shard.hold_retention(topic.id).await;
-        self.shard.adopt(directory, &topic).await?;
+        let _held = self.shards.home.hold_retention(topic.id).await;
+        self.shards.home.adopt(directory, &topic).await?;
         let schema = record.as_ref().and_then(|record| record.schema.clone());
         let topic = self.meta.create_topic_with_schema(topic, schema).await?;
         let entry = self.same(&topic).await?;
@@ -99,8 +110,8 @@ impl Topics {
             let last_active_ms = self.runtime.clock().unix_ms();
             self.meta.create_group(&topic.name, Group { last_active_ms, ..group }).await?;
         }
-        self.shard.catch_up(&entry.hosted).await?;
-        self.shard.finish_adoption(&entry.hosted, record.is_some()).await?;
+        self.shards.catch_up(&entry.hosted).await?;
+        self.shards.home.finish_adoption(&entry.hosted, record.is_some()).await?;
         tracing::info!(topic = %topic.name, id = %topic.id, directory = %directory.entry, "adopted a directory");
         Ok(topic)
     }

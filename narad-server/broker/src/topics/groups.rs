@@ -39,7 +39,7 @@ impl Topics {
         start: GroupStart,
     ) -> Result<(Group, bool), BrokerError> {
         // This comes before the checks: a group that an earlier release created with a time in seconds stays usable.
-        if let Some(group) = self.shard.group(&entry.hosted, name) {
+        if let Some(group) = self.shards.home.group(&entry.hosted, name) {
             return Ok((group, false));
         }
         check_group_name(name)?;
@@ -52,12 +52,12 @@ impl Topics {
         }
         let (entry, name): (_, Arc<str>) = (Arc::clone(entry), name.into());
         self.change(|topics| async move {
-            let _held = topics.shard.hold_retention(entry.topic.id).await;
-            let offsets = topics.shard.starts(&entry.hosted, start).await?;
+            let _held = topics.shards.hold_retention(&entry.hosted).await;
+            let offsets = topics.shards.starts(&entry.hosted, Some(start)).await?;
             let (topic, last_active_ms) = (entry.topic.id, topics.runtime.clock().unix_ms());
             let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms };
             let group = topics.meta.create_group(&entry.topic.name, wanted.clone()).await?;
-            topics.shard.catch_up(&entry.hosted).await?;
+            topics.shards.catch_up(&entry.hosted).await?;
             let is_new = Group { id: 0, ..group.clone() } == wanted;
             Ok((group, is_new))
         })
@@ -89,16 +89,17 @@ impl Topics {
     pub(crate) async fn groups(&self, topic: &str) -> Result<Vec<ConsumerGroup>, BrokerError> {
         let entry = self.get(topic).await?;
         let mut groups = Vec::new();
-        for group in self.shard.groups(&entry.hosted) {
+        for group in self.shards.home.groups(&entry.hosted) {
             groups.push(self.describe_group(&entry, group).await);
         }
         Ok(groups)
     }
 
     async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {
-        let reports = self.shard.stats(&entry.hosted, None, Some(&group.name)).await;
+        let reports = self.shards.stats(&entry.hosted, None, Some(&group.name)).await;
         let lag = reports.ok().and_then(|reports| total_lag(&reports));
-        ConsumerGroup { name: group.name, start: group.start, lag, last_active_ms: group.last_active_ms }
+        let last_active_ms = self.shards.last_use(&entry.hosted, &group).await;
+        ConsumerGroup { name: group.name, start: group.start, lag, last_active_ms }
     }
 
     /// Deletes a group. Its leases end, and waiting consumers get an empty answer.
@@ -107,11 +108,14 @@ impl Topics {
     /// `NoGroup`.
     pub(crate) async fn delete_group(self: &Arc<Self>, topic: &str, name: &str) -> Result<(), BrokerError> {
         let entry = self.get(topic).await?;
-        let group =
-            self.shard.group(&entry.hosted, name).ok_or_else(|| BrokerError::no_group(&entry.topic, name))?;
+        let group = self
+            .shards
+            .home
+            .group(&entry.hosted, name)
+            .ok_or_else(|| BrokerError::no_group(&entry.topic, name))?;
         self.change(|topics| async move {
             topics.meta.delete_group(group).await?;
-            topics.shard.catch_up(&entry.hosted).await
+            topics.shards.catch_up(&entry.hosted).await
         })
         .await
     }

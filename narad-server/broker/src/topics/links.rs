@@ -7,7 +7,7 @@ use narad_meta::{ChildLink, MAX_DELAY_MS, MetaError, NewLink, Topic, TopicName};
 use narad_queue::fanout::Lag;
 
 use super::{ChildOf, TopicEntry, Topics};
-use crate::{BrokerError, shard::ShardApi};
+use crate::BrokerError;
 
 /// A child of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,9 +32,9 @@ impl Topics {
     ) -> Result<Topic, BrokerError> {
         check_delay("delay_ms", delay_ms)?;
         self.change(|topics| async move {
-            let _route = topics.routes.lock().await;
+            let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);
             topics.check_child_of_dead_letters(&parent.topic.name, &child.topic.name, delay_ms).await?;
-            let _held = topics.shard.hold_retention(parent.topic.id).await;
+            let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let linked = topics.meta.attach(&child.topic.name, child.topic.id, link).await?;
             topics.try_to_catch_up(&parent).await;
@@ -55,12 +55,12 @@ impl Topics {
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         self.change(|topics| async move {
-            topics.shard.prepare(&child).await?;
-            let _held = topics.shard.hold_retention(parent.topic.id).await;
+            topics.shards.prepare(&child).await?;
+            let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let topic = topics.meta.create_child(child, schema, link).await?.child;
             topics.try_to_catch_up(&parent).await;
-            topics.shard.topic(&topic.name).await?;
+            topics.shards.introduce(&topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, parent = %parent.topic.name, delay_ms, "child created");
             Ok(topic)
         })
@@ -87,7 +87,7 @@ impl Topics {
         let (parent, epoch, name) = (Arc::clone(parent), link.epoch, Arc::clone(&link.name));
         let detached = self.change(|topics| async move {
             topics.meta.detach(&name, epoch).await?;
-            topics.shard.catch_up(&parent.hosted).await?;
+            topics.shards.catch_up(&parent.hosted).await?;
             tracing::info!(parent = %parent.topic.name, child = %name, "child detached");
             Ok(())
         });
@@ -99,7 +99,7 @@ impl Topics {
 
     /// Returns the children of a topic, sorted by name, each with its lag. Opens no log.
     pub(crate) async fn children(&self, parent: &TopicEntry) -> Vec<Child> {
-        let links = parent.topic.children.iter().zip(self.shard.lags(&parent.hosted).await);
+        let links = parent.topic.children.iter().zip(self.shards.lags(&parent.hosted).await);
         links
             .map(|(link, lag)| Child { name: Arc::clone(&link.name), delay_ms: link.delay_ms, lag })
             .collect()
@@ -107,7 +107,7 @@ impl Topics {
 
     /// Returns a link that begins at the end of `parent`.
     async fn new_link(&self, parent: &TopicEntry, delay_ms: u64) -> Result<NewLink, BrokerError> {
-        let offsets = self.shard.ends(&parent.hosted).await?;
+        let offsets = self.shards.starts(&parent.hosted, None).await?;
         Ok(NewLink { parent: Arc::clone(&parent.topic.name), parent_id: parent.topic.id, delay_ms, offsets })
     }
 }

@@ -78,6 +78,7 @@ impl Topics {
         self: &Arc<Self>,
         caller: &Caller,
         new: NewTopic,
+        is_spread: bool,
     ) -> Result<Topic, BrokerError> {
         let NewTopic { name, settings, schema, parent } = new;
         let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
@@ -85,16 +86,16 @@ impl Topics {
         self.check_may_own_another(caller).await?;
         let above = parent.as_ref().map(|of| &*of.parent.name);
         self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
-        let topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
-        self.shard.check_keys(topic.settings.codec.as_ref(), None).await?;
+        let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
+        topic.places = self.shards.places(&topic, is_spread).await?;
+        self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
         if let Some(parent) = parent {
             return self.create_child(topic, schema, parent).await;
         }
         self.change(|topics| async move {
-            topics.shard.prepare(&topic).await?;
+            topics.shards.prepare(&topic).await?;
             let topic = topics.meta.create_topic_with_schema(topic, schema).await?;
-            // The first lookup builds its plugins, and makes it one of the known topics.
-            topics.shard.topic(&topic.name).await?;
+            topics.shards.introduce(&topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, partitions = topic.settings.partitions, "topic created");
             Ok(topic)
         })
@@ -147,7 +148,7 @@ impl Topics {
         only: Option<PartitionId>,
         group: Option<&str>,
     ) -> Result<Description, BrokerError> {
-        let partitions = self.shard.stats(&entry.hosted, only, group).await?;
+        let partitions = self.shards.stats(&entry.hosted, only, group).await?;
         let schema = self.schemas.current(&entry.topic).await?;
         Ok(Description { topic: entry.record(), schema, partitions })
     }
@@ -205,9 +206,9 @@ impl Topics {
         self.change(|topics| async move {
             let topic = &entry.topic;
             let moves = topic.settings.is_local() && change.settings.durability == Some(Durability::Shared);
-            let _last_turn = if moves { Some(topics.shard.move_to_bucket(topic).await?) } else { None };
+            let _last_turn = if moves { Some(topics.shards.home.move_to_bucket(topic).await?) } else { None };
             let topic = topics.meta.update_topic(&topic.name, topic.id, change).await?;
-            topics.shard.catch_up(&entry.hosted).await?;
+            topics.shards.catch_up(&entry.hosted).await?;
             Ok(topic)
         })
         .await
@@ -216,9 +217,9 @@ impl Topics {
     /// Accepts the loss of the messages in partitions whose files are missing.
     pub(crate) async fn accept_loss(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<Topic, BrokerError> {
         entry.hosted.check_served()?;
-        self.change(
-            |topics| async move { topics.shard.accept_loss(&entry.hosted).await.map(|()| entry.record()) },
-        )
+        self.change(|topics| async move {
+            topics.shards.accept_loss(&entry.hosted).await.map(|()| entry.record())
+        })
         .await
     }
 
@@ -231,12 +232,12 @@ impl Topics {
             topics.try_to_catch_up(&entry).await;
             topics.forget(topic);
             tracing::info!(topic = %topic.name, id = %topic.id, "topic deleted");
-            topics.shard.remove_files(topic).await
+            topics.shards.remove_files(topic).await
         })
         .await
     }
 
-    /// Runs a change to its end: see [`Metadata::change`](crate::shard::Metadata::change).
+    /// Runs a change to its end: see [`Shards::change`](crate::routing::Shards::change).
     pub(super) async fn change<T, F>(
         self: &Arc<Self>,
         work: impl FnOnce(Arc<Self>) -> F,
@@ -246,12 +247,12 @@ impl Topics {
         F: Future<Output = Result<T, BrokerError>> + Send + 'static,
     {
         // Boxed: these futures are large.
-        self.meta.change(Box::pin(work(Arc::clone(self)))).await
+        self.shards.change(Box::pin(work(Arc::clone(self)))).await
     }
 
     /// Waits for the shard after a change that holds even if the shard catches up later, in the background.
     pub(super) async fn try_to_catch_up(&self, entry: &TopicEntry) {
-        if let Err(error) = self.shard.catch_up(&entry.hosted).await {
+        if let Err(error) = self.shards.catch_up(&entry.hosted).await {
             tracing::warn!(topic = %entry.topic.name, %error, "the change of the topic is stored, but not in force yet");
         }
     }

@@ -7,17 +7,17 @@ use narad_security::Caller;
 use tokio::sync::MutexGuard;
 
 use super::Topics;
-use crate::BrokerError;
+use crate::{BrokerError, routing::Held};
 
 impl Topics {
     /// Takes the lock for new topics and for changes of the routes between them.
     ///
     /// # Errors
     /// `ReplicaAway`.
-    pub(super) async fn lock_routes(&self) -> Result<MutexGuard<'_, ()>, BrokerError> {
+    pub(super) async fn lock_routes(&self) -> Result<(MutexGuard<'_, ()>, Held), BrokerError> {
         let routes = self.routes.lock().await;
         self.meta.check_worth_waiting()?;
-        Ok(routes)
+        Ok((routes, self.shards.hold_routes().await?))
     }
 
     /// Checks the dead-letter settings of a request. `parent` is the parent of a topic that is being created.
@@ -72,14 +72,13 @@ impl Topics {
                 format!("dead letters of topic {child} come to {parent}, so messages would go in a circle");
             return Err(BrokerError::DeadLetterRoute(reason));
         }
-        let entries = self.all();
-        let sender = entries.iter().find(|entry| entry.topic.settings.dead_letter.as_deref() == Some(child));
-        match sender {
-            Some(sender) if delay_ms > 0 => Err(BrokerError::DeadLetterRoute(format!(
+        let topics = if delay_ms > 0 { self.meta.all_topics().await? } else { Vec::new() };
+        match topics.iter().find(|topic| topic.settings.dead_letter.as_deref() == Some(child)) {
+            Some(sender) => Err(BrokerError::DeadLetterRoute(format!(
                 "topic {child} gets the dead letters of {}, so it cannot have a delay",
-                sender.topic.name
+                sender.name
             ))),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 

@@ -11,7 +11,7 @@ use narad_security::Caller;
 use serde_json::Value;
 
 use super::{TopicEdit, Topics};
-use crate::{BrokerError, settings::BrokerSettings, shard::ShardApi};
+use crate::{BrokerError, settings::BrokerSettings};
 
 /// What the configuration says about the settings of topics.
 pub(super) struct Defaults {
@@ -93,7 +93,7 @@ impl Topics {
         if let Some(codec) = &change.settings.codec {
             // The current codec is not built again, so its keys stay as they are.
             if topic.settings.codec.as_ref() != Some(codec) {
-                self.shard.check_keys(Some(codec), Some(topic)).await?;
+                self.shards.check_keys(Some(codec), Some(topic)).await?;
             }
             change.default_codec = Some(self.defaults.codec.clone());
         }
@@ -116,7 +116,7 @@ impl Topics {
         current: &TopicSettings,
     ) -> Result<GivenSettings, BrokerError> {
         let given = given.with_defaults(&self.defaults.settings);
-        self.shard.check_plugins(given, current.clone(), caller.is_admin()).await
+        self.shards.check_plugins(given, current.clone(), caller.is_admin()).await
     }
 
     fn check_partitions(&self, partitions: u32) -> Result<(), BrokerError> {
@@ -136,12 +136,18 @@ impl Topics {
         topic: Option<&Topic>,
         given: Option<Durability>,
     ) -> Result<Option<Durability>, BrokerError> {
-        let has_bucket = self.shard.has_bucket();
+        let has_bucket = self.shards.has_bucket();
         match (given, topic) {
             (Some(Durability::Shared), _) if !has_bucket => Err(BrokerError::invalid(
                 "durability",
                 "shared needs a broker with a bucket: narad serve --bucket URL",
             )),
+            _ if self.shards.is_node()
+                && given.unwrap_or(self.defaults.durability) == Durability::Local
+                && topic.is_none() =>
+            {
+                Err(BrokerError::invalid("durability", "a cluster has no local topics"))
+            }
             // If a bucket is configured later, the topic is stored in it.
             _ if !has_bucket => Ok(None),
             (Some(Durability::Local), Some(topic)) if !topic.settings.is_local() => {

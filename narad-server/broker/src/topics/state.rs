@@ -11,8 +11,9 @@ use narad_security::quotas::RateLimits;
 use super::{TopicLife, counters::PartitionCounters, schemas::Schemas, settings::Defaults};
 use crate::{
     BrokerError,
+    routing::Shards,
     settings::BrokerSettings,
-    shard::{Hosted, Metadata, Shard, ShardApi},
+    shard::{Hosted, Metadata, ShardApi},
 };
 
 /// The topics of a broker.
@@ -20,7 +21,7 @@ pub(crate) struct Topics {
     pub(crate) schemas: Schemas,
     pub(super) runtime: Runtime,
     pub(super) meta: Metadata,
-    pub(super) shard: Arc<Shard>,
+    pub(super) shards: Arc<Shards>,
     pub(super) defaults: Defaults,
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: tokio::sync::Mutex<()>,
@@ -65,17 +66,13 @@ impl TopicEntry {
 }
 
 impl Topics {
-    pub(crate) fn new(
-        runtime: &Runtime,
-        meta: Metadata,
-        shard: Arc<Shard>,
-        settings: &BrokerSettings,
-    ) -> Self {
+    pub(crate) fn new(runtime: &Runtime, shards: Arc<Shards>, settings: &BrokerSettings) -> Self {
+        let meta = shards.meta.clone();
         Self {
             schemas: Schemas::new(runtime.clone(), meta.clone()),
             runtime: runtime.clone(),
             meta,
-            shard,
+            shards,
             defaults: Defaults::of(settings),
             routes: tokio::sync::Mutex::default(),
             entries: DashMap::default(),
@@ -88,7 +85,7 @@ impl Topics {
     /// `TopicName` when no topic can have that name, `NoTopic` when none has it.
     pub(crate) async fn get(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         if let Some(entry) = self.entries.get(name)
-            && self.shard.is_current(&entry.hosted)
+            && self.shards.home.is_current(&entry.hosted)
         {
             return Ok(Arc::clone(&entry));
         }
@@ -107,7 +104,7 @@ impl Topics {
 
     /// Returns every known topic, sorted by name: those found at the start and those used since.
     pub(crate) fn all(&self) -> Vec<Arc<TopicEntry>> {
-        self.shard.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
+        self.shards.home.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
     }
 
     /// Drops the counters and the compiled schema of a deleted topic.
@@ -118,7 +115,11 @@ impl Topics {
 
     async fn ask_shard(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         let before = self.entries.get(name).map(|entry| Arc::clone(&entry.topic));
-        if let Some(hosted) = self.shard.topic(name).await? {
+        if let Some(hosted) = self.shards.home.topic(name).await? {
+            if self.shards.is_node() {
+                // Another node may have changed its groups.
+                self.shards.home.keep_up(&hosted).await?;
+            }
             return Ok(self.entry_of(hosted));
         }
         before.inspect(|deleted| self.forget(deleted));

@@ -40,6 +40,9 @@ impl NewUser {
 impl Users {
     /// Creates the root user if it does not exist. Returns its password if that was generated.
     pub(crate) async fn seed_root(&self, password: Option<Secret>) -> Result<Option<Secret>, BrokerError> {
+        // The nodes of a new cluster start together.
+        let has_root = self.meta.users().await?.iter().any(|user| user.root);
+        let _alone = if has_root { None } else { Some(self.shards.hold_routes().await?) };
         let users = self.meta.users().await?;
         if users.iter().any(|user| user.root) {
             tracing::info!(users = users.len(), "security is on");
@@ -86,7 +89,7 @@ impl Users {
             users.catch_up().await?;
             Ok(user)
         };
-        self.meta.change(change).await
+        self.shards.change(change).await
     }
 
     /// Returns every user, in name order.
@@ -108,7 +111,7 @@ impl Users {
     ) -> Result<User, BrokerError> {
         let (users, name) = (Arc::clone(self), name.to_owned());
         let change = UserChange { grants: Some(grants), ..UserChange::default() };
-        self.meta.change(async move { Ok(users.update(&name, change).await?) }).await
+        self.shards.change(async move { Ok(users.update(&name, change).await?) }).await
     }
 
     /// Gives `user` the password `new`. With `current`, only if that is the user's password.
@@ -138,7 +141,7 @@ impl Users {
             }
             Ok(())
         };
-        self.meta.change(change).await
+        self.shards.change(change).await
     }
 
     /// Deletes a user. Its topics stay, without an owner.
@@ -148,7 +151,7 @@ impl Users {
             users.meta.delete_user(&name).await?;
             Ok(users.catch_up().await?)
         };
-        self.meta.change(change).await
+        self.shards.change(change).await
     }
 
     /// Stores `change` with the current time.

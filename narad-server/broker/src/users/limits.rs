@@ -20,7 +20,7 @@ impl Users {
             users.catch_up().await?;
             Ok(user)
         };
-        self.meta.change(change).await
+        self.shards.change(change).await
     }
 
     /// Gives the quotas the limits that the metadata have now, and forgets deleted users.

@@ -10,7 +10,7 @@ use narad_security::{
 };
 use tokio::sync::Mutex;
 
-use crate::{settings::BrokerSettings, shard::Metadata};
+use crate::{routing::Shards, settings::BrokerSettings, shard::Metadata};
 
 /// The users of a broker.
 pub(crate) struct Users {
@@ -20,6 +20,7 @@ pub(crate) struct Users {
     pub(crate) produces: InFlightLimit,
     pub(crate) consumes: InFlightLimit,
     pub(super) meta: Metadata,
+    pub(super) shards: Arc<Shards>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) password_file: PasswordFile,
     /// Held while tokens are counted and changed.
@@ -32,9 +33,10 @@ impl Users {
     /// Reads the limits of all users, and follows them from now on.
     pub(crate) async fn open(
         runtime: &Runtime,
-        meta: Metadata,
+        shards: Arc<Shards>,
         settings: &BrokerSettings,
     ) -> Result<Arc<Self>, MetaError> {
+        let meta = shards.meta.clone();
         let users = Arc::new(Self {
             access: settings.access,
             authenticator: Authenticator::new(meta.store(), Arc::clone(runtime.clock())),
@@ -42,6 +44,7 @@ impl Users {
             produces: InFlightLimit::new(settings.max_produces_in_flight),
             consumes: InFlightLimit::new(settings.max_consumes_in_flight),
             meta,
+            shards,
             clock: Arc::clone(runtime.clock()),
             password_file: PasswordFile::new(runtime.disk(), &settings.storage.data_dir),
             token_changes: Mutex::default(),

@@ -78,6 +78,6 @@ impl Users {
                 .await?;
             Ok(())
         };
-        self.meta.change(change).await
+        self.shards.change(change).await
     }
 }

@@ -68,7 +68,7 @@ async fn a_raised_limit_serves_a_waiting_consumer() {
     consumer.consume(long_poll()).await.unwrap();
 
     let settings: crate::GivenSettings = from_value(json!({"max_in_flight_per_partition": 2})).unwrap();
-    let change = broker.0.shard.meta.update_topic("orders", topic.id, TopicChange::from(settings));
+    let change = broker.0.shards.meta.update_topic("orders", topic.id, TopicChange::from(settings));
     let (second, _) = tokio::join!(biased; timeout(PATIENCE, consumer.consume(long_poll())), change);
 
     assert_eq!(second.unwrap().unwrap().len(), 1);
@@ -81,7 +81,7 @@ async fn a_delete_answers_a_waiting_consumer() {
     let consumer = session.consumer("orders").unwrap();
     consumer.consume(Consume::default()).await.unwrap();
 
-    let delete = broker.0.shard.meta.delete_topic("orders", topic.id);
+    let delete = broker.0.shards.meta.delete_topic("orders", topic.id);
     let (answer, _) = tokio::join!(biased; timeout(PATIENCE, consumer.consume(long_poll())), delete);
 
     assert_eq!(answer.unwrap().unwrap_err().to_string(), "there is no topic orders");
@@ -93,7 +93,7 @@ async fn a_new_child_gets_copies() {
     let (parent, child) = (create(&session, "orders").await, create(&session, "copies").await);
 
     let link = NewLink { parent: parent.name, parent_id: parent.id, delay_ms: 0, offsets: Arc::default() };
-    broker.0.shard.meta.attach("copies", child.id, link).await.unwrap();
+    broker.0.shards.meta.attach("copies", child.id, link).await.unwrap();
     produce(&session, "orders").await;
 
     let copy = timeout(PATIENCE, session.consumer("copies").unwrap().consume(long_poll())).await;
@@ -108,7 +108,7 @@ async fn groups_come_and_go_only_in_their_topic() {
     let consumer = session.consumer("orders").unwrap();
     consumer.create_group("old", GroupStart::Latest).await.unwrap();
 
-    let meta = &broker.0.shard.meta;
+    let meta = &broker.0.shards.meta;
     let old = meta.groups_of(topic.id).await.unwrap().remove(0);
     meta.create_group("orders", Group { name: "new".into(), id: 0, ..old.clone() }).await.unwrap();
     meta.delete_group(old).await.unwrap();
@@ -127,9 +127,9 @@ async fn the_storage_limit_of_a_user_comes_and_goes() {
 
     let change =
         UserChange { limits: from_value(json!({"max_bytes": 5000})).unwrap(), ..UserChange::default() };
-    broker.0.shard.meta.update_user(&name, change).await.unwrap();
+    broker.0.shards.meta.update_user(&name, change).await.unwrap();
     until(async || limit() == Some(5000)).await;
 
-    broker.0.shard.meta.delete_user(&name).await.unwrap();
+    broker.0.shards.meta.delete_user(&name).await.unwrap();
     until(async || limit().is_none()).await;
 }

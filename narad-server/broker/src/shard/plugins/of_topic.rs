@@ -34,11 +34,11 @@ const SEGMENTS_PER_QUOTA: u64 = 8;
 const SMALLEST_SEGMENT: u64 = 256 << 10;
 
 pub(crate) struct Plugins {
-    registry: Registry,
+    registry: Arc<Registry>,
     settings: Storage,
     wake: Arc<dyn WakeNotifier>,
-    /// Where topics' plugins keep their files.
-    store: Option<Store>,
+    /// Where topics' plugins keep their files, with the number of its shard.
+    store: Option<(Store, u32)>,
 }
 
 impl Plugins {
@@ -47,7 +47,7 @@ impl Plugins {
     ///
     /// # Errors
     /// An unknown plugin, or a configuration that does not fit it.
-    pub(crate) fn new(registry: Registry, settings: Storage) -> Result<Self, RegistryError> {
+    pub(crate) fn new(registry: Arc<Registry>, settings: Storage) -> Result<Self, RegistryError> {
         let plugins = Self { registry, settings, wake: Arc::new(SilentWake), store: None };
         if let Ok(name) = TopicName::new("probe") {
             plugins.spec(&Topic::new(name, Incarnation::new(0), TopicSettings::default(), 0), None)?;
@@ -55,9 +55,15 @@ impl Plugins {
         Ok(plugins)
     }
 
-    /// Makes topics' plugins keep their files in `store`, and makes topics' logs notify `wake`.
-    pub(crate) fn with_store(self, store: Store, wake: Arc<dyn WakeNotifier>) -> Self {
-        Self { store: Some(store), wake, ..self }
+    /// Makes topics' plugins keep their files in `store`, which is that of `shard`, and makes topics' logs notify `wake`.
+    pub(crate) fn with_store(self, store: Store, shard: Option<u32>, wake: Arc<dyn WakeNotifier>) -> Self {
+        Self { store: Some(store).zip(shard), wake, ..self }
+    }
+
+    /// Returns the store if it has a partition of `topic`. Elsewhere, a codec could note a wrong key as the topic's.
+    fn store_of(&self, topic: &Topic) -> Option<&Store> {
+        let (store, shard) = self.store.as_ref()?;
+        topic.partitions_in(*shard).next().map(|_| store)
     }
 
     /// Builds the wake notifier of the configuration, which serves all logs.
@@ -87,9 +93,12 @@ impl Plugins {
         topic: &Topic,
         before: Option<(&Topic, &TopicSpec)>,
     ) -> Result<TopicSpec, RegistryError> {
-        let before = before.filter(|(earlier, _)| earlier.id == topic.id);
+        let store = self.store_of(topic);
+        let before = before.filter(|(earlier, _)| {
+            earlier.id == topic.id && self.store_of(earlier).is_some() == store.is_some()
+        });
         let log = LogIdentity::partition(Arc::clone(&topic.name), topic.id, PartitionId(0));
-        let context = match &self.store {
+        let context = match store {
             Some(store) => PluginContext::new(log).in_place(store.plugin_place(&topic.name, topic.id)),
             None => PluginContext::new(log),
         };
@@ -103,7 +112,7 @@ impl Plugins {
         };
         let mut spec = TopicSpec::new(Arc::clone(&topic.name), topic.id, topic.settings.partitions, codec);
         spec.readable = readable;
-        if let (Some(store), None) = (&self.store, checked) {
+        if let (Some(store), None) = (store, checked) {
             store.check_keys(&spec)?;
         }
         let same_retention = |earlier: &Topic| {
@@ -141,8 +150,10 @@ impl Plugins {
         let formers = topic.former_codecs.iter().map(build);
         let formers = formers.collect::<Result<Vec<_>, _>>()?;
         // With a wrong key for older frames, consumers would never get past them to new messages.
-        for (store, former) in
-            self.store.iter().flat_map(|store| formers.iter().map(move |former| (store, former)))
+        for (store, former) in self
+            .store_of(topic)
+            .into_iter()
+            .flat_map(|store| formers.iter().map(move |former| (store, former)))
         {
             let name = Arc::clone(&topic.name);
             store.check_keys(&TopicSpec::new(

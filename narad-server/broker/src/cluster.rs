@@ -1,0 +1,111 @@
+//! What a broker knows of its cluster. narad-cluster finds it out, and carries the calls between nodes.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::sync::watch;
+
+/// A living node of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its name.
+    pub id: Arc<str>,
+    /// Where clients reach its API.
+    pub addr: Arc<str>,
+    /// Its version of Narad.
+    pub version: Arc<str>,
+    /// True if it gives its shards away and takes no others.
+    pub is_draining: bool,
+}
+
+impl Member {
+    #[doc(hidden)]
+    pub fn new(id: &str, addr: &str, version: &str, is_draining: bool) -> Self {
+        Self { id: id.into(), addr: addr.into(), version: version.into(), is_draining }
+    }
+}
+
+/// A cluster as one node sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct View {
+    /// The living nodes, sorted by name.
+    pub members: Vec<Member>,
+    /// The name of the owner of each shard. The owner of shard 0 is the leader.
+    pub owners: Vec<Option<Arc<str>>>,
+}
+
+impl View {
+    /// Returns the member called `id`.
+    pub fn member(&self, id: &str) -> Option<&Member> {
+        self.members.iter().find(|member| *member.id == *id)
+    }
+
+    /// Returns the owner of a shard.
+    pub fn owner(&self, shard: u32) -> Option<&Member> {
+        self.member(self.owners.get(shard as usize)?.as_deref()?)
+    }
+
+    /// Returns the shards that the member `id` owns.
+    pub fn shards_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = u32> + 'a {
+        (0..).zip(&self.owners).filter(move |(_, owner)| owner.as_deref() == Some(id)).map(|(shard, _)| shard)
+    }
+}
+
+/// A cluster with the load of its shards.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterReport {
+    /// Its nodes, and the owners of its shards.
+    pub view: View,
+    /// How many partitions each shard keeps.
+    pub partitions: Vec<u64>,
+}
+
+/// What an operator asks of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Order {
+    /// The node gives its shards away, and takes no others.
+    Drain(String),
+    /// The node takes shards again.
+    CancelDrain(String),
+    /// The shard goes to the node, and stays until that is drained or ends.
+    Place {
+        /// The shard.
+        shard: u32,
+        /// The node.
+        node: String,
+    },
+}
+
+/// Why a call to another node has no answer.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub enum CallError {
+    /// The node never got it.
+    NotSent(String),
+    /// The node may have got it.
+    Lost(String),
+}
+
+/// The cluster of a node.
+#[doc(hidden)]
+#[async_trait]
+pub trait Cluster: Send + Sync + 'static {
+    /// Watches the cluster. While nobody can say how it is, it stays as it was.
+    fn view(&self) -> watch::Receiver<Arc<View>>;
+
+    /// Returns true if this node knows that it owned `shard` a moment ago.
+    fn has_proof(&self, shard: u32) -> bool;
+
+    /// Returns what does not work, in one sentence each.
+    fn troubles(&self) -> Vec<String>;
+
+    /// Passes `request` to `ShardHost::answer` of `node`. Dropping the future drops that call too. There is no timeout.
+    async fn call(&self, node: &str, request: Bytes) -> Result<Bytes, CallError>;
+
+    /// Makes `order` known to all nodes. Fails with the reason if that is not possible now.
+    async fn order(&self, order: Order) -> Result<(), String>;
+}

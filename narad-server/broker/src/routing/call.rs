@@ -1,0 +1,326 @@
+//! Takes a call to its shard. It runs here if this process serves the shard, and otherwise at the shard's owner, which
+//! never passes it on.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use narad_core::identity::Incarnation;
+use narad_meta::Topic;
+use narad_produce_log::spans;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use super::{
+    Shards,
+    served::Served,
+    shards::Node,
+    wire::{self, Header, Reply},
+};
+use crate::{
+    BrokerError,
+    cluster::{CallError, View},
+    shard::{Hosted, Shard, ShardApi},
+};
+
+/// How long a request waits for a shard that is away. A hand-over takes less.
+pub(super) const HAND_OVER: Duration = Duration::from_secs(3);
+/// How long a request waits that has nowhere else to go. A takeover takes less.
+pub(super) const TAKEOVER: Duration = Duration::from_secs(12);
+/// The pause before an owner is asked again.
+pub(super) const RETRY: Duration = Duration::from_millis(50);
+/// While a call has no answer, its node is pinged this often.
+const PING_PAUSE: Duration = Duration::from_secs(1);
+/// A node counts as silent if a ping takes longer. It then gets no calls for as long.
+const SILENCE: Duration = Duration::from_secs(2);
+
+/// One thing that a shard or a node can be asked.
+pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Names the call between nodes and in metrics.
+    const NAME: &'static str;
+    /// False if the call must not be sent again after its answer was lost.
+    const CAN_REPEAT: bool = true;
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Returns true if the call waits for something that may never come. Its node is not pinged meanwhile.
+    fn is_waiting(&self) -> bool {
+        false
+    }
+
+    fn run(self, at: &At) -> impl Future<Output = Result<Self::Answer, BrokerError>> + Send;
+}
+
+/// Names one incarnation of a topic in a call.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct TopicRef {
+    pub(super) name: Arc<str>,
+    pub(super) id: Incarnation,
+}
+
+impl TopicRef {
+    pub(super) fn of(topic: &Topic) -> Self {
+        Self { name: Arc::clone(&topic.name), id: topic.id }
+    }
+}
+
+/// Where a call runs, and for whom.
+#[derive(Clone)]
+pub(super) struct At {
+    pub(super) shards: Arc<Shards>,
+    pub(super) served: Arc<Served>,
+    /// The node that calls; `None` for this one.
+    pub(super) from: Option<Arc<str>>,
+    /// The caller's version of the metadata.
+    pub(super) version: u64,
+}
+
+impl At {
+    pub(super) fn shard(&self) -> &Arc<Shard> {
+        &self.served.shard
+    }
+
+    /// Looks a topic up, with its current settings and groups.
+    pub(super) async fn topic(&self, topic: &TopicRef) -> Result<Arc<Hosted>, BrokerError> {
+        let found = self.shard().topic(&topic.name).await?.filter(|found| found.topic.id == topic.id);
+        let hosted = found.ok_or_else(|| self.unless_behind(BrokerError::NoTopic(topic.name.to_string())))?;
+        self.shard().keep_up(&hosted).await?;
+        Ok(hosted)
+    }
+
+    /// Returns `error`, unless it says that something is missing which the caller may know better.
+    pub(super) fn unless_behind(&self, error: BrokerError) -> BrokerError {
+        let is_behind = *self.shard().metadata().version().borrow() < self.version;
+        match error {
+            BrokerError::NoTopic(_) | BrokerError::NoGroup { .. } if is_behind => {
+                BrokerError::Away(format!("node {} lacks the newest metadata", self.shards.node_id()))
+            }
+            error => error,
+        }
+    }
+
+    /// Registers a running call under `id`, so that [`End`] can reach it.
+    pub(super) fn ending(&self, id: u64) -> Ending {
+        let signal = Arc::clone(&*self.shards.endings.entry(id).or_default());
+        Ending { shards: Arc::clone(&self.shards), id, signal }
+    }
+}
+
+/// Tells a running call when its caller has asked it to end.
+pub(super) struct Ending {
+    shards: Arc<Shards>,
+    id: u64,
+    signal: Arc<Notify>,
+}
+
+impl Ending {
+    pub(super) async fn asked(&self) {
+        self.signal.notified().await;
+    }
+}
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.shards.endings.remove(&self.id);
+    }
+}
+
+/// Ends a wait or a hold.
+#[derive(Serialize, Deserialize)]
+pub(super) struct End {
+    pub(super) id: u64,
+}
+
+impl Call for End {
+    const NAME: &'static str = "end";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.shards.endings.get(&self.id).inspect(|signal| signal.notify_one());
+        Ok(())
+    }
+}
+
+/// Does nothing. Like each call, it makes the node catch up with the caller's metadata.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Ping {}
+
+impl Call for Ping {
+    const NAME: &'static str = "ping";
+    type Answer = ();
+
+    async fn run(self, _: &At) -> Result<(), BrokerError> {
+        Ok(())
+    }
+}
+
+impl Shards {
+    /// Runs `call` at a shard. Waits for up to `patience` until a node serves it.
+    ///
+    /// # Errors
+    /// Those of the call; `Away` if it did not run; `InDoubt` if it may have.
+    pub(super) async fn call<C: Call>(
+        self: &Arc<Self>,
+        shard: u32,
+        call: C,
+        patience: Duration,
+    ) -> Result<C::Answer, BrokerError> {
+        let (version, outcome) = self.route(shard, call, patience).await;
+        self.catch_up_with(version).await;
+        outcome
+    }
+
+    /// Runs a call at each of `shards`, all at once.
+    pub(super) async fn call_each<C: Call + Clone>(
+        self: &Arc<Self>,
+        shards: &[u32],
+        call: C,
+        patience: Duration,
+    ) -> Vec<Result<C::Answer, BrokerError>> {
+        let calls: Vec<_> = shards.iter().map(|&shard| self.call(shard, call.clone(), patience)).collect();
+        join_all(calls).await
+    }
+
+    /// Runs a call at each other node. Returns the outcomes of those that answer within `patience`.
+    pub(super) async fn call_members<C: Call>(
+        &self,
+        call: C,
+        patience: Duration,
+    ) -> Vec<(Arc<str>, Result<C::Answer, BrokerError>)> {
+        let Some(node) = &self.node else { return Vec::new() };
+        let call = &call;
+        let ask = |member: Arc<str>| async move {
+            let reply = timeout(patience, self.send(node, &member, None, call)).await.ok()?.ok()?;
+            Some((member, reply.outcome?.map_err(BrokerError::from)))
+        };
+        join_all(self.other_members().into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    /// Like [`call`](Self::call), but only returns the version of the metadata that another node has answered with.
+    pub(super) async fn route<C: Call>(
+        self: &Arc<Self>,
+        shard: u32,
+        call: C,
+        patience: Duration,
+    ) -> (u64, Result<C::Answer, BrokerError>) {
+        let until = Instant::now() + patience;
+        let (mut here, mut view) =
+            (self.served.subscribe(), self.node.as_ref().map(|node| node.view.clone()));
+        loop {
+            let served = here.borrow_and_update().get(&shard).cloned();
+            if let Some(served) = served
+                && let Some(_running) = served.begin_call()
+            {
+                let version = self.version();
+                let at = At { shards: Arc::clone(self), served: Arc::clone(&served), from: None, version };
+                return (0, call.run(&at).await);
+            }
+            let owner =
+                view.as_mut().and_then(|view| Some(Arc::clone(&view.borrow_and_update().owner(shard)?.id)));
+            let why = match (&self.node, &owner) {
+                (Some(node), Some(owner)) if **owner != *self.node_id() => {
+                    match self.send(node, owner, Some(shard), &call).await {
+                        Ok(Reply { version, outcome: Some(outcome) }) => {
+                            return (version, outcome.map_err(Into::into));
+                        }
+                        Ok(_) => format!("node {owner} does not serve it yet"),
+                        Err(CallError::Lost(why)) if !C::CAN_REPEAT => {
+                            let text = format!("node {owner} did not answer, and may have done it: {why}");
+                            return (0, Err(BrokerError::InDoubt(text)));
+                        }
+                        Err(CallError::Lost(why) | CallError::NotSent(why)) => format!("node {owner}: {why}"),
+                    }
+                }
+                (Some(_), None) => "no node owns it".to_owned(),
+                _ => "it is not open".to_owned(),
+            };
+            let view_changed = async {
+                if match &mut view {
+                    Some(view) => view.changed().await.is_err(),
+                    None => true,
+                } {
+                    pending::<()>().await;
+                }
+            };
+            let changed = async {
+                tokio::select! {
+                    _ = here.changed() => {}
+                    () = view_changed => {}
+                    () = sleep(RETRY), if owner.is_some() => {}
+                }
+            };
+            if Instant::now() >= until || timeout_at(until, changed).await.is_err() {
+                return (0, Err(BrokerError::Away(format!("shard {shard} is away: {why}"))));
+            }
+        }
+    }
+
+    /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
+    async fn send<C: Call>(
+        &self,
+        node: &Node,
+        to: &Arc<str>,
+        shard: Option<u32>,
+        call: &C,
+    ) -> Result<Reply<C::Answer>, CallError> {
+        if node.silent.lock().get(to).is_some_and(|&until| Instant::now() < until) {
+            node.calls.count(C::NAME, "not_sent");
+            return Err(CallError::NotSent("it does not answer".to_owned()));
+        }
+        let request = wire::request(&self.header::<C>(shard), call);
+        let answered = tokio::select! {
+            biased;
+            answered = node.cluster.call(to, request.map_err(|error| CallError::NotSent(error.to_string()))?) => answered,
+            () = is_replaced(node, to, shard) => Err(CallError::Lost("it was replaced".to_owned())),
+            () = self.is_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
+        };
+        let reply = answered.and_then(|bytes| {
+            wire::read::<Reply<C::Answer>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
+        });
+        let outcome = match &reply {
+            Ok(Reply { outcome: Some(Ok(_)), .. }) => "ok",
+            Ok(Reply { outcome: Some(Err(_)), .. }) => "refused",
+            Ok(_) => "not_owner",
+            Err(CallError::NotSent(_)) => "not_sent",
+            Err(CallError::Lost(_)) => "lost",
+        };
+        node.calls.count(C::NAME, outcome);
+        reply
+    }
+
+    fn header<C: Call>(&self, shard: Option<u32>) -> Header {
+        let (call, from) = (C::NAME.to_owned(), self.node_id().to_owned());
+        Header { call, shard, from, version: self.version(), traceparent: spans::traceparent() }
+    }
+
+    /// Waits until the node `to` does not answer a ping.
+    async fn is_silent(&self, node: &Node, to: &Arc<str>) {
+        loop {
+            sleep(PING_PAUSE).await;
+            // Without a version, the node has nothing to catch up with.
+            let header = Header { version: 0, traceparent: None, ..self.header::<Ping>(None) };
+            let Ok(ping) = wire::request(&header, &Ping {}) else { continue };
+            if timeout(SILENCE, node.cluster.call(to, ping)).await.is_err() {
+                node.silent.lock().insert(Arc::clone(to), Instant::now() + SILENCE);
+                return;
+            }
+        }
+    }
+}
+
+/// Waits until the node `to` has ended, or has not owned `shard` for a moment. The last answers of an owner may arrive
+/// after it has given the shard away.
+async fn is_replaced(node: &Node, to: &str, shard: Option<u32>) {
+    let is_gone = |view: &Arc<View>| match shard {
+        Some(shard) => view.owner(shard).is_none_or(|owner| *owner.id != *to),
+        None => view.member(to).is_none(),
+    };
+    let mut view = node.view.clone();
+    while view.wait_for(is_gone).await.is_ok() {
+        sleep(PING_PAUSE).await;
+        if is_gone(&view.borrow()) {
+            return;
+        }
+    }
+}

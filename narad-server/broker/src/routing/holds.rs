@@ -1,0 +1,174 @@
+//! Locks in a shard that any node can take. A lock ends when its holder lets go or dies.
+
+use std::{any::Any, future::pending, sync::Arc, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::{Mutex, RwLock},
+    time::{sleep, timeout},
+};
+
+use super::{
+    Shards,
+    call::{At, Call, End, Ending, HAND_OVER, RETRY, TAKEOVER, TopicRef},
+};
+use crate::{
+    BrokerError,
+    shard::{Hosted, OtherShards, ShardApi},
+};
+
+/// A hold ends after this time, in case the call that ends it was lost.
+const LONGEST: Duration = Duration::from_secs(60);
+
+/// The locks of one shard.
+#[derive(Default)]
+pub(super) struct Locks {
+    routes: Arc<Mutex<()>>,
+    changes: Arc<RwLock<()>>,
+    /// Each copy that comes from another shard holds the read lock.
+    pub(super) copies: Arc<RwLock<()>>,
+}
+
+/// What can be held.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum What {
+    /// At the leader: nobody else creates a topic, or changes a route between topics.
+    Routes,
+    /// At the leader: no backup takes its snapshots.
+    Change,
+    /// At the leader: no user changes the metadata.
+    NoChanges,
+    /// No copy for a child or a dead-letter topic arrives.
+    NoCopies,
+    /// Retention counts no message of the topic as settled, until the shard knows the holder's new child or group.
+    Retention(TopicRef),
+}
+
+/// Locks that are held until this is dropped.
+#[derive(Default)]
+pub(crate) struct Held(#[expect(dead_code, reason = "only dropped")] Vec<Box<dyn Any + Send + Sync>>);
+
+/// Ends a hold when it is dropped.
+struct Release {
+    shards: Arc<Shards>,
+    shard: u32,
+    id: u64,
+}
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        let (shards, shard, id) = (Arc::clone(&self.shards), self.shard, self.id);
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { shards.call(shard, End { id }, HAND_OVER).await });
+        }
+    }
+}
+
+impl Shards {
+    /// Keeps other nodes from creating topics and from changing the routes between them.
+    pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
+        if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(What::Routes).await }
+    }
+
+    /// See [`ShardApi::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
+    pub(crate) async fn hold_retention(self: &Arc<Self>, hosted: &Hosted) -> Held {
+        if self.is_direct(hosted) {
+            return Held(vec![Box::new(self.home.hold_retention(hosted.topic.id).await)]);
+        }
+        self.hold_each(&hosted.topic.shards(), What::Retention(TopicRef::of(&hosted.topic))).await.0
+    }
+
+    /// Takes a lock at the leader, and catches up with the changes of its last holder.
+    pub(super) async fn hold_at_leader(self: &Arc<Self>, what: What) -> Result<Held, BrokerError> {
+        let release = Release { shards: Arc::clone(self), shard: 0, id: rand::random() };
+        self.reach(self.call(0, Hold { id: release.id, what }, TAKEOVER).await?, TAKEOVER).await?;
+        Ok(Held(vec![Box::new(release)]))
+    }
+
+    /// Takes a lock in each of `shards`. Also returns the first failure.
+    pub(super) async fn hold_each(
+        self: &Arc<Self>,
+        shards: &[u32],
+        what: What,
+    ) -> (Held, Result<(), BrokerError>) {
+        let hold = |&shard: &u32| {
+            let (release, what) =
+                (Release { shards: Arc::clone(self), shard, id: rand::random() }, what.clone());
+            async move { (self.call(shard, Hold { id: release.id, what }, HAND_OVER).await.map(drop), release) }
+        };
+        let holds: Vec<_> = shards.iter().map(hold).collect();
+        let (outcomes, releases): (Vec<_>, Vec<_>) =
+            futures_util::future::join_all(holds).await.into_iter().unzip();
+        (Held(vec![Box::new(releases)]), outcomes.into_iter().collect())
+    }
+}
+
+/// Takes a lock until [`End`] comes with the same id. Returns the shard's version of the metadata.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Hold {
+    id: u64,
+    what: What,
+}
+
+impl Call for Hold {
+    const NAME: &'static str = "hold";
+    const CAN_REPEAT: bool = false;
+    type Answer = u64;
+
+    async fn run(self, at: &At) -> Result<u64, BrokerError> {
+        let ending = at.ending(self.id);
+        let busy = || BrokerError::Away("a backup or another change takes long".to_owned());
+        let guard = tokio::select! {
+            guard = timeout(TAKEOVER, take(at, &self.what)) => guard.map_err(|_| busy())?,
+            () = at.served.leaves() => return Err(BrokerError::ShuttingDown),
+        };
+        let holder = at.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = keep(&holder, ending, self.what) => {}
+                () = holder.served.leaves() => {}
+            }
+            drop(guard);
+        });
+        Ok(*at.shard().metadata().version().borrow())
+    }
+}
+
+async fn take(at: &At, what: &What) -> Box<dyn Any + Send> {
+    let Locks { routes, changes, copies } = &at.served.locks;
+    match what {
+        What::Routes => Box::new(Arc::clone(routes).lock_owned().await),
+        What::Change => Box::new(Arc::clone(changes).read_owned().await),
+        // It must not stand in line. A change behind it may hold the routes, which a change before it waits for.
+        What::NoChanges => loop {
+            match Arc::clone(changes).try_write_owned() {
+                Ok(guard) => return Box::new(guard),
+                Err(_) => sleep(RETRY / 10).await,
+            }
+        },
+        What::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
+        What::Retention(topic) => Box::new(at.shard().hold_retention(topic.id).await),
+    }
+}
+
+/// Waits until a hold may end.
+async fn keep(at: &At, ending: Ending, what: What) {
+    let holder_died = async {
+        match at.shards.node.as_ref().zip(at.from.as_ref()) {
+            Some((node, from)) => drop(node.view.clone().wait_for(|view| view.member(from).is_none()).await),
+            None => pending().await,
+        }
+    };
+    tokio::select! {
+        () = ending.asked() => {}
+        () = holder_died => {}
+        () = sleep(LONGEST) => {}
+    }
+    let What::Retention(topic) = what else { return };
+    // The holder may have made its change without this shard hearing of it.
+    while at.shards.confirm_metadata().await.is_err()
+        || at.shard().catch_up_by_name(&topic.name, topic.id).await.is_err()
+    {
+        sleep(HAND_OVER).await;
+    }
+}

@@ -1,0 +1,185 @@
+//! The side of a node that its cluster drives: opens and closes shards, and answers the calls of other nodes.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use narad_core::disk::Disk;
+use narad_produce_log::spans;
+use tokio::time::sleep;
+use tracing::Instrument;
+
+use super::{
+    Shards,
+    call::{At, Call, End, Ping},
+    changes, holds, leases, metadata, reads, reports,
+    served::Served,
+    shards::shards_in_use,
+    snapshots,
+    wire::{self, Header},
+    writes,
+};
+use crate::{
+    BrokerError,
+    shard::{OtherShards, ShardApi},
+};
+
+/// How long a shard that is given away moves its backlog to the partitions. The next owner moves the rest.
+const BACKLOG: Duration = Duration::from_secs(1);
+/// How long a call waits for a shard that this node is opening.
+const OPENING: Duration = Duration::from_millis(500);
+
+/// Why a shard leaves a node.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leave {
+    /// Another node goes on with it at once, and with its leases.
+    HandOver,
+    /// Nobody goes on with it now.
+    Stop,
+    /// Another node has taken it over.
+    Lost,
+}
+
+/// The shards of a node.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct ShardHost(pub(crate) Arc<Shards>);
+
+impl std::fmt::Debug for ShardHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("ShardHost").field(&self.0.node_id()).finish()
+    }
+}
+
+impl ShardHost {
+    /// Returns the local directory of a shard.
+    pub fn dir_of(&self, shard: u32) -> PathBuf {
+        self.0.dir_of(shard)
+    }
+
+    /// Serves a shard from `disk`, which must have fenced the last owner.
+    ///
+    /// # Errors
+    /// The leader is away, or the shard's files cannot be used. After `Invalid`, no retry helps.
+    pub async fn open(&self, shard: u32, disk: Arc<dyn Disk>) -> Result<(), BrokerError> {
+        if shard != 0 {
+            // The last owner may have stored messages of topics that the copy here does not know yet.
+            self.0.confirm_metadata().await?;
+        }
+        Box::pin(self.0.open_shard(shard, disk)).await
+    }
+
+    /// Stops serving a shard, and closes its files.
+    ///
+    /// # Errors
+    /// The final state could not be written. No acknowledged message is lost by that.
+    pub async fn close(&self, shard: u32, why: Leave) -> Result<(), BrokerError> {
+        if why == Leave::HandOver {
+            self.0.served.borrow().get(&shard).inspect(|served| served.shard.begin_hand_over());
+        }
+        self.0.close_shard(shard, if why == Leave::Lost { Duration::ZERO } else { BACKLOG }).await
+    }
+
+    /// Waits until this node has the metadata. Returns why it cannot serve some topics, if it cannot.
+    pub async fn joined(&self) -> Vec<BrokerError> {
+        self.0.has_metadata().await;
+        let mut unserved = Vec::new();
+        for topic in self.0.meta.all_topics().await.unwrap_or_default() {
+            let hosted = self.0.home.topic(&topic.name).await.ok().flatten();
+            unserved.extend(hosted.and_then(|hosted| hosted.check_served().err()));
+        }
+        unserved
+    }
+
+    /// Returns how many shards the topics need, as far as this node knows them.
+    pub async fn shards_in_use(&self) -> u32 {
+        shards_in_use(&self.0.meta).await
+    }
+
+    /// Runs a call of another node, and returns the reply.
+    pub async fn answer(&self, request: Bytes) -> Bytes {
+        let (header, arguments) = match wire::split_request(&request) {
+            Ok(parts) => parts,
+            Err(error) => return wire::reply::<()>(0, Some(Err(error))),
+        };
+        macro_rules! one_of {
+            ($($call:ty),*) => {
+                match &*header.call {
+                    $(<$call>::NAME => Box::pin(self.run::<$call>(&header, arguments)).await,)*
+                    other => wire::reply::<()>(0, Some(Err(wire::unreadable(format!("there is no call {other}"))))),
+                }
+            };
+        }
+        one_of!(
+            End,
+            Ping,
+            writes::Store,
+            writes::Append,
+            writes::IsStored,
+            writes::WantRoom,
+            leases::Lease,
+            leases::Pick,
+            leases::SettleAll,
+            leases::Reject,
+            leases::UseDefaultGroup,
+            reads::Read,
+            reads::ReadMany,
+            reads::FindTime,
+            reads::Arrive,
+            reads::EndOf,
+            reads::Starts,
+            changes::CatchUp,
+            changes::CheckPlugins,
+            changes::CheckKeys,
+            changes::Prepare,
+            changes::AcceptLoss,
+            changes::RemoveFiles,
+            holds::Hold,
+            metadata::Fetch,
+            metadata::Change,
+            metadata::Confirm,
+            reports::Stats,
+            reports::LastUse,
+            reports::Lags,
+            reports::StoredBytes,
+            reports::Totals,
+            snapshots::BeginPart,
+            snapshots::AwaitPart
+        )
+    }
+
+    async fn run<C: Call>(&self, header: &Header, arguments: &[u8]) -> Bytes {
+        let shards = &self.0;
+        let run = async {
+            let served = self.served(header.shard).await?;
+            if header.shard != Some(0) {
+                shards.catch_up_with(header.version).await;
+            }
+            let _running = served.begin_call()?;
+            let from = Some(header.from.as_str().into());
+            let at =
+                At { shards: Arc::clone(shards), served: Arc::clone(&served), from, version: header.version };
+            Some(match wire::read::<C>(arguments) {
+                Ok(call) => call.run(&at).await,
+                Err(error) => Err(error),
+            })
+        };
+        let span = header
+            .traceparent
+            .as_ref()
+            .map_or_else(tracing::Span::none, |parent| spans::call_of_node(C::NAME, &header.from, parent));
+        let outcome = run.instrument(span).await;
+        wire::reply(shards.version(), outcome)
+    }
+
+    async fn served(&self, shard: Option<u32>) -> Option<Arc<Served>> {
+        let Some(shard) = shard else { return Some(Arc::clone(&self.0.at_home)) };
+        let (mut served, mut view) = (self.0.served.subscribe(), self.0.node.as_ref()?.view.clone());
+        tokio::select! {
+            biased;
+            served = served.wait_for(|served| served.contains_key(&shard)) => served.ok()?.get(&shard).cloned(),
+            _ = view.wait_for(|view| view.owner(shard).is_none_or(|owner| *owner.id != *self.0.node_id())) => None,
+            () = sleep(OPENING) => None,
+        }
+    }
+}

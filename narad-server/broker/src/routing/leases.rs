@@ -1,0 +1,427 @@
+//! Consumes across shards, and settles leases at their shards.
+//!
+//! A consume asks the shards of its topic in turn, without waiting. If none has a message, it stands in the line of each.
+//! The first answer wins, and what the others have leased meanwhile goes back.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use narad_core::{format::Offset, identity::PartitionId};
+use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout_at},
+};
+use tracing::Instrument;
+
+use super::{
+    Shards,
+    call::{At, Call, End, HAND_OVER, RETRY, TopicRef},
+};
+use crate::{
+    BrokerError,
+    shard::{Hosted, ShardApi},
+};
+
+/// How long a waiting consumer leaves a shard alone that has failed.
+const FAILED_PAUSE: Duration = Duration::from_secs(1);
+
+/// The queue of one group of a topic.
+#[derive(Clone, Serialize, Deserialize)]
+struct Queue {
+    topic: TopicRef,
+    group: Option<String>,
+}
+
+impl Queue {
+    fn of(hosted: &Hosted, group: Option<&str>) -> Self {
+        Self { topic: TopicRef::of(&hosted.topic), group: group.map(str::to_owned) }
+    }
+}
+
+/// Messages that one shard has leased. Those that are still here when this is dropped go back.
+struct Leased {
+    shards: Arc<Shards>,
+    shard: u32,
+    queue: Queue,
+    deliveries: Vec<Delivery>,
+}
+
+impl Drop for Leased {
+    fn drop(&mut self) {
+        let receipts: Vec<Receipt> = self.deliveries.iter().map(|delivery| delivery.receipt).collect();
+        if let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !receipts.is_empty()) {
+            let (shards, shard) = (Arc::clone(&self.shards), self.shard);
+            let call = SettleAll { queue: self.queue.clone(), receipts, how: Settle::Undelivered };
+            runtime.spawn(async move { shards.call(shard, call, HAND_OVER).await });
+        }
+    }
+}
+
+impl Shards {
+    /// See [`ShardApi::consume`].
+    pub(crate) async fn consume(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        if self.is_direct(hosted) {
+            return self.home.consume(hosted, group, request).await;
+        }
+        Box::pin(self.consume_across(hosted, Queue::of(hosted, group), request)).await
+    }
+
+    async fn consume_across(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        queue: Queue,
+        request: Consume,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        let begun = Instant::now();
+        if timeout_at(begun, self.home.consumes_stopped()).await.is_ok() {
+            return Err(BrokerError::ShuttingDown);
+        }
+        if queue.group.is_none() {
+            self.tell_of_default_group(hosted).await;
+        }
+        let mut shards = match request.partition {
+            Some(partition) => vec![hosted.topic.shard_of(partition)],
+            None => hosted.topic.shards(),
+        };
+        let first = rand::random_range(0..shards.len().max(1));
+        shards.rotate_left(first);
+        let mut leased = loop {
+            match self.ask_in_turn(&shards, &queue, request).await {
+                Err(BrokerError::Away(_)) if begun.elapsed() < HAND_OVER => sleep(RETRY).await,
+                asked => break asked?,
+            }
+        };
+        if leased.is_empty() && !request.wait.is_zero() {
+            let until = begun.checked_add(request.wait).unwrap_or(begun);
+            leased.extend(self.wait_in_lines(shards, &queue, request, until).await);
+        }
+        Ok(leased.iter_mut().flat_map(|leased| std::mem::take(&mut leased.deliveries)).collect())
+    }
+
+    /// Takes what `shards` have now, until the request is full. Fails only if all of them fail, or the queue is gone.
+    async fn ask_in_turn(
+        self: &Arc<Self>,
+        shards: &[u32],
+        queue: &Queue,
+        request: Consume,
+    ) -> Result<Vec<Leased>, BrokerError> {
+        let mut left = Consume { wait: Duration::ZERO, max: request.max.max(1), ..request };
+        let (mut all, mut failures) = (Vec::new(), Vec::new());
+        for &shard in shards {
+            let leased = match self.lease(shard, queue, left).await {
+                Ok(leased) if leased.deliveries.is_empty() => continue,
+                Ok(leased) => leased,
+                Err(error) if is_gone(&error) => return Err(error),
+                Err(error) => {
+                    failures.push(error);
+                    continue;
+                }
+            };
+            let bytes: usize = leased.deliveries.iter().map(|delivery| delivery.record.size()).sum();
+            if bytes > left.max_bytes && !all.is_empty() {
+                // A message that is larger than the limit comes alone.
+                break;
+            }
+            (left.max, left.max_bytes) =
+                (left.max.saturating_sub(leased.deliveries.len()), left.max_bytes.saturating_sub(bytes));
+            all.push(leased);
+            if left.max == 0 || left.max_bytes == 0 {
+                break;
+            }
+        }
+        let have_all_failed = failures.len() == shards.len();
+        failures.pop().filter(|_| have_all_failed).map_or(Ok(all), Err)
+    }
+
+    /// Returns the first messages that a shard leases before `until`.
+    async fn wait_in_lines(
+        self: &Arc<Self>,
+        mut shards: Vec<u32>,
+        queue: &Queue,
+        request: Consume,
+        until: Instant,
+    ) -> Option<Leased> {
+        let line = |shard: u32| self.wait_in_line(shard, queue, request, until);
+        let mut lines: FuturesUnordered<_> = shards.iter().copied().map(line).collect();
+        let mut version = self.meta_version.clone();
+        version.mark_changed();
+        loop {
+            tokio::select! {
+                biased;
+                leased = lines.next() => return leased.flatten(),
+                () = self.home.consumes_stopped() => return None,
+                Ok(()) = version.changed(), if request.partition.is_none() => {}
+            }
+            // The topic may have got partitions in other shards.
+            let now = self.home.topic(&queue.topic.name).await.ok().flatten();
+            for shard in now.map(|hosted| hosted.topic.shards()).unwrap_or_default() {
+                if !shards.contains(&shard) {
+                    shards.push(shard);
+                    lines.push(line(shard));
+                }
+            }
+        }
+    }
+
+    /// Waits for the messages of one shard, whichever node has it. Returns `None` at `until`, or if the queue is gone.
+    async fn wait_in_line(
+        self: &Arc<Self>,
+        shard: u32,
+        queue: &Queue,
+        request: Consume,
+        until: Instant,
+    ) -> Option<Leased> {
+        let wait = async {
+            loop {
+                let wait = until.saturating_duration_since(Instant::now());
+                match self.lease(shard, queue, Consume { wait, ..request }).await {
+                    Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
+                    Err(error) if is_gone(&error) => return None,
+                    Ok(_) if Instant::now() + RETRY >= until => pending().await,
+                    Ok(_) | Err(BrokerError::Away(_) | BrokerError::ShuttingDown) => sleep(RETRY).await,
+                    Err(_) => sleep(FAILED_PAUSE).await,
+                }
+            }
+        };
+        timeout_at(until, wait).await.ok().flatten()
+    }
+
+    /// Consumes from one shard. If the future is dropped, the shard's answer is still awaited, and goes back.
+    async fn lease(
+        self: &Arc<Self>,
+        shard: u32,
+        queue: &Queue,
+        request: Consume,
+    ) -> Result<Leased, BrokerError> {
+        let (shards, queue, id) = (Arc::clone(self), queue.clone(), rand::random());
+        let (mut sender, receiver) = oneshot::channel();
+        let lease = async move {
+            let mut call =
+                Box::pin(shards.call(shard, Lease { queue: queue.clone(), request, id }, Duration::ZERO));
+            let outcome = tokio::select! {
+                biased;
+                outcome = &mut call => outcome,
+                () = sender.closed(), if !request.wait.is_zero() => {
+                    tokio::join!(&mut call, shards.call(shard, End { id }, Duration::ZERO)).0
+                }
+            };
+            let shards = Arc::clone(&shards);
+            _ = sender.send(outcome.map(|deliveries| Leased { shards, shard, queue, deliveries }));
+        };
+        tokio::spawn(lease.in_current_span());
+        receiver.await.map_err(|_| BrokerError::Stopped)?
+    }
+
+    /// Tells each shard of a topic once that the default group is in use, so that retention waits for it there too.
+    async fn tell_of_default_group(self: &Arc<Self>, hosted: &Hosted) {
+        let (topic, told) = (&hosted.topic, &self.told_of_default_group);
+        let mut shards = topic.shards();
+        shards.retain(|&shard| !told.contains(&(topic.id, shard)));
+        let answers =
+            self.call_each(&shards, UseDefaultGroup { topic: TopicRef::of(topic) }, Duration::ZERO).await;
+        for (shard, _) in shards.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok()) {
+            told.insert((topic.id, shard));
+        }
+    }
+
+    /// See [`ShardApi::settle`].
+    pub(crate) async fn settle(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        how: Settle,
+    ) -> Result<(), BrokerError> {
+        if self.is_direct(hosted) {
+            return self.home.settle(hosted, group, receipt, how).await;
+        }
+        Box::pin(self.settle_all(hosted, group, vec![receipt], how)).await
+    }
+
+    /// Settles leases of one partition. Returns the last failure.
+    pub(crate) async fn settle_all(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipts: Vec<Receipt>,
+        how: Settle,
+    ) -> Result<(), BrokerError> {
+        let Some(shard) = receipts.first().map(|first| hosted.topic.shard_of(first.partition)) else {
+            return Ok(());
+        };
+        self.call(shard, SettleAll { queue: Queue::of(hosted, group), receipts, how }, HAND_OVER).await
+    }
+
+    /// See [`ShardApi::reject`].
+    pub(crate) async fn reject(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        reason: &str,
+    ) -> Result<(), BrokerError> {
+        let call = Reject { queue: Queue::of(hosted, group), receipt, reason: reason.to_owned() };
+        self.call(hosted.topic.shard_of(receipt.partition), call, HAND_OVER).await
+    }
+
+    /// See [`ShardApi::pick`].
+    pub(crate) async fn pick(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        partition: PartitionId,
+        from: Offset,
+        most: usize,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        let call = Pick { topic: TopicRef::of(&hosted.topic), partition, from, most };
+        self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await
+    }
+}
+
+/// Returns true if no shard has the queue.
+fn is_gone(error: &BrokerError) -> bool {
+    matches!(error, BrokerError::NoTopic(_) | BrokerError::NoGroup { .. })
+}
+
+impl At {
+    /// Fails unless this node is known to own the shard. A node that was paused must not give out or settle messages
+    /// that another node has by now.
+    fn check_proof(&self) -> Result<(), BrokerError> {
+        match self.shards.node.as_ref().zip(self.shard().role().number()) {
+            Some((node, shard)) if !node.cluster.has_proof(shard) => Err(BrokerError::Away(format!(
+                "node {} cannot tell whether it still owns shard {shard}",
+                self.shards.node_id()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Looks up the topic of a lease that is to be settled.
+    async fn topic_of_lease(
+        &self,
+        queue: &Queue,
+        partition: PartitionId,
+    ) -> Result<Arc<Hosted>, BrokerError> {
+        self.check_proof()?;
+        let hosted = self.topic(&queue.topic).await?;
+        if self.shards.is_node() {
+            let resumed = self.shard().resume_leases(&hosted, queue.group.as_deref(), partition).await;
+            resumed.map_err(|error| self.unless_behind(error))?;
+        }
+        Ok(hosted)
+    }
+}
+
+/// Consumes until [`End`] comes with the same id.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Lease {
+    queue: Queue,
+    request: Consume,
+    id: u64,
+}
+
+impl Call for Lease {
+    const NAME: &'static str = "consume";
+    type Answer = Vec<Delivery>;
+
+    fn is_waiting(&self) -> bool {
+        !self.request.wait.is_zero()
+    }
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let (ending, group) = (at.ending(self.id), self.queue.group.as_deref());
+        at.check_proof()?;
+        let hosted = at.topic(&self.queue.topic).await?;
+        let deliveries = tokio::select! {
+            biased;
+            consumed = at.shard().consume(&hosted, group, self.request) => consumed.map_err(|error| at.unless_behind(error))?,
+            () = ending.asked() => Vec::new(),
+        };
+        // The proof may have run out during the wait.
+        if let Err(error) = at.check_proof() {
+            for delivery in deliveries {
+                _ = at.shard().settle(&hosted, group, delivery.receipt, Settle::Undelivered).await;
+            }
+            return Err(error);
+        }
+        Ok(deliveries)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct SettleAll {
+    queue: Queue,
+    receipts: Vec<Receipt>,
+    how: Settle,
+}
+
+impl Call for SettleAll {
+    const NAME: &'static str = "settle";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        let mut outcome = Ok(());
+        for receipt in self.receipts {
+            let hosted = at.topic_of_lease(&self.queue, receipt.partition).await?;
+            outcome =
+                at.shard().settle(&hosted, self.queue.group.as_deref(), receipt, self.how).await.and(outcome);
+        }
+        outcome
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Reject {
+    queue: Queue,
+    receipt: Receipt,
+    reason: String,
+}
+
+impl Call for Reject {
+    const NAME: &'static str = "reject";
+    const CAN_REPEAT: bool = false;
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        let hosted = at.topic_of_lease(&self.queue, self.receipt.partition).await?;
+        at.shard().reject(&hosted, self.queue.group.as_deref(), self.receipt, &self.reason).await
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Pick {
+    topic: TopicRef,
+    partition: PartitionId,
+    from: Offset,
+    most: usize,
+}
+
+impl Call for Pick {
+    const NAME: &'static str = "pick";
+    type Answer = Vec<Delivery>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        at.check_proof()?;
+        at.shard().pick(&*at.topic(&self.topic).await?, self.partition, self.from, self.most).await
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct UseDefaultGroup {
+    topic: TopicRef,
+}
+
+impl Call for UseDefaultGroup {
+    const NAME: &'static str = "use_default_group";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.shard().note_default_group(&*at.topic(&self.topic).await?).await
+    }
+}

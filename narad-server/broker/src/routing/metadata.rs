@@ -1,0 +1,285 @@
+//! Keeps a node's copy of the metadata up to date, and takes its changes to the leader.
+
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use narad_meta::{
+    MetaError, MetaStore, RedbMetaStore, Topic,
+    copy::{Leader, MetaCopy},
+};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    Shards,
+    call::{At, Call, HAND_OVER, Ping, RETRY, TAKEOVER},
+    holds::What,
+};
+use crate::{
+    BrokerError, ErrorKind,
+    shard::{OtherShards, Parcel, ShardApi},
+};
+
+/// How long the leader lets a node wait for a change. The node then asks again, so it notices a dead connection.
+const LONG_POLL: Duration = Duration::from_secs(30);
+/// How long a node that is behind waits for the answer that is under way, before it asks the leader itself.
+const UNDER_WAY: Duration = Duration::from_millis(200);
+/// How long a change waits for the other nodes to have it, and a call for this node to catch up.
+pub(super) const SPREAD: Duration = Duration::from_secs(1);
+
+/// A node's copy of the metadata.
+pub(super) struct Following {
+    copy: Arc<MetaCopy>,
+    leader: Arc<ToLeader>,
+    is_loaded: watch::Sender<bool>,
+    /// Since when the leader cannot be reached, and why.
+    trouble: Mutex<Option<(Instant, String)>>,
+    /// Held by the one caller that fetches the metadata out of turn.
+    fetching: tokio::sync::Mutex<()>,
+}
+
+impl Following {
+    pub(super) fn new() -> Self {
+        let leader = Arc::<ToLeader>::default();
+        Self {
+            copy: Arc::new(MetaCopy::new(Arc::<ToLeader>::clone(&leader))),
+            leader,
+            is_loaded: watch::Sender::default(),
+            trouble: Mutex::default(),
+            fetching: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(super) fn store(&self) -> Arc<dyn MetaStore> {
+        Arc::<MetaCopy>::clone(&self.copy)
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        *self.is_loaded.borrow()
+    }
+
+    /// Returns for how long the copy may be out of date, and why. `None` while the leader answers.
+    pub(super) fn trouble(&self) -> Option<(Duration, String)> {
+        self.trouble.lock().as_ref().map(|(since, why)| (since.elapsed(), why.clone()))
+    }
+}
+
+#[derive(Debug, Default)]
+struct ToLeader(OnceLock<Weak<Shards>>);
+
+#[async_trait]
+impl Leader for ToLeader {
+    async fn change(&self, change: Vec<u8>) -> Result<Vec<u8>, MetaError> {
+        let shards = self.0.get().and_then(Weak::upgrade).ok_or(MetaError::Closed)?;
+        let (version, answer) =
+            shards.call(0, Change { change: change.into() }, TAKEOVER).await.map_err(|error| match error
+                .kind()
+            {
+                ErrorKind::Unavailable => MetaError::Unavailable { source: Arc::new(error) },
+                _ => MetaError::Failed { source: Arc::new(error) },
+            })?;
+        shards
+            .reach(version, TAKEOVER)
+            .await
+            .map_err(|error| MetaError::Failed { source: Arc::new(error) })?;
+        Ok(answer.into())
+    }
+}
+
+#[async_trait]
+impl OtherShards for Shards {
+    async fn copy(&self, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError> {
+        self.this()?.copy_to_child(child, copies).await
+    }
+
+    async fn confirm_metadata(&self) -> Result<(), BrokerError> {
+        if self.node.is_none() {
+            return Ok(());
+        }
+        let shards = self.this()?;
+        shards.reach(shards.call(0, Confirm {}, TAKEOVER).await?, TAKEOVER).await
+    }
+}
+
+impl Shards {
+    /// Runs `work`, a change of topics, groups or users: see [`Metadata::change`](crate::shard::Metadata::change). It
+    /// waits while a backup takes its snapshots, and ends when the other nodes have the change.
+    pub(crate) async fn change<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
+    ) -> Result<T, BrokerError> {
+        if self.is_alone {
+            return self.meta.change(work).await;
+        }
+        let (shards, work) = (Arc::clone(self), Box::pin(work));
+        let change = async move {
+            let _held = shards.hold_at_leader(What::Change).await?;
+            let outcome = work.await;
+            shards.call_members(Ping {}, SPREAD).await;
+            outcome
+        };
+        self.meta.change(Box::pin(change)).await
+    }
+
+    /// Returns the version of the metadata that this process has.
+    pub(super) fn version(&self) -> u64 {
+        *self.meta_version.borrow()
+    }
+
+    /// Waits until the copy was loaded for the first time.
+    pub(super) async fn has_metadata(&self) {
+        if let Some(node) = &self.node {
+            _ = node.following.is_loaded.subscribe().wait_for(|&is_loaded| is_loaded).await;
+        }
+    }
+
+    /// Catches up with the version of another node. While the leader is away, this node goes on with its copy.
+    pub(super) async fn catch_up_with(self: &Arc<Self>, version: u64) {
+        if self.version() < version
+            && self.node.as_ref().is_some_and(|node| node.following.trouble().is_none())
+        {
+            _ = Box::pin(self.reach(version, SPREAD)).await;
+        }
+    }
+
+    /// Waits for up to `patience` until the copy has `version`.
+    pub(super) async fn reach(self: &Arc<Self>, version: u64, patience: Duration) -> Result<(), BrokerError> {
+        let Some(Following { fetching, trouble, .. }) = self.node.as_ref().map(|node| &node.following) else {
+            return Ok(());
+        };
+        let mut own = self.meta_version.clone();
+        let fetch = async {
+            if trouble.lock().is_none() {
+                sleep(UNDER_WAY).await;
+            }
+            let _alone = fetching.lock().await;
+            loop {
+                _ = self.fetch().await;
+                sleep(RETRY).await;
+            }
+        };
+        let reached = async {
+            tokio::select! {
+                biased;
+                _ = own.wait_for(|&own| own >= version) => {}
+                () = fetch => {}
+            }
+        };
+        let late =
+            |_| BrokerError::Away("this node cannot get the newest metadata from the leader".to_owned());
+        timeout(patience, reached).await.map_err(late)
+    }
+
+    /// Loads each new version of the metadata, until the shards are closed.
+    pub(super) fn follow_leader(self: &Arc<Self>) {
+        let Some(node) = &self.node else { return };
+        node.following.leader.0.get_or_init(|| Arc::downgrade(self));
+        let shards = Arc::clone(self);
+        tokio::spawn(async move {
+            let follow = async {
+                loop {
+                    if shards.fetch().await.is_err() {
+                        sleep(RETRY).await;
+                    }
+                }
+            };
+            tokio::select! {
+                () = shards.at_home.leaves() => {}
+                () = follow => {}
+            }
+        });
+    }
+
+    /// Waits for metadata that are newer than the copy, and loads them.
+    async fn fetch(self: &Arc<Self>) -> Result<(), BrokerError> {
+        let Some(following) = self.node.as_ref().map(|node| &node.following) else { return Ok(()) };
+        // After a failure, an answer at once shows that the leader is back.
+        let waits = following.is_loaded() && following.trouble().is_none();
+        let call = Fetch { known: following.is_loaded().then(|| self.version()), waits };
+        let fetched = match timeout(LONG_POLL + HAND_OVER, self.route(0, call, SPREAD)).await {
+            Ok((_, Ok(Some(image)))) => following.copy.load(&image).map_err(BrokerError::from),
+            Ok((_, outcome)) => outcome.map(drop),
+            Err(_) => Err(BrokerError::Away("the leader does not answer".to_owned())),
+        };
+        let mut trouble = following.trouble.lock();
+        let since = trouble.as_ref().map_or_else(Instant::now, |(since, _)| *since);
+        *trouble = fetched.as_ref().err().map(|error| (since, error.to_string()));
+        if fetched.is_ok() && !following.is_loaded() {
+            following.is_loaded.send_replace(true);
+        }
+        fetched
+    }
+}
+
+fn metastore(at: &At) -> Result<&RedbMetaStore, BrokerError> {
+    at.shard().metastore().ok_or_else(|| BrokerError::invalid("shard", "only shard 0 has the metastore"))
+}
+
+/// Returns an image of the metadata, unless their version is `known`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Fetch {
+    known: Option<u64>,
+    waits: bool,
+}
+
+impl Call for Fetch {
+    const NAME: &'static str = "fetch_metadata";
+    type Answer = Option<Bytes>;
+
+    fn is_waiting(&self) -> bool {
+        self.waits
+    }
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let (store, wait) = (metastore(at)?, if self.waits { LONG_POLL } else { Duration::ZERO });
+        let mut version = store.version();
+        let is_newer = tokio::select! {
+            biased;
+            newer = version.wait_for(|&version| Some(version) > self.known) => newer.is_ok(),
+            () = at.served.leaves() => false,
+            () = sleep(wait) => false,
+        };
+        Ok(if is_newer { Some(store.image().await?.into()) } else { None })
+    }
+}
+
+/// Makes a change of the metastore. Returns a version that has it, and the metastore's answer.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Change {
+    change: Bytes,
+}
+
+impl Call for Change {
+    const NAME: &'static str = "change_metadata";
+    const CAN_REPEAT: bool = false;
+    type Answer = (u64, Bytes);
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let here = at.clone();
+        let change = async move { Ok(metastore(&here)?.answer(&self.change).await?) };
+        let answer = at.shard().metadata().change(change).await?;
+        Ok((*metastore(at)?.version().borrow(), answer.into()))
+    }
+}
+
+/// Returns the version of the metadata, once it is certain that no other node has become the leader.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Confirm {}
+
+impl Call for Confirm {
+    const NAME: &'static str = "confirm_metadata";
+    type Answer = u64;
+
+    async fn run(self, at: &At) -> Result<u64, BrokerError> {
+        at.shard().prove_ownership().await?;
+        Ok(*metastore(at)?.version().borrow())
+    }
+}

@@ -1,0 +1,28 @@
+//! Finds the shard of each partition, in this process or on another node, and makes all shards look like one.
+//!
+//! A broker with one shard passes each call straight on. Otherwise the request is split into [calls](call::Call), which
+//! run here or travel to the shard's owner (`call.rs`, `wire.rs`). Each file below has the calls for one subject, next
+//! to the code that splits a request and joins the answers.
+
+mod call;
+mod changes;
+mod holds;
+mod host;
+mod leases;
+mod metadata;
+mod places;
+mod reads;
+mod reports;
+mod served;
+mod shards;
+mod snapshots;
+mod wire;
+mod writes;
+
+pub use self::host::{Leave, ShardHost};
+pub(crate) use self::{
+    holds::Held,
+    reports::{Counts, TopicTotals},
+    shards::{OpenDisk, Shards},
+    writes::Origin,
+};

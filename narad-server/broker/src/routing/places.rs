@@ -1,0 +1,58 @@
+//! Chooses the shards of a new topic.
+
+use std::{collections::HashMap, sync::Arc};
+
+use narad_meta::Topic;
+
+use super::Shards;
+use crate::{BrokerError, cluster::View};
+
+impl Shards {
+    /// Returns [`Topic::places`] for a new topic. Unless it `is_spread`, one shard gets all partitions.
+    pub(crate) async fn places(&self, topic: &Topic, is_spread: bool) -> Result<Arc<[u32]>, BrokerError> {
+        let view = self.node.as_ref().map(|node| Arc::clone(&node.view.borrow()));
+        let count = view.as_ref().map_or(self.common.settings.shards as usize, |view| view.owners.len());
+        if count <= 1 || topic.settings.is_local() {
+            return Ok(Arc::default());
+        }
+        let mut places = in_order(&loads(&self.meta.all_topics().await?, count), view.as_deref());
+        places.truncate(if is_spread { count } else { 1 });
+        Ok(if places == [0] { Arc::default() } else { places.into() })
+    }
+}
+
+/// Returns how many partitions each of `count` shards keeps.
+pub(super) fn loads(topics: &[Topic], count: usize) -> Vec<u64> {
+    let load = |shard| topics.iter().map(|topic| topic.partitions_in(shard).count() as u64).sum();
+    (0..).take(count).map(load).collect()
+}
+
+/// Returns all shards in the order in which they get partitions: on as many nodes as possible, and there the emptiest
+/// first. Those without an owner come last.
+fn in_order(loads: &[u64], view: Option<&View>) -> Vec<u32> {
+    let mut shards: Vec<(u64, u32)> = loads.iter().copied().zip(0..).collect();
+    shards.sort_unstable();
+    let mut taken: HashMap<&str, usize> = HashMap::new();
+    let mut rank = |shard| match view.and_then(|view| view.owner(shard)) {
+        Some(owner) => *taken.entry(&owner.id).and_modify(|count| *count += 1).or_default(),
+        None => usize::MAX,
+    };
+    let mut ranked: Vec<_> = shards.into_iter().map(|(load, shard)| (rank(shard), load, shard)).collect();
+    ranked.sort_unstable();
+    ranked.into_iter().map(|(.., shard)| shard).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Member;
+
+    #[test]
+    fn cl_03_partitions_go_to_different_nodes_and_there_to_the_emptiest_shards() {
+        let members = ["a", "b"].map(|id| Member::new(id, "", "", false)).to_vec();
+        let owners =
+            [Some("a"), Some("a"), Some("a"), Some("b"), None].map(|owner| owner.map(Arc::from)).to_vec();
+        assert_eq!(in_order(&[5, 1, 2, 9, 0], Some(&View { members, owners })), [1, 3, 2, 0, 4]);
+        assert_eq!(in_order(&[5, 1, 2], None), [1, 2, 0]);
+    }
+}

@@ -1,0 +1,334 @@
+//! Joins the reports of shards. Those on a topic cover all its shards. Gauges and readiness cover this process.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+use narad_core::identity::{Incarnation, PartitionId};
+use narad_meta::{Group, Topic};
+use narad_queue::fanout::Lag;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Shards,
+    call::{At, Call, HAND_OVER, TopicRef},
+    metadata::SPREAD,
+    places::loads,
+};
+use crate::{
+    BrokerError,
+    cluster::{ClusterReport, Order, View},
+    shard::{Gauges, Hosted, PartitionGauges, PartitionReport, Readiness, ShardApi, Usage},
+};
+
+/// What one node has counted of a topic.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct TopicTotals {
+    pub(crate) id: Incarnation,
+    pub(crate) produced: u64,
+    pub(crate) consumed: u64,
+    /// The lag in the node's partitions, as far as it is known.
+    pub(crate) lag: u64,
+    /// How many partitions that are.
+    pub(crate) partitions: u32,
+}
+
+/// Counts for the other nodes.
+#[async_trait]
+pub(crate) trait Counts: Send + Sync {
+    async fn totals(&self) -> Vec<TopicTotals>;
+}
+
+/// The calls to other nodes, by kind and outcome.
+#[derive(Default)]
+pub(super) struct CallCounts(Mutex<BTreeMap<(&'static str, &'static str), u64>>);
+
+impl CallCounts {
+    pub(super) fn count(&self, call: &'static str, outcome: &'static str) {
+        *self.0.lock().entry((call, outcome)).or_default() += 1;
+    }
+}
+
+/// Reports on topics.
+impl Shards {
+    /// See [`ShardApi::stats`]. A partition whose shard is away is reported as unavailable.
+    pub(crate) async fn stats(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        only: Option<PartitionId>,
+        group: Option<&str>,
+    ) -> Result<Vec<PartitionReport>, BrokerError> {
+        if self.is_direct(hosted) {
+            return self.home.stats(hosted, only, group).await;
+        }
+        let topic = &hosted.topic;
+        let shards = match only {
+            Some(partition) => vec![topic.shard_of(hosted.check_partition(partition)?)],
+            None => topic.shards(),
+        };
+        let call = Stats { topic: TopicRef::of(topic), only, group: group.map(str::to_owned) };
+        let (answers, view) = (self.call_each(&shards, call, SPREAD).await, self.view());
+        let mut all = Vec::new();
+        for (shard, answer) in shards.into_iter().zip(answers) {
+            let reports = match answer {
+                Err(BrokerError::Away(reason)) => {
+                    let wanted =
+                        topic.partitions_in(shard).filter(|&one| only.is_none_or(|only| only == one));
+                    wanted
+                        .map(|partition| PartitionReport::unavailable(partition, Some(reason.clone())))
+                        .collect()
+                }
+                answer => answer?,
+            };
+            let owner = view.as_ref().and_then(|view| view.owner(shard));
+            all.extend(reports.into_iter().map(|report| PartitionReport {
+                shard: Some(shard),
+                owner: owner.cloned(),
+                ..report
+            }));
+        }
+        all.retain(|report| report.partition.0 < topic.settings.partitions);
+        all.sort_unstable_by_key(|report| report.partition);
+        Ok(all)
+    }
+
+    /// Returns when a group was last used at any shard, in Unix milliseconds.
+    pub(crate) async fn last_use(self: &Arc<Self>, hosted: &Hosted, group: &Group) -> i64 {
+        let call = LastUse { topic: TopicRef::of(&hosted.topic), group: Arc::clone(&group.name) };
+        let answers = self.call_each(&hosted.topic.shards(), call, Duration::ZERO).await;
+        answers.into_iter().flatten().flatten().fold(group.last_active_ms, i64::max)
+    }
+
+    /// See [`ShardApi::lags`].
+    pub(crate) async fn lags(self: &Arc<Self>, hosted: &Hosted) -> Vec<Lag> {
+        let epochs: Vec<u64> = hosted.topic.children.iter().map(|link| link.epoch).collect();
+        let unknown = vec![Lag::default(); epochs.len()];
+        let answers = self.call_each(&hosted.topic.shards(), Lags { epochs }, SPREAD).await;
+        let of_shards = answers.into_iter().map(|answer| answer.unwrap_or_else(|_| unknown.clone()));
+        let add = |sum: Vec<Lag>, lags: Vec<Lag>| {
+            sum.into_iter().zip(lags).map(|(sum, lag)| sum.and(lag)).collect()
+        };
+        of_shards.reduce(add).unwrap_or(unknown)
+    }
+
+    /// See [`ShardApi::stored_bytes`]. `None` while a shard is away.
+    pub(crate) async fn stored_bytes(self: &Arc<Self>, topics: Vec<Arc<Hosted>>) -> Option<u64> {
+        if self.is_alone {
+            return self.home.stored_bytes(topics).await;
+        }
+        let shards: BTreeSet<u32> = topics.iter().flat_map(|hosted| hosted.topic.shards()).collect();
+        let shards: Vec<u32> = shards.into_iter().collect();
+        let call = StoredBytes { topics: topics.iter().map(|hosted| TopicRef::of(&hosted.topic)).collect() };
+        Box::pin(self.call_each(&shards, call, Duration::ZERO))
+            .await
+            .into_iter()
+            .map(|answer| answer.ok()?)
+            .sum()
+    }
+
+    pub(crate) fn set_counts(&self, counts: Weak<dyn Counts>) {
+        self.counts.get_or_init(|| counts);
+    }
+
+    /// Returns what the other nodes have counted.
+    pub(crate) async fn totals_of_others(&self) -> Vec<TopicTotals> {
+        self.call_members(Totals {}, HAND_OVER)
+            .await
+            .into_iter()
+            .flat_map(|(_, totals)| totals.unwrap_or_default())
+            .collect()
+    }
+}
+
+/// Reports on this process.
+impl Shards {
+    /// Returns how many partitions of a topic this process serves.
+    pub(crate) fn partitions_here(&self, topic: &Topic) -> usize {
+        self.served.borrow().keys().map(|&shard| topic.partitions_in(shard).count()).sum()
+    }
+
+    /// See [`ShardApi::partition_gauges`].
+    pub(crate) async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges> {
+        let look = async |shard: Arc<crate::shard::Shard>| shard.partition_gauges(reading).await;
+        let mut all: Vec<_> =
+            join_all(self.here().into_iter().map(look)).await.into_iter().flatten().collect();
+        all.sort_by(|one, other| one.topic.cmp(&other.topic));
+        all
+    }
+
+    /// See [`ShardApi::gauges`].
+    pub(crate) async fn gauges(&self) -> Gauges {
+        let others = self.here().into_iter().skip(1).map(|shard| async move { shard.gauges().await });
+        let (home, others) = tokio::join!(self.home.gauges(), join_all(others));
+        others.into_iter().fold(home, Gauges::and)
+    }
+
+    /// See [`ShardApi::usage`].
+    pub(crate) async fn usage(&self) -> Usage {
+        // The directory of a single broker contains those of its other shards.
+        let others = self.here().into_iter().skip(1).filter(|_| self.is_node());
+        let others = others.map(|shard| async move { shard.usage().await });
+        let (home, others) = tokio::join!(self.home.usage(), join_all(others));
+        others.into_iter().fold(home, Usage::and)
+    }
+
+    /// See [`ShardApi::readiness`]. A node is ready once it has the metadata, whatever shards it is opening.
+    pub(crate) async fn readiness(&self) -> Readiness {
+        let mut degraded = Vec::new();
+        if let Some(node) = &self.node {
+            if !node.following.is_loaded() {
+                return Readiness::Starting { reason: "this node waits for the leader".to_owned() };
+            }
+            degraded = node.cluster.troubles();
+            let trouble = node.following.trouble();
+            degraded.extend(trouble.map(|(time, why)| {
+                format!("metadata: this node goes on with its copy of {} s ago: {why}", time.as_secs())
+            }));
+        }
+        let ask = |shard: Arc<crate::shard::Shard>| async move { (shard.role(), shard.readiness().await) };
+        for (role, readiness) in join_all(self.here().into_iter().map(ask)).await {
+            match (readiness, role.number()) {
+                (Readiness::Ready { degraded: mut more }, _) => {
+                    more.retain(|trouble| !degraded.contains(trouble));
+                    degraded.append(&mut more);
+                }
+                (Readiness::Starting { reason }, Some(shard)) if self.is_node() => {
+                    degraded.push(format!("shard {shard}: {reason}"))
+                }
+                (starting, _) => return starting,
+            }
+        }
+        Readiness::Ready { degraded }
+    }
+
+    /// Returns the calls to other nodes by kind and outcome, and for how long the metadata may be out of date.
+    pub(crate) fn node_figures(&self) -> Option<(BTreeMap<(&'static str, &'static str), u64>, Duration)> {
+        let node = self.node.as_ref()?;
+        Some((
+            node.calls.0.lock().clone(),
+            node.following.trouble().map(|(time, _)| time).unwrap_or_default(),
+        ))
+    }
+}
+
+/// The cluster.
+impl Shards {
+    /// Returns the cluster as this node sees it. `None` for a single broker.
+    pub(crate) fn view(&self) -> Option<Arc<View>> {
+        self.node.as_ref().map(|node| Arc::clone(&node.view.borrow()))
+    }
+
+    pub(crate) async fn cluster_report(&self) -> Result<ClusterReport, BrokerError> {
+        let view = View::clone(&*self.view().ok_or(BrokerError::NoCluster)?);
+        Ok(ClusterReport { partitions: loads(&self.meta.all_topics().await?, view.owners.len()), view })
+    }
+
+    /// Checks an order, and passes it on unless it `is_trial`.
+    pub(crate) async fn order(&self, order: Order, is_trial: bool) -> Result<(), BrokerError> {
+        let (Some(node), Some(view)) = (&self.node, self.view()) else { return Err(BrokerError::NoCluster) };
+        let member =
+            |id: &str| view.member(id).ok_or_else(|| BrokerError::NotInCluster(format!("node {id}")));
+        let refuse = |reason: String| Err(BrokerError::ClusterRefuses(reason));
+        match &order {
+            Order::Drain(id) => {
+                let drained = member(id)?;
+                if view.members.iter().all(|other| other == drained || other.is_draining) {
+                    return refuse(format!("no other node can take the shards of {id}"));
+                }
+            }
+            // The node may be down for its repair.
+            Order::CancelDrain(_) => {}
+            Order::Place { shard, .. } if *shard as usize >= view.owners.len() => {
+                return Err(BrokerError::NotInCluster(format!("shard {shard}")));
+            }
+            Order::Place { node, .. } if member(node)?.is_draining => {
+                return refuse(format!("node {node} is draining"));
+            }
+            Order::Place { .. } => {}
+        }
+        if is_trial { Ok(()) } else { node.cluster.order(order).await.map_err(BrokerError::Away) }
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Stats {
+    topic: TopicRef,
+    only: Option<PartitionId>,
+    group: Option<String>,
+}
+
+impl Call for Stats {
+    const NAME: &'static str = "stats";
+    type Answer = Vec<PartitionReport>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let reports =
+            at.shard().stats(&*at.topic(&self.topic).await?, self.only, self.group.as_deref()).await;
+        reports.map_err(|error| at.unless_behind(error))
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct LastUse {
+    topic: TopicRef,
+    group: Arc<str>,
+}
+
+impl Call for LastUse {
+    const NAME: &'static str = "last_use";
+    type Answer = Option<i64>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        Ok(at.shard().group(&*at.topic(&self.topic).await?, &self.group).map(|group| group.last_active_ms))
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Lags {
+    epochs: Vec<u64>,
+}
+
+impl Call for Lags {
+    const NAME: &'static str = "lags";
+    type Answer = Vec<Lag>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        Ok(at.shard().lags(&self.epochs).await)
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct StoredBytes {
+    topics: Vec<TopicRef>,
+}
+
+impl Call for StoredBytes {
+    const NAME: &'static str = "stored_bytes";
+    type Answer = Option<u64>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let mut topics = Vec::new();
+        for topic in &self.topics {
+            // It may have been deleted.
+            topics.extend(at.topic(topic).await.ok());
+        }
+        Ok(at.shard().stored_bytes(topics).await)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Totals {}
+
+impl Call for Totals {
+    const NAME: &'static str = "totals";
+    type Answer = Vec<TopicTotals>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        Ok(at.shards.counts.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)?.totals().await)
+    }
+}

@@ -1,0 +1,271 @@
+//! The shards of a broker: opens and closes those of this process.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io,
+    path::PathBuf,
+    pin::Pin,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use dashmap::{DashMap, DashSet};
+use futures_util::future::join_all;
+use narad_core::{disk::Disk, identity::Incarnation, runtime::Runtime};
+use narad_queue::leases::DeadLetters;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+
+use super::{Counts, metadata::Following, reports::CallCounts, served::Served, snapshots::Parts};
+use crate::{
+    BrokerError,
+    cluster::{Cluster, View},
+    shard::{Common, Hosted, Metadata, Role, Shard},
+};
+
+/// Opens the disk of a shard of a single broker, given its number and its directory.
+pub(crate) type OpenDisk<'a> =
+    &'a (dyn Fn(u32, PathBuf) -> Pin<Box<dyn Future<Output = io::Result<Arc<dyn Disk>>> + Send>> + Sync);
+
+/// All shards of a broker.
+pub(crate) struct Shards {
+    /// Looks topics up and stages messages. It is shard 0 of a single broker, and the local shard of a node.
+    pub(crate) home: Arc<Shard>,
+    pub(crate) meta: Metadata,
+    pub(super) meta_version: watch::Receiver<u64>,
+    pub(super) runtime: Runtime,
+    pub(super) common: Arc<Common>,
+    /// True for a single broker whose only shard is `home`.
+    pub(super) is_alone: bool,
+    /// `home`, for the calls that are for this node and not for a shard.
+    pub(super) at_home: Arc<Served>,
+    /// The numbered shards that this process serves.
+    pub(super) served: watch::Sender<BTreeMap<u32, Arc<Served>>>,
+    pub(super) node: Option<Node>,
+    pub(super) counts: OnceLock<Weak<dyn Counts>>,
+    pub(super) backup_parts: Parts,
+    /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
+    pub(super) endings: DashMap<u64, Arc<Notify>>,
+    /// The shards that were told that the default group of a topic is in use.
+    pub(super) told_of_default_group: DashSet<(Incarnation, u32)>,
+    dead_letters: OnceLock<Arc<dyn DeadLetters>>,
+    this: Weak<Self>,
+}
+
+/// What only a node of a cluster has.
+pub(super) struct Node {
+    pub(super) cluster: Arc<dyn Cluster>,
+    pub(super) view: watch::Receiver<Arc<View>>,
+    pub(super) following: Following,
+    /// The nodes that did not answer a ping, with the time at which they are asked again.
+    pub(super) silent: Mutex<HashMap<Arc<str>, Instant>>,
+    pub(super) calls: CallCounts,
+}
+
+impl Shards {
+    /// Opens the shards of a single broker: shard 0, and all that its topics need. Without `open_disk`, they lie on the
+    /// disk of `runtime`.
+    pub(crate) async fn open(
+        runtime: Runtime,
+        common: Arc<Common>,
+        open_disk: Option<OpenDisk<'_>>,
+    ) -> Result<Arc<Self>, BrokerError> {
+        let home = Shard::open(runtime.clone(), &common, Role::First, None).await?;
+        // If the topics cannot be read, the start says so, and those of other shards are not served.
+        let count = shards_in_use(home.metadata()).await.max(common.settings.shards);
+        let shards = Self::new(runtime, common, home, None, count <= 1);
+        shards.served.send_modify(|served| drop(served.insert(0, Arc::clone(&shards.at_home))));
+        let open = async |number| {
+            let dir = shards.dir_of(number);
+            let disk = match open_disk {
+                Some(open_disk) => open_disk(number, dir.clone()).await,
+                None if shards.runtime.disk().replica().is_none() => Ok(Arc::clone(shards.runtime.disk())),
+                None => Err(io::Error::other("this shard needs a place of its own in the bucket")),
+            };
+            shards.open_shard(number, disk.map_err(|error| narad_core::Error::io("open", dir, error))?).await
+        };
+        if let Err(error) = join_all((1..count).map(open)).await.into_iter().collect::<Result<(), _>>() {
+            shards.abandon().await;
+            return Err(error);
+        }
+        Ok(shards)
+    }
+
+    /// Opens the local shard of a node. The other shards come and go through [`ShardHost`](super::ShardHost).
+    pub(crate) async fn open_node(
+        runtime: Runtime,
+        common: Arc<Common>,
+        cluster: Arc<dyn Cluster>,
+    ) -> Result<Arc<Self>, BrokerError> {
+        let following = Following::new();
+        let home = Shard::open(runtime.clone(), &common, Role::Local, Some(following.store())).await?;
+        let node = Node {
+            view: cluster.view(),
+            cluster,
+            following,
+            silent: Mutex::default(),
+            calls: CallCounts::default(),
+        };
+        let shards = Self::new(runtime, common, home, Some(node), false);
+        shards.follow_leader();
+        Ok(shards)
+    }
+
+    fn new(
+        runtime: Runtime,
+        common: Arc<Common>,
+        home: Arc<Shard>,
+        node: Option<Node>,
+        is_alone: bool,
+    ) -> Arc<Self> {
+        let shards = Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            meta: home.metadata().clone(),
+            meta_version: home.metadata().version(),
+            at_home: Served::new(Arc::clone(&home)),
+            home,
+            runtime,
+            common,
+            is_alone,
+            served: watch::Sender::default(),
+            node,
+            counts: OnceLock::new(),
+            backup_parts: Parts::default(),
+            endings: DashMap::new(),
+            told_of_default_group: DashSet::new(),
+            dead_letters: OnceLock::new(),
+        });
+        shards.common.others.set(Arc::<Self>::downgrade(&shards));
+        shards
+    }
+
+    /// Starts the shards that are open. Later ones start as they open.
+    pub(crate) fn start(&self, dead_letters: Arc<dyn DeadLetters>) {
+        let dead_letters = self.dead_letters.get_or_init(|| dead_letters);
+        self.here().iter().for_each(|shard| shard.start(Arc::clone(dead_letters)));
+    }
+
+    pub(super) fn this(&self) -> Result<Arc<Self>, BrokerError> {
+        self.this.upgrade().ok_or(BrokerError::ShuttingDown)
+    }
+
+    pub(super) fn dir_of(&self, shard: u32) -> PathBuf {
+        Role::Numbered(shard).dir(&self.common.settings.storage.data_dir)
+    }
+
+    pub(super) async fn open_shard(&self, number: u32, disk: Arc<dyn Disk>) -> Result<(), BrokerError> {
+        let metadata = (number != 0).then(|| self.meta.store());
+        let shard =
+            Shard::open(self.runtime.with_disk(disk), &self.common, Role::Numbered(number), metadata).await?;
+        if let Err(error) = refuse_local_topics(&shard).await {
+            shard.abandon().await;
+            return Err(error);
+        }
+        if let Some(dead_letters) = self.dead_letters.get() {
+            shard.start(Arc::clone(dead_letters));
+        }
+        self.served.send_modify(|served| drop(served.insert(number, Served::new(shard))));
+        Ok(())
+    }
+
+    /// Stops serving a shard, and closes it once its running calls have ended.
+    pub(super) async fn close_shard(&self, number: u32, deadline: Duration) -> Result<(), BrokerError> {
+        let mut removed = None;
+        self.served.send_modify(|served| removed = served.remove(&number));
+        let Some(served) = removed else { return Ok(()) };
+        served.shard.stop_consumes();
+        served.end_calls().await;
+        served.shard.close(deadline).await
+    }
+
+    /// Closes all shards. The metadata come last, because the others need them to the end.
+    pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
+        if self.is_alone {
+            return self.home.close(deadline).await;
+        }
+        let numbers: Vec<u32> = self.served.borrow().keys().copied().filter(|&number| number != 0).collect();
+        let mut outcomes =
+            join_all(numbers.into_iter().map(|number| self.close_shard(number, deadline / 2))).await;
+        outcomes.push(self.close_shard(0, deadline / 2).await);
+        if self.node.is_some() {
+            self.at_home.end_calls().await;
+            outcomes.push(self.home.close(Duration::ZERO).await);
+            self.meta.close().await;
+        }
+        outcomes.into_iter().collect()
+    }
+
+    /// Closes the shards of a broker that could not start. The caller returns the error of the start itself.
+    pub(crate) async fn abandon(&self) {
+        if let Err(error) = self.close(Duration::ZERO).await {
+            tracing::warn!(%error, "the store of a failed start did not close cleanly");
+        }
+    }
+
+    /// Returns the shards of this process, `home` first.
+    pub(super) fn here(&self) -> Vec<Arc<Shard>> {
+        let served = self.served.borrow();
+        let others =
+            served.values().map(|served| &served.shard).filter(|shard| !Arc::ptr_eq(shard, &self.home));
+        std::iter::once(&self.home).chain(others).cloned().collect()
+    }
+
+    /// Returns true if `home` has the whole topic, and no other shard has to know what happens to it.
+    pub(crate) fn is_direct(&self, hosted: &Hosted) -> bool {
+        self.is_alone && hosted.topic.places.is_empty()
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.node.is_some()
+    }
+
+    pub(super) fn node_id(&self) -> &str {
+        &self.common.settings.node.id
+    }
+
+    /// Returns the numbers of all shards.
+    pub(super) fn numbers(&self) -> Vec<u32> {
+        match &self.node {
+            Some(node) => (0..).take(node.view.borrow().owners.len()).collect(),
+            None => self.served.borrow().keys().copied().collect(),
+        }
+    }
+
+    /// Returns the other nodes.
+    pub(super) fn other_members(&self) -> Vec<Arc<str>> {
+        let Some(node) = &self.node else { return Vec::new() };
+        let view = node.view.borrow();
+        view.members
+            .iter()
+            .map(|member| Arc::clone(&member.id))
+            .filter(|id| **id != *self.node_id())
+            .collect()
+    }
+}
+
+/// Returns how many shards the topics need.
+pub(super) async fn shards_in_use(meta: &Metadata) -> u32 {
+    let topics = meta.all_topics().await.unwrap_or_default();
+    topics.iter().flat_map(|topic| topic.places.iter()).max().map_or(1, |last| last.saturating_add(1))
+}
+
+/// Fails if the metastore of a cluster has topics that the bucket does not keep.
+async fn refuse_local_topics(shard: &Shard) -> Result<(), BrokerError> {
+    if shard.metastore().is_none() {
+        return Ok(());
+    }
+    let topics = shard.metadata().all_topics().await?;
+    let local: Vec<&str> =
+        topics.iter().filter(|topic| topic.settings.is_local()).map(|topic| &*topic.name).collect();
+    if local.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "a cluster has no local topics: start a single broker with --take-over, and make these shared: {}",
+        local.join(", ")
+    );
+    Err(BrokerError::invalid("durability", reason))
+}

@@ -1,0 +1,115 @@
+//! Calls and their answers as bytes. They are MessagePack with named fields, so that a later version can add some.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use narad_core::format::Offset;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{BrokerError, ErrorKind};
+
+/// What comes before the arguments of a call.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) call: String,
+    /// `None` if the call is for the node itself.
+    pub(super) shard: Option<u32>,
+    pub(super) from: String,
+    /// The caller's version of the metadata.
+    pub(super) version: u64,
+    pub(super) traceparent: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reply<T> {
+    /// The version of the metadata at the node that answers.
+    pub(super) version: u64,
+    /// `None` if the node does not serve the shard.
+    pub(super) outcome: Option<Result<T, Refusal>>,
+}
+
+/// A [`BrokerError`] on its way. It keeps its variant only if the calling broker looks at that.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Refusal {
+    NoTopic(String),
+    NoGroup { topic: String, group: String },
+    KeyReused(String),
+    LeaseGone,
+    Expired { offset: Offset, oldest: Offset },
+    Overloaded,
+    DiskFull,
+    ReplicaAway,
+    Unconfirmed,
+    Missing(String),
+    Away(String),
+    InDoubt(String),
+    Other { text: String, kind: ErrorKind, retry_after: Option<Duration> },
+}
+
+impl From<BrokerError> for Refusal {
+    fn from(error: BrokerError) -> Self {
+        match error {
+            BrokerError::NoTopic(topic) => Self::NoTopic(topic),
+            BrokerError::NoGroup { topic, group } => Self::NoGroup { topic: topic.to_string(), group },
+            BrokerError::KeyReused(key) => Self::KeyReused(key),
+            BrokerError::LeaseGone => Self::LeaseGone,
+            BrokerError::Expired { offset, oldest } => Self::Expired { offset, oldest },
+            BrokerError::Overloaded => Self::Overloaded,
+            BrokerError::DiskFull => Self::DiskFull,
+            BrokerError::ReplicaAway => Self::ReplicaAway,
+            BrokerError::Unconfirmed => Self::Unconfirmed,
+            BrokerError::Missing(topic) => Self::Missing(topic.to_string()),
+            BrokerError::Away(text) => Self::Away(text),
+            BrokerError::InDoubt(text) => Self::InDoubt(text),
+            BrokerError::ShuttingDown => Self::Away("the owner of the shard is closing it".to_owned()),
+            other => {
+                Self::Other { text: other.to_string(), kind: other.kind(), retry_after: other.retry_after() }
+            }
+        }
+    }
+}
+
+impl From<Refusal> for BrokerError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NoTopic(topic) => Self::NoTopic(topic),
+            Refusal::NoGroup { topic, group } => Self::NoGroup { topic: topic.into(), group },
+            Refusal::KeyReused(key) => Self::KeyReused(key),
+            Refusal::LeaseGone => Self::LeaseGone,
+            Refusal::Expired { offset, oldest } => Self::Expired { offset, oldest },
+            Refusal::Overloaded => Self::Overloaded,
+            Refusal::DiskFull => Self::DiskFull,
+            Refusal::ReplicaAway => Self::ReplicaAway,
+            Refusal::Unconfirmed => Self::Unconfirmed,
+            Refusal::Missing(topic) => Self::Missing(topic.into()),
+            Refusal::Away(text) => Self::Away(text),
+            Refusal::InDoubt(text) => Self::InDoubt(text),
+            Refusal::Other { text, kind, retry_after } => Self::Remote { text, kind, retry_after },
+        }
+    }
+}
+
+pub(super) fn request(header: &Header, arguments: &impl Serialize) -> Result<Bytes, BrokerError> {
+    let mut bytes = rmp_serde::to_vec_named(header).map_err(unreadable)?;
+    rmp_serde::encode::write_named(&mut bytes, arguments).map_err(unreadable)?;
+    Ok(bytes.into())
+}
+
+/// Returns the header of a request, and the bytes of its arguments.
+pub(super) fn split_request(mut request: &[u8]) -> Result<(Header, &[u8]), BrokerError> {
+    Ok((rmp_serde::from_read(&mut request).map_err(unreadable)?, request))
+}
+
+/// Returns the bytes of a reply. If there are none, the caller says that it cannot read the answer.
+pub(super) fn reply<T: Serialize>(version: u64, outcome: Option<Result<T, BrokerError>>) -> Bytes {
+    let reply = Reply { version, outcome: outcome.map(|outcome| outcome.map_err(Refusal::from)) };
+    rmp_serde::to_vec_named(&reply).unwrap_or_default().into()
+}
+
+pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BrokerError> {
+    rmp_serde::from_slice(bytes).map_err(unreadable)
+}
+
+pub(super) fn unreadable(why: impl std::fmt::Display) -> BrokerError {
+    BrokerError::InDoubt(format!("two nodes do not understand each other; check their versions: {why}"))
+}

@@ -1,0 +1,298 @@
+//! Splits messages by shard and stores each part. A message that may go to any partition avoids shards that are away.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use narad_core::format::Offset;
+use narad_meta::Topic;
+use narad_produce_log::Staged;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Shards,
+    call::{At, Call, HAND_OVER, Ping, RETRY, TAKEOVER, TopicRef},
+};
+use crate::{
+    BrokerError,
+    shard::{Hosted, IdempotencyKey, Parcel, ShardApi},
+    tasks::run_to_completion,
+};
+
+/// A failure of the bucket that comes sooner than this means that the shard was taken over.
+const FENCED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Where messages come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    /// A producer. They are refused if they would have to wait for missing files, or behind too many others.
+    Producer,
+    /// Another topic. They wait while a backup takes its snapshots, so that it has each of them in one of the topics.
+    Topic,
+}
+
+impl Shards {
+    /// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once. Returns
+    /// false if all were stored before.
+    ///
+    /// # Errors
+    /// `InDoubt` and `Unconfirmed` if some may be stored. After any other error, none is.
+    pub(crate) async fn store(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+        key: Option<&IdempotencyKey>,
+        origin: Origin,
+    ) -> Result<bool, BrokerError> {
+        let topic = &*hosted.topic;
+        let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
+        let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
+        for parcel in self.home.pack(staged) {
+            parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
+        }
+        if parts.len() > 1 && !may_move {
+            // Refuse the whole batch now, if a part is sure to fail.
+            let shards: Vec<u32> = parts.keys().copied().collect();
+            self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        let store = |(shard, parcels)| async move {
+            let call = Store { topic: TopicRef::of(topic), parcels, key: key.cloned(), origin };
+            if may_move {
+                self.store_anywhere(topic, shard, call).await
+            } else {
+                self.call(shard, call, HAND_OVER).await
+            }
+        };
+        joined(join_all(parts.into_iter().map(store)).await)
+    }
+
+    /// Stores messages in the shard `first`, or in the next one of their topic that is there.
+    async fn store_anywhere(
+        self: &Arc<Self>,
+        topic: &Topic,
+        first: u32,
+        mut call: Store,
+    ) -> Result<bool, BrokerError> {
+        let (begun, shards) = (Instant::now(), topic.shards());
+        // A key should stay with its partition over a hand-over.
+        let has_keys = call.parcels.iter().any(|parcel| !parcel.key.is_empty());
+        let (mut patience, mut doubt) = (if has_keys { HAND_OVER } else { Duration::ZERO }, None);
+        let (mut shard, mut others) =
+            (first, shards.iter().copied().cycle().skip_while(|&shard| shard != first).skip(1));
+        loop {
+            let error = match self.call(shard, call.clone(), patience).await {
+                Err(error) => error,
+                stored => return stored,
+            };
+            let may_go_on = match error {
+                BrokerError::Away(_) | BrokerError::InDoubt(_) | BrokerError::ShuttingDown => {
+                    begun.elapsed() < TAKEOVER
+                }
+                BrokerError::Unconfirmed => self.is_node() && begun.elapsed() < FENCED_WITHIN,
+                BrokerError::Missing(_) => shards.len() > 1 && begun.elapsed() < RETRY * 4,
+                _ => false,
+            };
+            if !may_go_on {
+                return Err(doubt.unwrap_or(error));
+            }
+            doubt = doubt.or(Some(error).filter(is_in_doubt));
+            (shard, patience) = (others.next().unwrap_or(first), Duration::ZERO);
+            if shard == first {
+                sleep(RETRY).await;
+            }
+            let partitions: Vec<_> = topic.partitions_in(shard).collect();
+            for parcel in &mut call.parcels {
+                let index = (parcel.partition.0 as usize).checked_rem(partitions.len());
+                parcel.partition =
+                    index.and_then(|index| partitions.get(index)).copied().unwrap_or(parcel.partition);
+            }
+        }
+    }
+
+    /// Returns true if each of `shards` has stored its part of the request with this key.
+    pub(crate) async fn is_stored(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        shards: BTreeSet<u32>,
+        key: &IdempotencyKey,
+    ) -> bool {
+        let (shards, call) =
+            (Vec::from_iter(shards), IsStored { topic: TopicRef::of(&hosted.topic), key: key.clone() });
+        let answers = self.call_each(&shards, call, HAND_OVER).await;
+        !answers.is_empty() && answers.iter().all(|answer| matches!(answer, Ok(true)))
+    }
+
+    /// See [`ShardApi::append`].
+    pub(crate) async fn append(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+    ) -> Result<Offset, BrokerError> {
+        if self.is_direct(hosted) {
+            return self.home.append(hosted, staged).await;
+        }
+        Box::pin(self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Producer)).await
+    }
+
+    pub(super) async fn copy_to_child(
+        self: &Arc<Self>,
+        child: &Topic,
+        copies: Vec<Parcel>,
+    ) -> Result<(), BrokerError> {
+        self.append_parcels(child, copies, Origin::Topic).await.map(drop)
+    }
+
+    async fn append_parcels(
+        self: &Arc<Self>,
+        topic: &Topic,
+        parcels: Vec<Parcel>,
+        origin: Origin,
+    ) -> Result<Offset, BrokerError> {
+        let shard = parcels.first().map_or(0, |first| topic.shard_of(first.partition));
+        self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER).await
+    }
+
+    /// See [`ShardApi::want_room`]. Other shards hear only when that begins or ends.
+    pub(crate) fn want_room(self: &Arc<Self>, hosted: &Hosted, bytes: Option<u64>) {
+        if self.home.want_room(hosted, bytes).is_some() != bytes.is_some() && !self.is_direct(hosted) {
+            let (shards, topic) = (Arc::clone(self), Arc::clone(&hosted.topic));
+            let call = WantRoom { topic: TopicRef::of(&topic), bytes };
+            tokio::spawn(async move { shards.call_each(&topic.shards(), call, TAKEOVER).await });
+        }
+    }
+}
+
+fn is_in_doubt(error: &BrokerError) -> bool {
+    matches!(error, BrokerError::InDoubt(_) | BrokerError::Unconfirmed)
+}
+
+/// Returns the outcome of a batch from those of its parts.
+fn joined(parts: Vec<Result<bool, BrokerError>>) -> Result<bool, BrokerError> {
+    let (count, is_any_new) = (parts.len(), parts.iter().any(|part| matches!(part, Ok(true))));
+    let mut errors: Vec<BrokerError> = parts.into_iter().filter_map(Result::err).collect();
+    errors.sort_by_key(is_in_doubt);
+    let is_any_stored = errors.len() < count;
+    match errors.pop() {
+        None => Ok(is_any_new),
+        Some(error) if is_any_stored => {
+            Err(BrokerError::InDoubt(format!("only a part of the batch is stored: {error}")))
+        }
+        Some(error) => Err(error),
+    }
+}
+
+/// Stages the messages of a call, and lets them in. The guard keeps a backup from beginning.
+async fn admit<'a>(
+    at: &'a At,
+    hosted: &Hosted,
+    parcels: Vec<Parcel>,
+    origin: Origin,
+) -> Result<(Vec<Staged>, Option<tokio::sync::RwLockReadGuard<'a, ()>>), BrokerError> {
+    let staged = at.shard().unpack(hosted, parcels)?;
+    if origin == Origin::Topic {
+        return Ok((staged, Some(at.served.locks.copies.read().await)));
+    }
+    at.shard().check_present(hosted, &staged).await?;
+    at.shard().check_room_to_wait(hosted, &staged)?;
+    Ok((staged, None))
+}
+
+/// Returns false if the messages were stored before under their key.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Store {
+    topic: TopicRef,
+    parcels: Vec<Parcel>,
+    key: Option<IdempotencyKey>,
+    origin: Origin,
+}
+
+impl Call for Store {
+    const NAME: &'static str = "store";
+    const CAN_REPEAT: bool = false;
+    type Answer = bool;
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        let hosted = at.topic(&self.topic).await?;
+        let Some(key) = &self.key else {
+            let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
+            return at.shard().store(&hosted, staged, None).await.map(|()| true);
+        };
+        let Some(first_run) = at.shard().first_run(&hosted, key).await? else { return Ok(false) };
+        let (staged, _) = admit(at, &hosted, self.parcels, self.origin).await?;
+        let (shard, patience) = (Arc::clone(at.shard()), at.shard().patience());
+        // It runs to its end, or a repeat could be stored too.
+        let store = run_to_completion(async move { shard.store(&hosted, staged, Some(first_run)).await });
+        crate::tasks::within(patience.map(|patience| patience * 2), store).await?.map(|()| true)
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct IsStored {
+    topic: TopicRef,
+    key: IdempotencyKey,
+}
+
+impl Call for IsStored {
+    const NAME: &'static str = "is_stored";
+    type Answer = bool;
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        Ok(at.shard().first_run(&*at.topic(&self.topic).await?, &self.key).await?.is_none())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Append {
+    topic: TopicRef,
+    parcels: Vec<Parcel>,
+    origin: Origin,
+}
+
+impl Call for Append {
+    const NAME: &'static str = "append";
+    const CAN_REPEAT: bool = false;
+    type Answer = Offset;
+
+    async fn run(self, at: &At) -> Result<Offset, BrokerError> {
+        let hosted = at.topic(&self.topic).await?;
+        let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
+        at.shard().append(&hosted, staged).await
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct WantRoom {
+    topic: TopicRef,
+    bytes: Option<u64>,
+}
+
+impl Call for WantRoom {
+    const NAME: &'static str = "want_room";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.shard().want_room(&*at.topic(&self.topic).await?, self.bytes);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ErrorKind;
+
+    #[test]
+    fn cl_05_a_batch_is_refused_only_if_no_part_of_it_can_be_stored() {
+        let kind = |parts: Vec<Result<bool, BrokerError>>| joined(parts).map_err(|error| error.kind());
+        let (away, lost) = (|| Err(BrokerError::Away(String::new())), || Err(BrokerError::Unconfirmed));
+        assert_eq!(kind(vec![Ok(false), Ok(true)]), Ok(true));
+        assert_eq!(kind(vec![Ok(false), Ok(false)]), Ok(false));
+        assert_eq!(kind(vec![away(), away()]), Err(ErrorKind::Unavailable));
+        assert_eq!(kind(vec![away(), Ok(true)]), Err(ErrorKind::Failed));
+        assert_eq!(kind(vec![lost(), away()]), Err(ErrorKind::Failed));
+    }
+}

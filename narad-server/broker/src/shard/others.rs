@@ -1,0 +1,35 @@
+//! What a shard needs from the other shards of its broker.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use async_trait::async_trait;
+use narad_meta::Topic;
+
+use super::Parcel;
+use crate::BrokerError;
+
+/// The other shards, wherever they are.
+#[async_trait]
+pub(crate) trait OtherShards: Send + Sync {
+    /// Appends copies to one partition of a child topic.
+    async fn copy(&self, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError>;
+
+    /// Waits until the metadata here have every change that was made before this call.
+    async fn confirm_metadata(&self) -> Result<(), BrokerError>;
+}
+
+/// The way to the other shards. It is set after the first shard has opened.
+#[derive(Default)]
+pub(crate) struct Others(OnceLock<Weak<dyn OtherShards>>);
+
+impl Others {
+    pub(crate) fn set(&self, others: Weak<dyn OtherShards>) {
+        // A second call has no effect.
+        _ = self.0.set(others);
+    }
+
+    pub(super) fn get(&self) -> Result<Arc<dyn OtherShards>, BrokerError> {
+        let others = self.0.get().and_then(Weak::upgrade);
+        others.ok_or_else(|| BrokerError::Away("the other shards are not open".to_owned()))
+    }
+}

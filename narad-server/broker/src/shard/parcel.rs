@@ -1,0 +1,61 @@
+//! A message on its way to another shard.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use narad_core::{
+    format::{Headers, Record},
+    identity::PartitionId,
+};
+use narad_produce_log::Staged;
+use narad_queue::{headers::DUE, leases::Queues};
+use serde::{Deserialize, Serialize};
+
+use super::Hosted;
+use crate::BrokerError;
+
+/// A [`Staged`] message without what only one shard understands.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Parcel {
+    pub(crate) partition: PartitionId,
+    pub(crate) pinned: bool,
+    pub(crate) key: Bytes,
+    payload: Bytes,
+    #[serde(with = "narad_core::format::headers_as_bytes")]
+    headers: Headers,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_at_ms: Option<i64>,
+    /// Whether the key and the payload are null.
+    nulls: (bool, bool),
+    /// The rest of a delay that was given as a duration. Each shard counts it on a clock of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    due_in: Option<Duration>,
+}
+
+impl Parcel {
+    pub(super) fn of_staged(staged: Staged, queues: &Queues) -> Self {
+        let Staged {
+            partition, pinned, key, payload, headers, created_at_ms, null_key, null_payload, ..
+        } = staged;
+        let (nulls, due_in) = ((null_key, null_payload), queues.due_in(&headers));
+        Self { partition, pinned, key, payload, headers, created_at_ms, nulls, due_in }
+    }
+
+    /// Returns a copy of `record` that goes to `partition` and no other.
+    pub(super) fn of_record(record: &Record, partition: PartitionId, queues: &Queues) -> Self {
+        let Record { key, payload, headers, created_at_ms, null_key, null_payload, .. } = record.clone();
+        let (nulls, due_in) = ((null_key, null_payload), queues.due_in(&headers));
+        Self { partition, pinned: true, key, payload, headers, created_at_ms, nulls, due_in }
+    }
+
+    /// Prepares the message for the shard that has `hosted` and `queues`.
+    pub(super) fn unpack(self, hosted: &Hosted, queues: &Queues) -> Result<Staged, BrokerError> {
+        let Self { partition, pinned, key, payload, mut headers, created_at_ms, nulls, due_in } = self;
+        if let Some(due) = due_in.map(|pause| queues.due_after(pause)) {
+            let kept = headers.iter().filter(|(name, _)| *name != DUE);
+            headers = Headers::new(kept.chain([(DUE, Some(due.as_bytes()))]))?;
+        }
+        let staged = hosted.staged(hosted.check_here(partition)?, key, payload, headers)?;
+        Ok(Staged { pinned, created_at_ms, null_key: nulls.0, null_payload: nulls.1, ..staged })
+    }
+}
