@@ -1,0 +1,125 @@
+//! Keeps the lease of a node alive. Its keys in etcd end with the lease, so an answered keep-alive proves that they were
+//! there when it was sent.
+
+use std::time::{Duration, SystemTime};
+
+use narad_core::metrics::{Histogram, WAIT_BOUNDS};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
+
+use crate::Coordinator;
+
+/// A point in time whose age includes the time that the machine slept. The monotonic clock leaves that out.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Stamp(Instant, SystemTime);
+
+impl Stamp {
+    pub(crate) fn now() -> Self {
+        Self(Instant::now(), SystemTime::now())
+    }
+
+    pub(crate) fn age(self) -> Duration {
+        self.0.elapsed().max(self.1.elapsed().unwrap_or_default())
+    }
+}
+
+/// What a node knows of its lease.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Status {
+    /// The lease, and when the last request was sent that etcd answered for it.
+    answered: Option<(i64, Stamp)>,
+    /// Since when etcd has answered without a break.
+    steady_since: Option<Instant>,
+    /// Since when etcd does not answer, and why.
+    trouble: Option<(Instant, String)>,
+}
+
+pub(crate) struct Lease {
+    time: Duration,
+    /// Its watchers hear only of a new lease.
+    pub(crate) status: watch::Sender<Status>,
+    pub(crate) round_trips: Histogram,
+}
+
+impl Lease {
+    pub(crate) fn new(time: Duration) -> Self {
+        Self { time, status: watch::Sender::default(), round_trips: Histogram::new(WAIT_BOUNDS) }
+    }
+
+    /// Returns the pause between two keep-alives.
+    pub(crate) fn beat(&self) -> Duration {
+        self.time / 5
+    }
+
+    /// Returns for how long a proof of ownership counts. No other node takes a shard over sooner.
+    pub(crate) fn proof_time(&self) -> Duration {
+        self.time - self.beat()
+    }
+
+    pub(crate) fn last_answer(&self) -> Option<(i64, Stamp)> {
+        self.status.borrow().answered
+    }
+
+    pub(crate) fn id(&self) -> Option<i64> {
+        self.last_answer().map(|(lease, _)| lease)
+    }
+
+    /// Returns true if etcd has answered without a break for a whole lease. Before that, a shard may lack its key only
+    /// because etcd has dropped all leases, and its owner is about to write it again.
+    pub(crate) fn is_steady(&self) -> bool {
+        let status = self.status.borrow();
+        status.steady_since.is_some_and(|since| since.elapsed() >= self.time)
+            && status.answered.is_some_and(|(_, sent)| sent.age() < self.beat() * 2)
+    }
+
+    /// Returns for how long etcd has not answered, and why.
+    pub(crate) fn trouble(&self) -> Option<(Duration, String)> {
+        self.status.borrow().trouble.as_ref().map(|(since, why)| (since.elapsed(), why.clone()))
+    }
+
+    /// Keeps a lease alive for ever. Takes a new one if it has ended.
+    pub(crate) async fn keep(&self, coordinator: &dyn Coordinator) {
+        loop {
+            let (sent, before) = (Stamp::now(), self.last_answer());
+            let outcome = self.renew(coordinator, before.map(|(lease, _)| lease)).await;
+            let pause = if outcome.is_ok() { self.beat() } else { self.beat() / 5 };
+            self.status.send_if_modified(|status| match outcome {
+                Ok(lease) => {
+                    self.round_trips.observe(sent.0.elapsed());
+                    let is_same = before.is_some_and(|(known, _)| known == lease);
+                    // This process may have been paused.
+                    let is_steady = is_same && before.is_some_and(|(_, sent)| sent.age() < self.proof_time());
+                    let steady_since = status.steady_since.filter(|_| is_steady).unwrap_or_else(Instant::now);
+                    if status.trouble.is_some() {
+                        tracing::info!("etcd answers again");
+                    }
+                    *status = Status {
+                        answered: Some((lease, sent)),
+                        steady_since: Some(steady_since),
+                        trouble: None,
+                    };
+                    !is_same
+                }
+                Err(why) => {
+                    if status.trouble.is_none() {
+                        tracing::warn!(error = why, "etcd does not answer; takeovers and hand-overs wait");
+                    }
+                    let since = status.trouble.take().map_or(sent.0, |(since, _)| since);
+                    (status.steady_since, status.trouble) = (None, Some((since, why)));
+                    false
+                }
+            });
+            sleep_until(sent.0 + pause).await;
+        }
+    }
+
+    /// Returns a lease that is alive: `known`, or a new one.
+    async fn renew(&self, coordinator: &dyn Coordinator, known: Option<i64>) -> Result<i64, String> {
+        match known {
+            Some(lease) if coordinator.keep_alive(lease).await? => Ok(lease),
+            _ => coordinator.grant(self.time).await,
+        }
+    }
+}

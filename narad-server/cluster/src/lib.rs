@@ -1,0 +1,42 @@
+//! Makes a broker a node of a cluster. narad-server uses this crate; a custom broker gets it through the server's
+//! `Builder`.
+//!
+//! etcd says only which nodes live and which node owns which shard. The bucket decides: each new owner fences the last
+//! one there. So no message depends on etcd, and an empty etcd can replace a lost one.
+//!
+//! | module | what it does |
+//! | --- | --- |
+//! | `node` | joins a cluster, and leaves it |
+//! | `supervise` | compares etcd with what this node serves: claims shards, and starts hand-overs |
+//! | `own` | the life of one shard on this node |
+//! | `plan` | decides which node should get which shard, without I/O |
+//! | `lease` | keeps this node's lease alive, which proves its ownership |
+//! | `shared`, `state` | what these tasks share; the keys in etcd |
+//! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |
+
+mod coordinator;
+mod error;
+mod etcd;
+mod http2;
+mod lease;
+mod network;
+mod node;
+mod own;
+mod plan;
+mod shared;
+mod state;
+mod supervise;
+#[cfg(feature = "testkit")]
+pub mod testkit;
+mod tls;
+
+pub use self::{
+    coordinator::{Coordinator, Entry, Listing, Write},
+    error::Error,
+    etcd::Etcd,
+    http2::Http2,
+    network::{Network, NetworkError},
+    node::Node,
+    shared::{Options, Services},
+    tls::TlsFiles,
+};

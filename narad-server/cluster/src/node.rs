@@ -1,0 +1,201 @@
+//! Joins a cluster, and leaves it.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use narad_broker::{Broker, BrokerError, ShardHost, cluster::Cluster};
+use narad_bucket::BucketDisk;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use crate::{
+    Error, NetworkError, Options, Services,
+    shared::Shared,
+    state::{MAX_SHARDS, PROTOCOL, Phase},
+    supervise::Supervisor,
+};
+
+/// How long a node that cannot join takes to give up what it has claimed.
+const GIVING_UP: Duration = Duration::from_secs(5);
+/// How long a node without shards still answers other nodes.
+const LAST_CALLS: Duration = Duration::from_millis(250);
+
+/// A node of a cluster. Dropping it is like a crash: call [`leave`](Self::leave) first.
+pub struct Node {
+    shared: Arc<Shared>,
+    supervisor: JoinSet<()>,
+    /// Keep the lease alive, and answer other nodes.
+    _tasks: JoinSet<()>,
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Node").field(&self.shared.name()).finish()
+    }
+}
+
+impl Node {
+    /// Joins a cluster, or begins one. `open` opens the node's broker, once it is clear that the node may join. Waits for
+    /// as long as etcd or the leader is away, and tells `on_wait` why from time to time.
+    ///
+    /// # Errors
+    /// See [`Error`]. The node has left the cluster then, and the broker is closed.
+    pub async fn join(
+        services: Services,
+        options: Options,
+        open: impl AsyncFnOnce(Arc<dyn Cluster>) -> Result<(Broker, ShardHost), BrokerError>,
+        mut on_wait: impl FnMut(String),
+    ) -> Result<(Self, Broker), Error> {
+        if !(1..=MAX_SHARDS).contains(&options.shards) {
+            return Err(Error::Setting {
+                key: "cluster.shards",
+                reason: format!("must lie between 1 and {MAX_SHARDS}"),
+            });
+        }
+        let shared = Arc::new(Shared::new(services, options));
+        check(&shared, &mut on_wait).await?;
+        let (broker, host) = open(Arc::<Shared>::clone(&shared)).await?;
+        let counted = Arc::downgrade(&shared);
+        broker.add_series(move |out| drop(counted.upgrade().inspect(|shared| shared.add_series(out))));
+
+        let (mut tasks, mut supervisor) = (JoinSet::new(), JoinSet::new());
+        let (keeping, network, answering) =
+            (Arc::clone(&shared), Arc::clone(&shared.services.network), host.clone());
+        tasks.spawn(async move { keeping.lease.keep(&*keeping.services.coordinator).await });
+        tasks.spawn(async move { network.serve(answering).await });
+        supervisor.spawn(Supervisor::new(Arc::clone(&shared), host.clone()).run());
+        let mut node = Self { shared, supervisor, _tasks: tasks };
+        match node.get_ready(&host, on_wait).await {
+            Ok(()) => Ok((node, broker)),
+            Err(error) => {
+                node.leave(GIVING_UP).await;
+                _ = broker.close(Duration::ZERO).await;
+                node.end().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Waits for the metadata, and checks that this node can serve all topics.
+    async fn get_ready(&self, host: &ShardHost, mut on_wait: impl FnMut(String)) -> Result<(), Error> {
+        let unserved = loop {
+            tokio::select! {
+                unserved = host.joined() => break unserved,
+                error = self.failed() => return Err(error),
+                () = sleep(self.shared.options.lease * 2) => {}
+            }
+            let troubles = self.shared.troubles();
+            on_wait(troubles.into_iter().next().unwrap_or_else(|| "the leader does not answer".to_owned()));
+        };
+        if let Some(error) = unserved.into_iter().next() {
+            return Err(error.into());
+        }
+        // An empty etcd does not know how many shards there were.
+        self.shared.shards.fetch_max(host.shards_in_use().await, Relaxed);
+        self.shared.phase.send_replace(Phase::Ready);
+        Ok(())
+    }
+
+    /// Waits until the node cannot go on.
+    pub async fn failed(&self) -> Error {
+        loop {
+            self.shared.fatal.1.notified().await;
+            if let Some(error) = self.shared.fatal.0.lock().take() {
+                return error;
+            }
+        }
+    }
+
+    /// Returns a function that returns the disks of the shards that this node serves.
+    pub fn disks(&self) -> impl Fn() -> Vec<Arc<BucketDisk>> + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.shared);
+        move || {
+            let Some(shared) = shared.upgrade() else { return Vec::new() };
+            shared.serving.lock().values().map(|serving| Arc::clone(&serving.disk)).collect()
+        }
+    }
+
+    /// Hands all shards over within `time`. The node still passes requests on to the others, until its broker is closed.
+    pub async fn leave(&mut self, time: Duration) {
+        self.shared.phase.send_replace(Phase::Leaving);
+        if timeout(time, self.supervisor.join_next()).await.is_err() {
+            tracing::error!(
+                "the time is over before all shards were handed over; the other nodes take them over"
+            );
+            return;
+        }
+        let shared = Arc::clone(&self.shared);
+        // Its last requests still need to know the owners.
+        self.supervisor.spawn(async move {
+            loop {
+                if let Ok(state) = shared.refresh().await {
+                    _ = timeout(shared.lease.beat(), shared.services.coordinator.changed(state.revision))
+                        .await;
+                }
+                sleep(shared.lease.beat() / 50).await;
+            }
+        });
+    }
+
+    /// Ends the membership. Call it after [`leave`](Self::leave), when the broker is closed.
+    pub async fn end(self) {
+        let shared = Arc::clone(&self.shared);
+        // Calls that are on their way must hear that their shard has left. A broken connection would leave them in doubt.
+        sleep(LAST_CALLS).await;
+        drop(self);
+        if let Some(lease) = shared.lease.id() {
+            // If this fails, the lease runs out.
+            _ = shared.services.coordinator.revoke(lease).await;
+        }
+    }
+}
+
+/// Checks that this node fits its cluster. Changes nothing.
+async fn check(shared: &Shared, on_wait: &mut impl FnMut(String)) -> Result<(), Error> {
+    let (options, mut name_free_by, mut said) = (&shared.options, None, None);
+    let state = loop {
+        match shared.refresh().await {
+            Ok(state) => {
+                shared.check_bucket(&state)?;
+                // This process has bound the address of the last one, so that one has ended.
+                let Some(other) =
+                    state.members.get(shared.name()).filter(|other| other.value.addr != options.addr)
+                else {
+                    break state;
+                };
+                if Instant::now()
+                    > *name_free_by.get_or_insert(Instant::now() + options.lease + shared.lease.beat() * 2)
+                {
+                    return Err(Error::NameInUse {
+                        name: options.name.clone(),
+                        addr: other.value.advertise.clone(),
+                    });
+                }
+            }
+            Err(why) if said.is_none_or(|said: Instant| said.elapsed() > options.lease * 2) => {
+                said = Some(Instant::now());
+                on_wait(format!("etcd: {why}"));
+            }
+            Err(_) => {}
+        }
+        sleep(shared.lease.beat() / 2).await;
+    };
+    let until = Instant::now() + options.lease / 2;
+    for (name, member) in state.members.iter().filter(|(name, _)| *name != shared.name()) {
+        let (record, name) = (&member.value, name.clone());
+        if !(record.protocols.0..=record.protocols.1).contains(&PROTOCOL) {
+            return Err(Error::OtherVersion { name, version: record.version.clone() });
+        }
+        if let Ok(Err(NetworkError::Refused(reason))) =
+            timeout_at(until, shared.services.network.call(&record.addr, Bytes::new())).await
+        {
+            return Err(Error::Refused { name, reason });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,245 @@
+//! The life of one shard on this node: fence the last owner, serve, and then give it away or lose it.
+
+use std::{io, path::Path, sync::Arc, time::Duration};
+
+use narad_broker::{BrokerError, Leave, ShardHost};
+use narad_bucket::{BucketDisk, Local, last_owner, shards, wait_for_turn};
+use narad_core::disk::{Disk, FileKind, Replica};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{
+    Error, Write,
+    lease::Stamp,
+    plan,
+    shared::{Serving, Shared},
+    state::{Phase, owner_key},
+};
+
+/// How long the bucket gets for the last changes and the checkpoint of a shard that is given away.
+const GIVING_UP: Duration = Duration::from_secs(4);
+/// How often the next owner is named if the members keep changing.
+const TRIES: usize = 5;
+
+/// The wish to give a shard away, with its next owner if there is one.
+pub(crate) type Wish = Option<Option<String>>;
+
+/// A shard that etcd has given to this node.
+pub(crate) struct Ownership {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) host: ShardHost,
+    pub(crate) shard: u32,
+    pub(crate) is_handed_over: bool,
+    pub(crate) wish: watch::Sender<Wish>,
+}
+
+impl Ownership {
+    /// Runs until the shard is given away or lost.
+    pub(crate) async fn run(self) {
+        let shard = self.shard;
+        loop {
+            let disk = self.open().await;
+            self.shared.failing.lock().remove(&shard);
+            let wanted = match disk {
+                Some(disk) => self.serve(disk).await,
+                None => self.wish.borrow().clone(),
+            };
+            let Some(wanted) = wanted else { return };
+            match self.name_next_owner(wanted.as_deref()).await {
+                Ok(next) => return tracing::info!(shard, to = next, "gave a shard away"),
+                Err(error) => tracing::warn!(shard, error, "a shard could not be given away"),
+            }
+            if *self.shared.phase.borrow() == Phase::Leaving {
+                return;
+            }
+            self.wish.send_replace(None);
+        }
+    }
+
+    /// Opens the shard, and tries again until that works. Returns `None` if it is no longer wanted here.
+    async fn open(&self) -> Option<Arc<BucketDisk>> {
+        let (begun, shard) = (Instant::now(), self.shard);
+        let mut fenced = None;
+        loop {
+            let disk = match fenced.take() {
+                Some(disk) => Ok(disk),
+                None => tokio::select! {
+                    biased;
+                    () = self.is_unwanted() => return None,
+                    disk = self.fence() => disk.map(Arc::new),
+                },
+            };
+            let (reason, is_fatal) = match disk {
+                Ok(disk) => match self.host.open(shard, Arc::<BucketDisk>::clone(&disk)).await {
+                    Ok(()) => {
+                        let (took, epoch) = (begun.elapsed(), disk.log().session());
+                        self.shared
+                            .opens
+                            .get(usize::from(self.is_handed_over))
+                            .inspect(|opens| opens.observe(took));
+                        tracing::info!(shard, epoch, seconds = took.as_secs_f64(), "serving a shard");
+                        return Some(disk);
+                    }
+                    Err(error) => {
+                        // While only the leader is missing, the fence stands.
+                        fenced = matches!(error, BrokerError::Away(_)).then_some(disk);
+                        (error.to_string(), matches!(error, BrokerError::Invalid { .. }))
+                    }
+                },
+                Err(narad_bucket::Error::Replaced) => return None,
+                Err(error) => {
+                    (error.to_string(), error.is_lasting() && *self.shared.phase.borrow() == Phase::Joining)
+                }
+            };
+            if is_fatal {
+                self.shared.fail(Error::Shard { shard, reason: reason.clone() });
+            }
+            self.say_failing(reason);
+            if timeout(self.shared.lease.beat() / 2, self.is_unwanted()).await.is_ok() {
+                return None;
+            }
+        }
+    }
+
+    fn say_failing(&self, reason: String) {
+        if self.shared.failing.lock().insert(self.shard, reason.clone()).as_ref() != Some(&reason) {
+            tracing::warn!(shard = self.shard, reason, "a shard cannot be opened yet");
+        }
+    }
+
+    /// Takes the shard's directory in the bucket over. A single broker is no member, so it is waited for.
+    async fn fence(&self) -> Result<BucketDisk, narad_bucket::Error> {
+        let Shared { services, options, .. } = &*self.shared;
+        let (store, prefix) = (&services.store, shards::prefix_of(&services.prefix, self.shard));
+        if last_owner(&**store, &prefix).await?.is_some_and(|owner| !owner.starts_with(shards::NODE)) {
+            let on_wait = |active: &str| {
+                self.say_failing(format!("this node is a standby; the single broker {active} is active"))
+            };
+            wait_for_turn(&**store, &prefix, None, options.takeover_after, on_wait).await;
+        }
+        let mut bucket = options.bucket.clone();
+        (bucket.owner, bucket.sends_heartbeats) = (format!("{}{}", shards::NODE, options.name), false);
+        let (all, members) = {
+            let state = self.shared.state.borrow();
+            (u64::from(state.shards.value), state.members.len() as u64)
+        };
+        bucket.keep_local_bytes /= all.div_ceil(members.max(1)).max(1);
+        let local = Local { disk: Arc::clone(&services.disk), dir: self.host.dir_of(self.shard) };
+        BucketDisk::open(local, Arc::clone(store), &prefix, bucket).await
+    }
+
+    /// Serves the shard, and closes it in the end. Returns the wish to give it away, or `None` if it was lost.
+    async fn serve(&self, disk: Arc<BucketDisk>) -> Wish {
+        let (shared, shard) = (&self.shared, self.shard);
+        shared.serving.lock().insert(shard, Serving { disk: Arc::clone(&disk), proved: None });
+        let wish = tokio::select! {
+            biased;
+            () = self.has_other_owner() => None,
+            () = disk.log().replaced() => None,
+            wish = self.wished() => wish,
+            () = self.keep_proving(&disk) => None,
+        };
+        let why = match &wish {
+            Some(Some(_)) => Leave::HandOver,
+            Some(None) => Leave::Stop,
+            None => {
+                tracing::warn!(shard, "another node has taken a shard over");
+                shared.serving.lock().remove(&shard);
+                Leave::Lost
+            }
+        };
+        let closed = self.host.close(shard, why).await.map_err(|error| error.to_string());
+        shared.serving.lock().remove(&shard);
+        if why != Leave::Lost
+            && let Err(error) =
+                closed.and(disk.close_within(GIVING_UP).await.map_err(|error| error.to_string()))
+        {
+            tracing::warn!(shard, error, "a shard was not closed cleanly; its next owner recovers it");
+        }
+        wish
+    }
+
+    /// While etcd gives no proof of ownership, gets it from the bucket. Ends if the bucket has another owner.
+    async fn keep_proving(&self, disk: &BucketDisk) {
+        let (shared, due) = (&self.shared, self.shared.lease.proof_time() / 2);
+        let mut proved: Option<Stamp> = None;
+        loop {
+            if proved.into_iter().chain(shared.proved_by_lease(self.shard)).all(|stamp| stamp.age() >= due) {
+                proved = Some(Stamp::now());
+                if disk.prove_ownership().await.is_err() {
+                    return;
+                }
+                shared.serving.lock().entry(self.shard).and_modify(|serving| serving.proved = proved);
+            }
+            sleep(due / 4).await;
+        }
+    }
+
+    /// Makes another node the owner in etcd. A node that stops leaves the shard without one if none takes it.
+    async fn name_next_owner(&self, wanted: Option<&str>) -> Result<Option<String>, String> {
+        let (shared, shard) = (&self.shared, self.shard);
+        for _ in 0..TRIES {
+            let state = shared.refresh().await?;
+            if state.owner(shard) != Some(shared.name()) {
+                return Ok(state.owner(shard).map(str::to_owned));
+            }
+            let mut unchanged = vec![state.owner_unchanged(shard), state.member_unchanged(shared.name())];
+            let next = plan::next_owner(&state, shared.name(), shard, wanted)
+                .and_then(|next| state.members.get_key_value(next));
+            let write = match next {
+                Some((next, member)) => {
+                    unchanged.push(state.member_unchanged(next));
+                    Write::Put(owner_key(shard), next.clone(), member.lease)
+                }
+                None if *shared.phase.borrow() == Phase::Leaving => Write::Delete(owner_key(shard)),
+                None => return Err("no other node takes it".to_owned()),
+            };
+            if shared.services.coordinator.write(unchanged, vec![write]).await? {
+                return Ok(next.map(|(next, _)| next.clone()));
+            }
+        }
+        Err("the members keep changing".to_owned())
+    }
+
+    async fn has_other_owner(&self) {
+        let is_other = |owner: &str| owner != self.shared.name();
+        _ = self
+            .shared
+            .state
+            .subscribe()
+            .wait_for(|state| state.owner(self.shard).is_some_and(is_other))
+            .await;
+    }
+
+    async fn wished(&self) -> Wish {
+        self.wish.subscribe().wait_for(Option::is_some).await.ok()?.clone()
+    }
+
+    async fn is_unwanted(&self) {
+        tokio::select! {
+            () = self.has_other_owner() => {}
+            _ = self.wished() => {}
+        }
+    }
+}
+
+/// Removes the local copy of a shard that another node has. A directory that is no copy of the bucket stays. Blocking.
+pub(crate) fn remove_copy(disk: &dyn Disk, dir: &Path) {
+    fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let mut entries = disk.list(dir)?;
+        // As long as anything is left, this file says that it is a copy.
+        entries.sort_by_key(|entry| entry.name == "BUCKET");
+        for entry in entries {
+            let path = dir.join(&entry.name);
+            if entry.kind == FileKind::Directory { remove(disk, &path) } else { disk.remove_file(&path) }?;
+        }
+        disk.remove_dir(dir)
+    }
+    if disk.metadata(&dir.join("BUCKET")).is_ok_and(|note| note.len > 0)
+        && let Err(error) = remove(disk, dir)
+    {
+        tracing::warn!(dir = %dir.display(), %error, "the local copy of a shard could not be removed");
+    }
+}

@@ -1,0 +1,184 @@
+//! Decides which node should get which shard. All nodes reach the same decisions from the same keys, so each can carry
+//! out its own part.
+
+use std::collections::BTreeMap;
+
+use crate::state::{Phase, State};
+
+/// The nodes that take shards, each with the number that it owns.
+struct Takers<'a>(BTreeMap<&'a str, usize>);
+
+impl<'a> Takers<'a> {
+    fn of(state: &'a State, takes: impl Fn(&str, Phase) -> bool) -> Self {
+        let names = state
+            .members
+            .iter()
+            .filter(|(name, member)| takes(name, member.value.phase))
+            .map(|(name, _)| &**name);
+        Self(
+            names
+                .map(|name| (name, state.owners.values().filter(|owner| owner.value == name).count()))
+                .collect(),
+        )
+    }
+
+    /// Returns the nodes that may be handed a shard.
+    fn willing(state: &'a State) -> Self {
+        Self::of(state, |name, phase| phase == Phase::Ready && !state.drains.contains(name))
+    }
+
+    /// Gives a shard to the node that an operator has chosen, or else to the one with the fewest.
+    fn give(&mut self, state: &State, shard: u32) -> Option<&'a str> {
+        let chosen = state.places.get(&shard);
+        let (name, load) = self
+            .0
+            .iter_mut()
+            .min_by_key(|(name, load)| (chosen.is_none_or(|chosen| chosen != **name), **load))?;
+        *load += 1;
+        Some(name)
+    }
+}
+
+/// Returns each shard without an owner, with the node that should claim it. Nodes that are joining or draining claim
+/// shards only if no other can.
+pub(crate) fn claims(state: &State) -> Vec<(u32, &str)> {
+    let choices = [
+        Takers::willing(state),
+        Takers::of(state, |name, phase| phase == Phase::Joining && !state.drains.contains(name)),
+        Takers::of(state, |_, phase| phase != Phase::Leaving),
+    ];
+    let Some(mut takers) = choices.into_iter().find(|takers| !takers.0.is_empty()) else { return Vec::new() };
+    let free = (0..state.shards.value).filter(|shard| state.owner(*shard).is_none());
+    free.filter_map(|shard| Some((shard, takers.give(state, shard)?))).collect()
+}
+
+/// Returns the shards that `node` should give away now, each with its next owner. A node that stops gives them up even if
+/// there is none.
+pub(crate) fn hand_overs<'a>(state: &'a State, node: &str) -> Vec<(u32, Option<&'a str>)> {
+    let mut takers = Takers::willing(state);
+    let mut own: Vec<u32> =
+        state.owners.iter().filter(|(_, owner)| owner.value == node).map(|(&shard, _)| shard).collect();
+    let is_leaving = state.members.get(node).is_some_and(|member| member.value.phase == Phase::Leaving);
+    if is_leaving || state.drains.contains(node) {
+        // Shard 0 goes last: the next owners of the others need the leader.
+        if own.len() > 1 {
+            own.retain(|&shard| shard != 0);
+        }
+        let all = own.into_iter().map(|shard| (shard, takers.give(state, shard)));
+        return all.filter(|(_, next)| is_leaving || next.is_some()).collect();
+    }
+    let chosen = |shard: &u32| takers.0.get_key_value(&**state.places.get(shard)?).map(|(name, _)| *name);
+    if let Some(shard) = own.iter().find(|shard| chosen(shard).is_some_and(|chosen| chosen != node)) {
+        return vec![(*shard, chosen(shard))];
+    }
+    let step = next_step(state, &takers).filter(|(shard, _)| own.contains(shard));
+    step.map(|(shard, next)| (shard, Some(next))).into_iter().collect()
+}
+
+/// Returns the one hand-over that evens the nodes out, if any does. It waits while a shard has no owner.
+fn next_step<'a>(state: &State, takers: &Takers<'a>) -> Option<(u32, &'a str)> {
+    let (emptiest, least) = takers.0.iter().min_by_key(|(_, load)| **load)?;
+    let movable = state.owners.iter().filter(|(shard, _)| !state.places.contains_key(shard));
+    let (most, shard) =
+        movable.filter_map(|(&shard, owner)| Some((*takers.0.get(&*owner.value)?, shard))).max()?;
+    (most > least + 1 && state.owners.len() >= state.shards.value as usize).then_some((shard, emptiest))
+}
+
+/// Returns the next owner of a shard that `node` has closed: `wanted`, if that still takes shards.
+pub(crate) fn next_owner<'a>(
+    state: &'a State,
+    node: &str,
+    shard: u32,
+    wanted: Option<&str>,
+) -> Option<&'a str> {
+    let mut takers = Takers::willing(state);
+    takers.0.remove(node);
+    wanted
+        .and_then(|wanted| takers.0.get_key_value(wanted))
+        .map(|(name, _)| *name)
+        .or_else(|| takers.give(state, shard))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::{Kept, Record};
+
+    /// `owners` has a letter for each shard, or a dash. All `members` are ready.
+    fn state(members: &str, owners: &str) -> State {
+        let mut state = State::default();
+        state.shards.value = owners.len() as u32;
+        let ready = Kept { value: Record { phase: Phase::Ready, ..Record::default() }, ..Kept::default() };
+        state.members = members.chars().map(|name| (name.to_string(), ready.clone())).collect();
+        let owned = (0..).zip(owners.chars()).filter(|(_, name)| *name != '-');
+        state.owners =
+            owned.map(|(shard, name)| (shard, Kept { value: name.to_string(), ..Kept::default() })).collect();
+        state
+    }
+
+    fn set_phase(state: &mut State, node: &str, phase: Phase) {
+        state.members.get_mut(node).unwrap().value.phase = phase;
+    }
+
+    /// Carries out all hand-overs, and returns the owners and how many there were.
+    fn settle(mut state: State) -> (String, usize) {
+        for count in 0..100 {
+            let all = state.members.keys().flat_map(|node| hand_overs(&state, node));
+            let Some((shard, next)) = all.map(|(shard, next)| (shard, next.unwrap().to_owned())).next()
+            else {
+                return (state.owners.values().map(|owner| &*owner.value).collect(), count);
+            };
+            state.owners.get_mut(&shard).unwrap().value = next;
+        }
+        panic!("the shards never rest");
+    }
+
+    #[test]
+    fn cl_12_the_shards_of_a_dead_node_go_to_the_emptiest_ones() {
+        assert_eq!(claims(&state("ab", "-aa-b-")), [(0, "b"), (3, "a"), (5, "b")]);
+    }
+
+    #[test]
+    fn nodes_that_join_or_drain_claim_only_if_no_other_can() {
+        let mut state = state("abc", "-");
+        state.drains.insert("a".to_owned());
+        set_phase(&mut state, "b", Phase::Joining);
+        for (leaving, claimer) in [("c", "c"), ("b", "b"), ("a", "a")] {
+            assert_eq!(claims(&state), [(0, claimer)]);
+            set_phase(&mut state, leaving, Phase::Leaving);
+        }
+        assert_eq!(claims(&state), []);
+    }
+
+    #[test]
+    fn cl_15_a_new_node_gets_its_share_with_one_hand_over_at_a_time() {
+        let joined = state("abc", "aaabbb");
+        assert_eq!(joined.members.keys().flat_map(|node| hand_overs(&joined, node)).count(), 1);
+        assert_eq!(settle(joined), ("aacbbc".to_owned(), 2));
+        assert_eq!(settle(state("abcd", "aabbcc")), ("aabbcd".to_owned(), 1));
+        assert_eq!(hand_overs(&state("ab", "aaa-"), "a"), []);
+    }
+
+    #[test]
+    fn cl_15_a_shard_that_was_placed_by_hand_stays_until_its_node_is_drained() {
+        let mut state = state("ab", "aabb");
+        state.places = [0, 1, 2].map(|shard| (shard, "b".to_owned())).into();
+        assert_eq!(settle(state.clone()).0, "bbba");
+        state.drains.insert("b".to_owned());
+        assert_eq!(settle(state).0, "aaaa");
+    }
+
+    #[test]
+    fn cl_18_a_node_that_stops_gives_shard_0_away_last_and_takes_none() {
+        let mut all = state("abc", "aaabc");
+        set_phase(&mut all, "a", Phase::Leaving);
+        assert_eq!(hand_overs(&all, "a"), [(1, Some("b")), (2, Some("c"))]);
+        assert_eq!(next_owner(&all, "b", 3, Some("a")), Some("c"));
+
+        let mut alone = state("a", "a");
+        alone.drains.insert("a".to_owned());
+        assert_eq!(hand_overs(&alone, "a"), []);
+        set_phase(&mut alone, "a", Phase::Leaving);
+        assert_eq!(hand_overs(&alone, "a"), [(0, None)]);
+    }
+}

@@ -1,0 +1,261 @@
+//! What the tasks of a node share, and what its broker sees of the cluster.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use narad_broker::{
+    cluster::{CallError, Cluster, Order, View},
+    metric_names,
+    series::{Families, Labels},
+};
+use narad_bucket::BucketDisk;
+use narad_core::{
+    disk::Disk,
+    metrics::{Histogram, WAIT_BOUNDS},
+};
+use object_store::{ObjectStore, path::Path};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    Coordinator, Error, Network, NetworkError, Write,
+    lease::{Lease, Stamp},
+    state::{PROTOCOL, Phase, Record, State, drain_key, place_key},
+};
+
+/// What a node works with. Tests simulate each of them.
+#[derive(Clone)]
+pub struct Services {
+    /// etcd.
+    pub coordinator: Arc<dyn Coordinator>,
+    /// The way to the other nodes.
+    pub network: Arc<dyn Network>,
+    /// The bucket.
+    pub store: Arc<dyn ObjectStore>,
+    /// Where shard 0 lies in the bucket.
+    pub prefix: Path,
+    /// The local disk.
+    pub disk: Arc<dyn Disk>,
+}
+
+/// The settings of a node.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Options {
+    /// Its name.
+    pub name: String,
+    /// The URL of the bucket. All nodes must have the same.
+    pub bucket_url: String,
+    /// Where clients reach it.
+    pub advertise: String,
+    /// Where other nodes reach it.
+    pub addr: String,
+    /// How many shards the cluster has at least.
+    pub shards: u32,
+    /// How long a node counts as alive after its last sign. Others wait as long before they take its shards.
+    pub lease: Duration,
+    /// How long a single broker on the bucket must be silent until the cluster takes over.
+    pub takeover_after: Duration,
+    /// The options of each shard in the bucket. The shards of a node share `keep_local_bytes`.
+    pub bucket: narad_bucket::Options,
+}
+
+impl Default for Options {
+    /// 6 shards, a lease of 5 seconds, and no names.
+    fn default() -> Self {
+        let (name, bucket_url, advertise, addr, bucket) = Default::default();
+        let (lease, takeover_after) = (Duration::from_secs(5), Duration::from_secs(6));
+        Self { name, bucket_url, advertise, addr, shards: 6, lease, takeover_after, bucket }
+    }
+}
+
+/// A shard that this node serves.
+pub(crate) struct Serving {
+    pub(crate) disk: Arc<BucketDisk>,
+    /// When the last entry was sent that the bucket took as proof.
+    pub(crate) proved: Option<Stamp>,
+}
+
+pub(crate) struct Shared {
+    pub(crate) services: Services,
+    pub(crate) options: Options,
+    /// The keys as etcd has last shown them.
+    pub(crate) state: watch::Sender<Arc<State>>,
+    pub(crate) phase: watch::Sender<Phase>,
+    pub(crate) lease: Lease,
+    /// The highest number of shards that this node has heard of.
+    pub(crate) shards: AtomicU32,
+    pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
+    /// Why shards that this node owns are not open.
+    pub(crate) failing: Mutex<BTreeMap<u32, String>>,
+    /// The first error that no retry can mend.
+    pub(crate) fatal: (Mutex<Option<Error>>, Notify),
+    /// How long shards took to open: after a takeover, and after a hand-over.
+    pub(crate) opens: [Histogram; 2],
+    view: watch::Sender<Arc<View>>,
+}
+
+impl Shared {
+    pub(crate) fn new(services: Services, options: Options) -> Self {
+        Self {
+            state: watch::Sender::default(),
+            phase: watch::Sender::default(),
+            lease: Lease::new(options.lease),
+            shards: options.shards.into(),
+            serving: Mutex::default(),
+            failing: Mutex::default(),
+            fatal: Default::default(),
+            opens: [const { Histogram::new(WAIT_BOUNDS) }; 2],
+            view: watch::Sender::default(),
+            services,
+            options,
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    pub(crate) fn record(&self) -> Record {
+        let (advertise, addr) = (self.options.advertise.clone(), self.options.addr.clone());
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase: *self.phase.borrow() }
+    }
+
+    /// Reads all keys again.
+    pub(crate) async fn refresh(&self) -> Result<Arc<State>, String> {
+        let before = self.state.borrow().revision;
+        let state = Arc::new(State::of(self.services.coordinator.list().await?));
+        self.shards.fetch_max(state.shards.value, Relaxed);
+        self.state.send_if_modified(|known| {
+            // Another task may have read later keys meanwhile. Otherwise a lower revision is that of a new etcd.
+            let is_news = **known != *state && (known.revision == before || known.revision < state.revision);
+            if is_news {
+                *known = Arc::clone(&state);
+                let view = Arc::new(state.view(self.shards.load(Relaxed)));
+                self.view.send_if_modified(|known| std::mem::replace(known, Arc::clone(&view)) != view);
+            }
+            is_news
+        });
+        Ok(state)
+    }
+
+    /// Returns when the keep-alive was sent that last proved this node to be the owner of `shard`.
+    pub(crate) fn proved_by_lease(&self, shard: u32) -> Option<Stamp> {
+        let (state, (lease, sent)) = (self.state.borrow(), self.lease.last_answer()?);
+        state.owners.get(&shard).filter(|owner| owner.lease == lease).map(|_| sent)
+    }
+
+    pub(crate) fn check_bucket(&self, state: &State) -> Result<(), Error> {
+        let ours = &self.options.bucket_url;
+        match &state.bucket {
+            Some(theirs) if theirs != ours => {
+                Err(Error::OtherBucket { theirs: theirs.clone(), ours: ours.clone() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn fail(&self, error: Error) {
+        self.fatal.0.lock().get_or_insert(error);
+        self.fatal.1.notify_one();
+    }
+
+    pub(crate) fn add_series(&self, out: &mut Families) {
+        let (none, view) = (Labels::none(), Arc::clone(&self.view.borrow()));
+        out.add(metric_names::CLUSTER_MEMBERS, &none, view.members.len());
+        out.add(
+            metric_names::CLUSTER_UNOWNED,
+            &none,
+            view.owners.iter().filter(|owner| owner.is_none()).count(),
+        );
+        for (shard, serving) in &*self.serving.lock() {
+            out.add(
+                metric_names::CLUSTER_EPOCH,
+                &Labels::new([("shard", &*shard.to_string())]),
+                serving.disk.log().session(),
+            );
+        }
+        for (how, opens) in ["takeover", "hand_over"].into_iter().zip(&self.opens) {
+            out.add_known(metric_names::CLUSTER_OPENS, &Labels::new([("how", how)]), opens.snapshot());
+        }
+        out.add_known(metric_names::CLUSTER_ETCD, &none, self.lease.round_trips.snapshot());
+        out.add(
+            metric_names::CLUSTER_ETCD_AWAY,
+            &none,
+            self.lease.trouble().map(|(time, _)| time).unwrap_or_default(),
+        );
+    }
+}
+
+#[async_trait]
+impl Cluster for Shared {
+    fn view(&self) -> watch::Receiver<Arc<View>> {
+        self.view.subscribe()
+    }
+
+    fn has_proof(&self, shard: u32) -> bool {
+        let is_fresh = |stamp: Stamp| stamp.age() < self.lease.proof_time();
+        self.proved_by_lease(shard).is_some_and(is_fresh)
+            || self.serving.lock().get(&shard).and_then(|serving| serving.proved).is_some_and(is_fresh)
+    }
+
+    fn troubles(&self) -> Vec<String> {
+        let etcd = self
+            .lease
+            .trouble()
+            .map(|(time, why)| format!("etcd: no answer for {} s: {why}", time.as_secs()));
+        let view = Arc::clone(&self.view.borrow());
+        let of_shard = |shard: u32| {
+            let is_served = self.serving.lock().contains_key(&shard);
+            let trouble = match view.owner(shard) {
+                _ if is_served => (!self.has_proof(shard))
+                    .then(|| "this node cannot tell whether it still owns it".to_owned()),
+                None => Some("no node owns it".to_owned()),
+                Some(owner) if *owner.id != *self.name() => None,
+                Some(_) => Some(
+                    self.failing.lock().get(&shard).cloned().unwrap_or_else(|| "it is not open".to_owned()),
+                ),
+            };
+            trouble.map(|trouble| format!("shard {shard}: {trouble}"))
+        };
+        etcd.into_iter().chain((0..).take(view.owners.len()).filter_map(of_shard)).collect()
+    }
+
+    async fn call(&self, node: &str, request: Bytes) -> Result<Bytes, CallError> {
+        let addr = self.state.borrow().members.get(node).map(|member| member.value.addr.clone());
+        let addr = addr.ok_or_else(|| CallError::NotSent("it is no member".to_owned()))?;
+        self.services.network.call(&addr, request).await.map_err(|error| match error {
+            NetworkError::Refused(why) | NetworkError::NotSent(why) => CallError::NotSent(why),
+            NetworkError::Lost(why) => CallError::Lost(why),
+        })
+    }
+
+    async fn order(&self, order: Order) -> Result<(), String> {
+        let state = Arc::clone(&self.state.borrow());
+        let writes = match order {
+            Order::Drain(node) => {
+                let places = state.places.iter().filter(|(_, chosen)| **chosen == node);
+                let forgotten = places.map(|(&shard, _)| Write::Delete(place_key(shard)));
+                forgotten.chain([Write::Put(drain_key(&node), String::new(), 0)]).collect()
+            }
+            Order::CancelDrain(node) => vec![Write::Delete(drain_key(&node))],
+            Order::Place { shard, node } => {
+                let lease = state.members.get(&node).ok_or_else(|| format!("node {node} has ended"))?.lease;
+                vec![Write::Put(place_key(shard), node, lease)]
+            }
+        };
+        self.services.coordinator.write(Vec::new(), writes).await.map_err(|why| format!("etcd: {why}"))?;
+        // The next request to this node should see the order.
+        _ = self.refresh().await;
+        Ok(())
+    }
+}

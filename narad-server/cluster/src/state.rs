@@ -1,0 +1,138 @@
+//! The keys of a cluster in etcd.
+//!
+//! | key | value | ends |
+//! | --- | --- | --- |
+//! | `member/<node>` | a [`Record`] | with the node's lease |
+//! | `owner/<shard>` | the owner's name | with the owner's lease |
+//! | `place/<shard>` | the node that an operator has chosen | with that node's lease |
+//! | `drain/<node>` | nothing | when the drain is cancelled |
+//! | `bucket` | its URL | never |
+//! | `shards` | their number | never |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use narad_broker::cluster::{Member, View};
+use serde::{Deserialize, Serialize};
+
+use crate::{Entry, Listing};
+
+/// The version of the keys and of the calls between nodes.
+pub(crate) const PROTOCOL: u32 = 1;
+/// The most shards that a cluster can have.
+pub(crate) const MAX_SHARDS: u32 = 4096;
+pub(crate) const BUCKET: &str = "bucket";
+pub(crate) const SHARDS: &str = "shards";
+
+pub(crate) fn member_key(node: &str) -> String {
+    format!("member/{node}")
+}
+
+pub(crate) fn owner_key(shard: u32) -> String {
+    format!("owner/{shard}")
+}
+
+pub(crate) fn place_key(shard: u32) -> String {
+    format!("place/{shard}")
+}
+
+pub(crate) fn drain_key(node: &str) -> String {
+    format!("drain/{node}")
+}
+
+/// Where a node is in its life.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Phase {
+    /// It has no metadata yet.
+    #[default]
+    Joining,
+    Ready,
+    /// It stops, and takes no more shards.
+    Leaving,
+}
+
+/// What a node says about itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Record {
+    /// Where clients reach it.
+    pub(crate) advertise: String,
+    /// Where other nodes reach it.
+    pub(crate) addr: String,
+    pub(crate) version: String,
+    /// The oldest and the newest protocol that it speaks.
+    pub(crate) protocols: (u32, u32),
+    pub(crate) phase: Phase,
+}
+
+/// A value with the lease and the revision of its key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Kept<T> {
+    pub(crate) value: T,
+    pub(crate) lease: i64,
+    pub(crate) revision: i64,
+}
+
+/// All keys at one revision.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct State {
+    pub(crate) revision: i64,
+    pub(crate) bucket: Option<String>,
+    pub(crate) shards: Kept<u32>,
+    pub(crate) members: BTreeMap<String, Kept<Record>>,
+    pub(crate) owners: BTreeMap<u32, Kept<String>>,
+    pub(crate) places: BTreeMap<u32, String>,
+    pub(crate) drains: BTreeSet<String>,
+}
+
+impl State {
+    /// Ignores keys that it does not know: a later version may have written them.
+    pub(crate) fn of(listing: Listing) -> Self {
+        let mut state = Self { revision: listing.revision, ..Self::default() };
+        for Entry { key, value, lease, revision } in listing.entries {
+            let (kind, name) = key.split_once('/').unwrap_or((&key, ""));
+            match (kind, name.parse()) {
+                (BUCKET, _) => state.bucket = Some(value),
+                (SHARDS, _) => {
+                    state.shards = Kept { value: value.parse().unwrap_or(0).min(MAX_SHARDS), lease, revision }
+                }
+                ("member", _) => {
+                    let value = serde_json::from_str(&value).unwrap_or_default();
+                    state.members.insert(name.to_owned(), Kept { value, lease, revision });
+                }
+                ("owner", Ok(shard)) => drop(state.owners.insert(shard, Kept { value, lease, revision })),
+                ("place", Ok(shard)) => drop(state.places.insert(shard, value)),
+                ("drain", _) => drop(state.drains.insert(name.to_owned())),
+                _ => {}
+            }
+        }
+        state
+    }
+
+    pub(crate) fn owner(&self, shard: u32) -> Option<&str> {
+        self.owners.get(&shard).map(|owner| &*owner.value)
+    }
+
+    /// Returns the condition that a member is still as it is here.
+    pub(crate) fn member_unchanged(&self, node: &str) -> (String, i64) {
+        (member_key(node), self.members.get(node).map_or(0, |member| member.revision))
+    }
+
+    /// Returns the condition that the owner of a shard is still as it is here.
+    pub(crate) fn owner_unchanged(&self, shard: u32) -> (String, i64) {
+        (owner_key(shard), self.owners.get(&shard).map_or(0, |owner| owner.revision))
+    }
+
+    /// Returns the cluster for the broker. It has at least `shards`.
+    pub(crate) fn view(&self, shards: u32) -> View {
+        let member = |(name, Kept { value: record, .. }): (&String, &Kept<Record>)| {
+            let is_draining = self.drains.contains(name) || record.phase == Phase::Leaving;
+            Member::new(name, &record.advertise, &record.version, is_draining)
+        };
+        let mut view = View::default();
+        view.members = self.members.iter().map(member).collect();
+        view.owners =
+            (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
+        view
+    }
+}

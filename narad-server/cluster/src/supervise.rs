@@ -1,0 +1,200 @@
+//! Compares etcd with what this node serves, after each change and once a second. Writes the keys that are missing, claims
+//! free shards, and starts and ends the [ownership](Ownership) of each shard.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use narad_broker::ShardHost;
+use tokio::{
+    sync::watch,
+    task::{Id, JoinSet},
+    time::{Instant, sleep},
+};
+
+use crate::{
+    Write,
+    own::{Ownership, Wish, remove_copy},
+    plan,
+    shared::Shared,
+    state::{BUCKET, Phase, SHARDS, State, member_key, owner_key},
+};
+
+/// How many owners one transaction names. etcd takes 128 operations by default.
+const MOST_WRITES: usize = 100;
+
+pub(crate) struct Supervisor {
+    shared: Arc<Shared>,
+    host: ShardHost,
+    tasks: JoinSet<()>,
+    /// The shard of each task. A shard has at most one: its ownership, or the removal of its copy.
+    shard_of: HashMap<Id, u32>,
+    owned: BTreeMap<u32, watch::Sender<Wish>>,
+    /// The shards that this node has claimed, and not yet begun to open.
+    claimed: BTreeSet<u32>,
+    /// The shards of which this node is known to have no local copy.
+    without_copy: BTreeSet<u32>,
+    free_since: BTreeMap<u32, Instant>,
+}
+
+impl Supervisor {
+    pub(crate) fn new(shared: Arc<Shared>, host: ShardHost) -> Self {
+        let (tasks, shard_of, owned, claimed, without_copy, free_since) = Default::default();
+        Self { shared, host, tasks, shard_of, owned, claimed, without_copy, free_since }
+    }
+
+    /// Runs until this node is leaving and has no shards.
+    pub(crate) async fn run(mut self) {
+        let shared = Arc::clone(&self.shared);
+        let (mut phase, mut lease) = (shared.phase.subscribe(), shared.lease.status.subscribe());
+        loop {
+            let is_leaving = *phase.borrow_and_update() == Phase::Leaving;
+            // Keys that are read from here on say whether a shard that has just left belongs here again.
+            while let Some(ended) = self.tasks.try_join_next_with_id() {
+                self.forget(ended.map_or_else(|error| error.id(), |(id, ())| id));
+            }
+            let round = self.round().await;
+            let is_owner = |state: &State| state.owners.values().any(|owner| owner.value == shared.name());
+            if is_leaving && round.is_err() {
+                // Without etcd, no next owner can be named.
+                self.owned.values().for_each(|wish| drop(wish.send_replace(Some(None))));
+            }
+            if is_leaving && self.owned.is_empty() && !round.as_deref().is_ok_and(is_owner) {
+                return;
+            }
+            let changed = async {
+                if !matches!(&round, Ok(state) if shared.services.coordinator.changed(state.revision).await.is_ok())
+                {
+                    sleep(shared.lease.beat() / 5).await;
+                }
+            };
+            tokio::select! {
+                () = changed => {}
+                () = sleep(shared.lease.beat()) => {}
+                _ = phase.changed() => {}
+                _ = lease.changed() => {}
+                Some(ended) = self.tasks.join_next_with_id() => self.forget(ended.map_or_else(|error| error.id(), |(id, ())| id)),
+            }
+        }
+    }
+
+    fn forget(&mut self, task: Id) {
+        if let Some(shard) = self.shard_of.remove(&task) {
+            self.owned.remove(&shard);
+        }
+    }
+
+    /// Each write here changes a key, so the next round follows at once.
+    async fn round(&mut self) -> Result<Arc<State>, String> {
+        let state = self.shared.refresh().await?;
+        let lease = self.shared.lease.id().ok_or("this node has no lease")?;
+        if self.register(&state, lease).await? {
+            self.follow_owners(&state);
+            self.claim(&state, lease).await?;
+            for (shard, next) in plan::hand_overs(&state, self.shared.name()) {
+                let Some(wish) = self.owned.get(&shard).filter(|wish| wish.borrow().is_none()) else {
+                    continue;
+                };
+                wish.send_replace(Some(next.map(str::to_owned)));
+            }
+        }
+        Ok(state)
+    }
+
+    /// Writes what etcd lacks about this node, its shards and the cluster. Returns true if that was nothing.
+    async fn register(&self, state: &State, lease: i64) -> Result<bool, String> {
+        let (shared, name, record) = (&self.shared, self.shared.name(), self.shared.record());
+        let (mut unchanged, mut writes) = (vec![state.member_unchanged(name)], Vec::new());
+        match state.members.get(name) {
+            Some(member) if member.value.addr != record.addr => {
+                let error =
+                    crate::Error::NameInUse { name: name.to_owned(), addr: member.value.advertise.clone() };
+                shared.fail(error);
+                return Err("another node has this name".to_owned());
+            }
+            Some(member) if member.lease == lease && member.value == record => {}
+            _ => writes.push(Write::Put(
+                member_key(name),
+                serde_json::to_string(&record).unwrap_or_default(),
+                lease,
+            )),
+        }
+        // These are the shards of this node's last process, and those whose keys etcd has dropped.
+        let inherited = state.owners.iter().filter(|(_, owner)| owner.value == name && owner.lease != lease);
+        let dropped = self
+            .owned
+            .iter()
+            .filter(|(shard, wish)| state.owner(**shard).is_none() && wish.borrow().is_none());
+        for &shard in
+            inherited.map(|(shard, _)| shard).chain(dropped.map(|(shard, _)| shard)).take(MOST_WRITES)
+        {
+            unchanged.push(state.owner_unchanged(shard));
+            writes.push(Write::Put(owner_key(shard), name.to_owned(), lease));
+        }
+        if state.bucket.is_none() {
+            unchanged.push((BUCKET.to_owned(), 0));
+            writes.push(Write::Put(BUCKET.to_owned(), shared.options.bucket_url.clone(), 0));
+        }
+        if let Err(error) = shared.check_bucket(state) {
+            shared.fail(error);
+            return Err("the cluster has another bucket".to_owned());
+        }
+        let shards = shared.shards.load(Relaxed);
+        if state.shards.value < shards {
+            unchanged.push((SHARDS.to_owned(), state.shards.revision));
+            writes.push(Write::Put(SHARDS.to_owned(), shards.to_string(), 0));
+        }
+        if writes.is_empty() {
+            return Ok(true);
+        }
+        shared.services.coordinator.write(unchanged, writes).await.map(|_| false)
+    }
+
+    /// Begins to own the shards that etcd gives to this node, and removes the copies of those that others have.
+    fn follow_owners(&mut self, state: &State) {
+        for (&shard, owner) in &state.owners {
+            if self.shard_of.values().any(|&busy| busy == shard) {
+                continue;
+            }
+            let (shared, host) = (Arc::clone(&self.shared), self.host.clone());
+            let task = if owner.value == shared.name() {
+                let (wish, is_handed_over) = (watch::Sender::new(None), !self.claimed.remove(&shard));
+                self.owned.insert(shard, wish.clone());
+                self.without_copy.remove(&shard);
+                self.tasks.spawn(Ownership { shared, host, shard, is_handed_over, wish }.run())
+            } else if self.without_copy.insert(shard) {
+                self.tasks.spawn_blocking(move || remove_copy(&*shared.services.disk, &host.dir_of(shard)))
+            } else {
+                continue;
+            };
+            self.shard_of.insert(task.id(), shard);
+        }
+    }
+
+    /// Claims the free shards that fall to this node, and those that their node has left lying.
+    async fn claim(&mut self, state: &State, lease: i64) -> Result<(), String> {
+        let (shared, name, claims) = (&self.shared, self.shared.name(), plan::claims(state));
+        if !shared.lease.is_steady() || *shared.phase.borrow() == Phase::Leaving {
+            self.free_since.clear();
+            return Ok(());
+        }
+        self.free_since.retain(|&shard, _| state.owner(shard).is_none());
+        for (shard, taker) in claims {
+            let free_for = self.free_since.entry(shard).or_insert_with(Instant::now).elapsed();
+            if taker != name && free_for < shared.lease.beat() * 2 {
+                continue;
+            }
+            let unchanged = vec![state.owner_unchanged(shard), state.member_unchanged(name)];
+            if shared
+                .services
+                .coordinator
+                .write(unchanged, vec![Write::Put(owner_key(shard), name.to_owned(), lease)])
+                .await?
+            {
+                self.claimed.insert(shard);
+            }
+        }
+        Ok(())
+    }
+}

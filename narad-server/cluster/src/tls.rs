@@ -1,0 +1,57 @@
+//! The certificates of a node. They are read for each new connection, so a renewed one needs no restart.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use narad_tls::{Trust, authorities, certificates, client_with_key, private_key, read_pem};
+use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// The PEM files of a node.
+#[derive(Debug, Clone)]
+pub struct TlsFiles {
+    /// Its certificate, for the host of its advertised address, as a server and as a client.
+    pub cert: PathBuf,
+    /// The key of that certificate.
+    pub key: PathBuf,
+    /// The authorities that have signed the certificates of all nodes.
+    pub ca: PathBuf,
+}
+
+/// Reads a PEM file. An error names it.
+pub(crate) fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
+    let parsed = read_pem(path).map_err(|error| error.to_string()).and_then(|pem| parse(&pem));
+    parsed.map_err(|reason| format!("{}: {reason}", path.display()))
+}
+
+impl TlsFiles {
+    /// Returns an acceptor that lets only clients with a certificate in. Blocking.
+    pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, String> {
+        let provider = Arc::new(ring::default_provider());
+        let roots = Arc::new(read(&self.ca, authorities)?);
+        let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();
+        let config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_client_cert_verifier(clients.map_err(|error| error.to_string())?)
+            .with_single_cert(read(&self.cert, certificates)?, read(&self.key, private_key)?)
+            .map_err(|error| format!("{}: {error}", self.cert.display()))?;
+        Ok(Arc::new(config).into())
+    }
+
+    /// Blocking.
+    pub(crate) fn connector(&self) -> Result<TlsConnector, String> {
+        Ok(Arc::new(client_with_key(Trust::File(&self.ca), Some((&self.cert, &self.key)))?).into())
+    }
+
+    /// Runs `make` on a thread that may block.
+    pub(crate) async fn make<T: Send + 'static>(
+        &self,
+        make: fn(&Self) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let files = self.clone();
+        tokio::task::spawn_blocking(move || make(&files)).await.map_err(|error| error.to_string())?
+    }
+}
