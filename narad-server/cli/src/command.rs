@@ -4,7 +4,7 @@ use clap::Subcommand;
 use narad_core::plugin::Registry;
 
 use crate::{
-    backup, bench, ctx,
+    backup, bench, cluster, ctx,
     error::{CliError, Outcome},
     log,
     output::Output,
@@ -94,4 +94,16 @@ pub fn run_server(
         server::ServerCommand::Report { names } => block_on(server::report(names, &target.client()?, out)),
         server::ServerCommand::Ready => block_on(server::ready(&target.guest()?, out)),
     }
+}
+
+/// Runs a command about the cluster that `target` is a node of.
+///
+/// # Errors
+/// The reason why the command failed.
+pub fn run_cluster(
+    command: cluster::ClusterCommand,
+    target: &Target,
+    out: &mut Output,
+) -> Result<Outcome, CliError> {
+    block_on(cluster::run(command, &target.client()?, out))
 }

@@ -6,6 +6,7 @@
 mod backup;
 mod bench;
 mod client;
+mod cluster;
 mod command;
 mod contexts;
 mod ctx;
@@ -33,7 +34,8 @@ mod token;
 mod topic;
 mod user;
 
-pub use command::{Command, adopt, broker_with_topic, run, run_server};
+pub use cluster::ClusterCommand;
+pub use command::{Command, adopt, broker_with_topic, run, run_cluster, run_server};
 pub use error::{CliError, Outcome};
 pub use log::OpenBucket;
 pub use output::{Format, Output, complain, human_bytes, program, table};

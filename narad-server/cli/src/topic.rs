@@ -135,6 +135,10 @@ struct NewSettings {
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     ordered: bool,
+    /// In a cluster: keep all partitions in one shard, so that each batch is stored whole; fixed once created
+    #[arg(long = "no-spread", action = clap::ArgAction::SetFalse)]
+    #[serde(skip_serializing_if = "Clone::clone")]
+    spread: bool,
 }
 
 /// The settings that can change.

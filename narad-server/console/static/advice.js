@@ -7,6 +7,9 @@ import { h } from "./dom.js"
 const ADVICE = [
   [/^produce log: /, "The broker accepts no messages while this lasts. Look at the disk and its free space. It goes on by itself."],
   [/^bucket: /, "New messages wait, and are refused after 10 seconds. Check the network to the object store. The broker goes on by itself."],
+  [/^etcd: /, "Messages go on, but no node can take the shards of another over. Check etcd and the network to it."],
+  [/^metadata: this node goes on/, "This node does not reach the leader. Topics and users cannot be changed here until it does."],
+  [/^shard \d+: /, "The partitions of this shard wait for an owner, normally for a few seconds. If it lasts, repair what the text names."],
   [/^metadata: /, "Topics and users cannot be changed now. Check the disk of the data directory."],
   [/are missing: bring their disk/, "Mount the disk, or move the directory back. The messages are then served again, without a restart."],
   [/is not served/, "Start a broker that has this plugin, or repair the settings of the plugin. Other topics are not affected."],
@@ -27,7 +30,7 @@ export async function health() {
   const problems = (answer.degraded ?? []).map((text) => {
     const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? "The broker's log says more."
     const topic = (/^([\w.-]+)(\/\d+)?: /.exec(text) ?? /^topic ([\w.-]+) is not served/.exec(text))?.[1]
-    return { text, advice, topic: ["bucket", "metadata"].includes(topic) ? undefined : topic }
+    return { text, advice, topic: ["bucket", "etcd", "metadata"].includes(topic) ? undefined : topic }
   })
   return { ready: true, problems }
 }

@@ -5,6 +5,7 @@ import { health, healthPage } from "./advice.js"
 import { get, isSignedIn, signIn, signInWithToken, signOut } from "./api.js"
 import { field, fill, form, h, setText } from "./dom.js"
 import { messagesPage } from "./messages.js"
+import { nodesPage } from "./nodes.js"
 import { producePage } from "./produce.js"
 import { newTopicPage, settingsPage } from "./settings.js"
 import { topicPage } from "./topic.js"
@@ -18,6 +19,7 @@ const INTERVAL = 5000
 const PAGES = [
   [/^$/, topicsPage],
   [/^health$/, healthPage],
+  [/^nodes$/, nodesPage],
   [/^new-topic$/, newTopicPage],
   [/^topics\/([^/]+)$/, topicPage],
   [/^topics\/([^/]+)\/messages$/, messagesPage],
@@ -38,7 +40,7 @@ async function open(moves) {
   page.leave?.()
   page = {}
   for (const item of document.querySelectorAll("header nav a")) {
-    const isCurrent = item.hash === "#/users" ? address.startsWith("users") : !/^(users|health)/.test(address)
+    const isCurrent = item.hash === "#/" ? !/^(users|nodes|health)/.test(address) : address.startsWith(item.hash.slice(2))
     item.setAttribute("aria-current", isCurrent ? "page" : "false")
   }
   out.hidden = !isSignedIn()

@@ -8,7 +8,7 @@ use narad_cli::{EVERYWHERE, Target};
 #[cfg(feature = "bucket")]
 use super::bucket;
 use super::{completions, config, man, plugin, restore};
-use crate::config::Overrides;
+use crate::config::{Flag, Overrides};
 
 /// The command line's arguments.
 #[derive(Debug, Parser)]
@@ -43,6 +43,9 @@ pub(super) enum Command {
     /// Inspect a running broker
     #[command(subcommand)]
     Server(ServerCommand),
+    /// Show the nodes and shards of a cluster, drain a node, or place a shard
+    #[command(subcommand)]
+    Cluster(narad_cli::ClusterCommand),
     /// Check an object store, or copy a data directory out of it
     #[cfg(feature = "bucket")]
     #[command(subcommand)]
@@ -90,12 +93,27 @@ pub(super) struct ServeArgs {
     /// Keep the data directory in this object store, such as s3://bucket/prefix
     #[arg(long, value_name = "URL")]
     pub(super) bucket: Option<String>,
+    /// Run as a node of a cluster, with these etcd servers: URLs, separated by commas
+    #[arg(long, value_name = "URLS")]
+    etcd: Option<String>,
+    /// In a cluster: the URL at which others reach this node's API
+    #[arg(long, value_name = "URL")]
+    advertise: Option<String>,
     /// Take the bucket over at once, even if another broker uses it
     #[arg(long)]
     take_over: bool,
     /// Wait for the active broker even if it has the same `node.id`
     #[arg(long, hide = true, conflicts_with = "take_over")]
     standby: bool,
+}
+
+impl ServeArgs {
+    /// Returns the flags that [`Overrides`] has no field for.
+    pub(super) fn more_flags(&self) -> Vec<Flag> {
+        let flags =
+            [("cluster.etcd", &self.etcd, "--etcd"), ("cluster.advertise", &self.advertise, "--advertise")];
+        flags.into_iter().filter_map(|(key, value, flag)| Some((key, value.clone()?, flag))).collect()
+    }
 }
 
 impl From<ServeArgs> for Overrides {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use narad_bucket::{BucketSnapshot, check_conditions};
+use narad_bucket::{BucketSnapshot, check_conditions, last_owner, shards::prefix_of};
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, OsDisk};
 use serde_json::json;
@@ -114,11 +114,27 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
         let reason = "it is only a part of a data directory".to_owned();
         return Err(CliError::CannotInspect { dir: url.into(), reason });
     }
-    if topic.is_some() {
+    let shards = other_shards(url)?;
+    if let Some(topic) = topic {
+        if shards.iter().any(|(_, url, shard)| shard.metadata(&url.join("topics").join(topic)).is_ok()) {
+            let reason =
+                format!("topic {topic} is spread over shards, so it can be downloaded only with all others");
+            return Err(CliError::CannotInspect { dir: url.into(), reason });
+        }
         OsDisk.create_dir_all_durable(dir).map_err(cannot_write(dir))?;
         copy.topic(&from, &to)?;
     } else {
-        fill_new_directory(&to, || copy.content(&from, &to))?;
+        let all = || {
+            copy.content(&from, &to)?;
+            for (place, from, shard) in shards {
+                let to = to.join(place);
+                OsDisk.create_dir_all_durable(&to).map_err(cannot_write(&to))?;
+                copy.bucket = shard;
+                copy.content(&from, &to)?;
+            }
+            Ok(())
+        };
+        fill_new_directory(&to, all)?;
     }
     let Download { files, bytes, .. } = copy;
     if out.is_json() {
@@ -127,6 +143,26 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
         out.line(format!("copied {files} files ({}) to {}", human_bytes(bytes), to.display()))?;
     }
     Ok(Outcome::Complete)
+}
+
+/// A shard in a bucket: its place in the data directory, its URL, and its files.
+type Shard = (String, PathBuf, Arc<dyn Disk>);
+
+/// Opens the shards after the first, which a cluster has left.
+fn other_shards(url: &str) -> Result<Vec<Shard>, CliError> {
+    let cannot_inspect = |reason: String| CliError::CannotInspect { dir: url.into(), reason };
+    let (store, prefix) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
+    let mut shards = Vec::new();
+    for number in 1.. {
+        let owner = Handle::current().block_on(last_owner(&*store, &prefix_of(&prefix, number)));
+        if owner.map_err(|error| cannot_inspect(error.to_string()))?.is_none() {
+            break;
+        }
+        let place = format!("shards/{number}");
+        let url = format!("{}/{place}", url.trim_end_matches('/'));
+        shards.push((place, PathBuf::from(&url), open(&url)?));
+    }
+    Ok(shards)
 }
 
 fn cannot_read(path: &Path) -> impl Fn(io::Error) -> CliError {

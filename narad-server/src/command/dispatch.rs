@@ -11,7 +11,7 @@ use super::{
     args::{Command, ServerCommand},
     bucket, completions, config, man, plugin, restore,
 };
-use crate::serve::{Builder, ServeError};
+use crate::serve::{Builder, ServeError, run_built};
 
 /// Runs the `narad` command with the process's arguments.
 pub fn main() -> ExitCode {
@@ -40,7 +40,8 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
         Command::Serve(serve) | Command::Server(ServerCommand::Start(serve)) => {
             // Only the broker writes to standard output from here on.
             drop(out);
-            block_on(async { builder.run(serve.into()).await.map_err(not_served) })?;
+            let flags = serve.more_flags();
+            block_on(async { run_built(serve.into(), &flags, builder).await.map_err(not_served) })?;
             return Ok(Outcome::Complete);
         }
         Command::Client(command) => {
@@ -49,6 +50,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
         Command::Server(ServerCommand::Running(command)) => {
             narad_cli::run_server(command, &args.target, &mut out)
         }
+        Command::Cluster(command) => narad_cli::run_cluster(command, &args.target, &mut out),
         Command::Restore(command) => restore::run(command, &args.target, builder, &mut out),
         Command::Completions(command) => completions::run(command, &mut out),
         Command::Man(command) => man::run(command),

@@ -11,13 +11,17 @@ use super::{
 /// The variable with the first user's password. It is read when that user is created.
 pub(super) const ADMIN_PASSWORD: &str = "NARAD_ADMIN_PASSWORD";
 
+/// The variable with the secret that the nodes of a cluster share.
+pub(super) const CLUSTER_SECRET: &str = "NARAD_CLUSTER_SECRET";
+
 /// Variables that belong to other programs of this project or to plugins.
-const NOT_SETTINGS: [&str; 10] = [
+const NOT_SETTINGS: [&str; 11] = [
     "NARAD_ADDR",
     ADMIN_PASSWORD,
     "NARAD_AEAD_KEYS",
     "NARAD_CA_FILE",
     "NARAD_CLIENT_CERT",
+    CLUSTER_SECRET,
     "NARAD_CONTEXT",
     "NARAD_NEW_PASSWORD",
     "NARAD_PASS",
@@ -40,7 +44,8 @@ pub(super) fn layer(
     let sections = keys::sections(&known);
     let in_section = |name: &str| {
         let rest = name.strip_prefix("NARAD_").unwrap_or_default();
-        sections.iter().any(|section| {
+        // Releases without this section ignored such variables, and Kubernetes sets some for a service `narad-cluster`.
+        sections.iter().filter(|section| **section != "cluster").any(|section| {
             rest.strip_prefix(&section.to_uppercase()).is_some_and(|rest| rest.starts_with('_'))
         })
     };

@@ -39,6 +39,19 @@ pub fn read(
     environment: impl IntoIterator<Item = (String, String)>,
     plugins: impl FnOnce(&Storage) -> PluginProblems,
 ) -> Result<Settings, ConfigErrors> {
+    read_with(overrides, &[], environment, plugins)
+}
+
+/// A setting from the command line that [`Overrides`] has no field for: its key, its value and its flag.
+pub(crate) type Flag = (&'static str, String, &'static str);
+
+/// Like [`read`], with `more` flags.
+pub(crate) fn read_with(
+    overrides: &Overrides,
+    more: &[Flag],
+    environment: impl IntoIterator<Item = (String, String)>,
+    plugins: impl FnOnce(&Storage) -> PluginProblems,
+) -> Result<Settings, ConfigErrors> {
     let (mut home, mut ours, mut not_yet) = (None, Vec::new(), Vec::new());
     for (name, value) in environment {
         if name == "HOME" && !value.is_empty() {
@@ -49,13 +62,15 @@ pub fn read(
             not_yet.push(name);
         }
     }
-    let admin_password = ours
-        .iter()
-        .filter(|(name, _)| name == env::ADMIN_PASSWORD)
-        // `$(cat FILE)` keeps the byte order mark and the carriage return of a file.
-        .map(|(_, value)| narad_core::units::text::trim_line(value.as_bytes()))
-        .find(|password| !password.is_empty())
-        .map(|password| Secret::from(password.to_vec()));
+    let secret = |variable: &str| {
+        ours.iter()
+            .filter(|(name, _)| name == variable)
+            // `$(cat FILE)` keeps the byte order mark and the carriage return of a file.
+            .map(|(_, value)| narad_core::units::text::trim_line(value.as_bytes()))
+            .find(|secret| !secret.is_empty())
+            .map(|secret| Secret::from(secret.to_vec()))
+    };
+    let (admin_password, cluster_secret) = (secret(env::ADMIN_PASSWORD), secret(env::CLUSTER_SECRET));
 
     let mut errors = Vec::new();
     let mut told = if overrides.dev { dev_defaults(home) } else { Layer::new() };
@@ -69,15 +84,21 @@ pub fn read(
     strangers.append(&mut not_yet);
     told.extend(variables);
     told.extend(flags(overrides, &mut errors));
+    told.extend(
+        more.iter()
+            .map(|(key, value, flag)| ((*key).to_owned(), (Value::from(&**value), Source::Flag(flag)))),
+    );
 
     let (mut config, unusable) = typed::tree(&told, &mut errors);
     config.dev = overrides.dev;
     (config.take_over, config.standby) = (overrides.take_over, overrides.standby);
-    config.admin_password = admin_password;
+    (config.admin_password, config.cluster_secret) = (admin_password, cluster_secret);
     let source = |key: &str| match told.get(key) {
         Some((_, from)) => from.clone(),
         // Secrets are not stored in any layer.
-        None if key == env::ADMIN_PASSWORD => Source::Environment(key.to_owned()),
+        None if [env::ADMIN_PASSWORD, env::CLUSTER_SECRET].contains(&key) => {
+            Source::Environment(key.to_owned())
+        }
         None => Source::Default,
     };
     let out_of_bounds = validate::check(&config, &unusable, &source).into_iter();
@@ -89,7 +110,9 @@ pub fn read(
     }));
     ConfigErrors::unless_none(errors)?;
     let sources = told.into_iter().map(|(key, (_, from))| (key, from)).collect();
-    let secrets = if config.admin_password.is_some() { vec![env::ADMIN_PASSWORD] } else { Vec::new() };
+    let secrets =
+        [(env::ADMIN_PASSWORD, &config.admin_password), (env::CLUSTER_SECRET, &config.cluster_secret)];
+    let secrets = secrets.into_iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| name).collect();
     Ok(Settings { config, strangers, sources, secrets })
 }
 
@@ -115,6 +138,7 @@ fn dev_defaults(home: Option<PathBuf>) -> Layer {
     Layer::from(
         [
             ("http.addr", Address::loopback(7942).to_string()),
+            ("cluster.addr", Address::loopback(7943).to_string()),
             ("storage.data_dir", data.to_string_lossy().into_owned()),
             ("log.format", "text".to_owned()),
         ]

@@ -4,6 +4,7 @@
 //! data directory or the network.
 
 mod bucket;
+mod cluster;
 mod env;
 mod error;
 mod file;
@@ -19,7 +20,9 @@ mod unique;
 mod validate;
 
 pub use bucket::Bucket;
+pub use cluster::Cluster;
 pub use error::{ConfigError, ConfigErrors};
+pub(crate) use layers::{Flag, read_with};
 pub use layers::{PluginProblems, environment, load, read};
 pub use narad_broker::{
     front_end::{Address, AddressError},

@@ -8,7 +8,7 @@ use narad_telemetry::settings::{Log, Telemetry};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Bucket;
+use super::{Bucket, Cluster};
 
 /// All settings. Keys that end in `_ms` or `_bytes` are integers of that unit. Other durations are written with their
 /// unit.
@@ -22,6 +22,8 @@ pub struct Config {
     pub storage: Storage,
     /// The object store that keeps the data directory.
     pub bucket: Bucket,
+    /// The cluster that this broker is a node of.
+    pub cluster: Cluster,
     /// The defaults for new topics.
     pub topic: TopicDefaults,
     /// Copying from parent topics to their children.
@@ -47,6 +49,10 @@ pub struct Config {
     /// environment and is never shown.
     #[serde(skip)]
     pub admin_password: Option<Secret>,
+    /// `NARAD_CLUSTER_SECRET`: lets the nodes of a cluster in at each other. It comes only from the environment and is
+    /// never shown.
+    #[serde(skip)]
+    pub cluster_secret: Option<Secret>,
 }
 
 impl From<&Config> for BrokerSettings {

@@ -8,11 +8,16 @@ use narad_broker::{
 };
 use narad_core::units::{duration::WithUnits, secret::MAX_PASSWORD_BYTES};
 use narad_http::settings::Http;
-use narad_meta::{MAX_CAP, MAX_PARTITIONS, MAX_TOPIC_MS, MIN_RETENTION_MS, MIN_VISIBILITY_TIMEOUT_MS};
+use narad_meta::{
+    Durability, MAX_CAP, MAX_PARTITIONS, MAX_TOPIC_MS, MIN_RETENTION_MS, MIN_VISIBILITY_TIMEOUT_MS,
+};
 use narad_telemetry::settings::{Telemetry, unusable_collector};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
-use super::{Config, Source};
+use super::{Config, Source, cluster::host_of, env::CLUSTER_SECRET};
+
+/// The least length of the secret of a cluster, in bytes.
+const SHORTEST_SECRET: usize = 16;
 
 /// Returns every setting that is out of bounds or contradicts another one, each with its key and the reason. Skips the
 /// keys in `unusable`, because the tree has only their defaults. `source` returns the origin of a value.
@@ -26,6 +31,7 @@ pub(super) fn check(
     storage(&config.storage, &mut check);
     topic(&config.topic, &mut check);
     telemetry(&config.telemetry, &mut check);
+    cluster(config, &mut check);
     let password = config.admin_password.as_ref().map_or(0, |password| password.expose().len());
     check.require(password <= MAX_PASSWORD_BYTES, "NARAD_ADMIN_PASSWORD", || {
         format!("has {password} bytes; at most {MAX_PASSWORD_BYTES}")
@@ -57,6 +63,75 @@ pub(super) fn check(
         || "is no level and no filter; try info, or info,narad_core=debug",
     );
     check.found
+}
+
+fn cluster(config: &Config, check: &mut Check<'_>) {
+    let cluster = &config.cluster;
+    check.within("cluster.shards", cluster.shards, 1, 4096);
+    check.require(
+        narad_meta::is_group_name(&cluster.name),
+        "cluster.name",
+        || "must be 1 to 64 of A-Z a-z 0-9 . _ -",
+    );
+    let Some(etcd) = &cluster.etcd else {
+        return check.require(
+            cluster.advertise.is_none(),
+            "cluster.advertise",
+            || "is for a node of a cluster: give --etcd too",
+        );
+    };
+    check.require(
+        cfg!(feature = "cluster"),
+        "cluster.etcd",
+        || "this program was built without the feature `cluster`",
+    );
+    let unfit = etcd.split(',').find(|url| host_of(url).is_none());
+    check.require(unfit.is_none(), "cluster.etcd", || {
+        format!("\"{}\" is no URL such as http://10.0.0.1:2379", unfit.unwrap_or_default())
+    });
+    check.require(
+        config.bucket.url.is_some(),
+        "bucket.url",
+        || "must be given with --etcd: the nodes share a bucket",
+    );
+    check.require(
+        !config.take_over,
+        "cluster.etcd",
+        || "does not go with --take-over, which is for a single broker",
+    );
+    let is_reachable = cluster.host().is_some_and(|host| !["0.0.0.0", "[::]"].contains(&&*host));
+    check.require(
+        is_reachable,
+        "cluster.advertise",
+        || "must be the URL at which others reach this node, such as http://10.0.1.7:7942",
+    );
+    check.require(
+        !config.dev || cluster.addr.is_loopback(),
+        "cluster.addr",
+        || "can be reached from elsewhere, and --dev listens only on 127.0.0.1",
+    );
+    check.require(
+        config.storage.durability != Durability::Local,
+        "storage.durability",
+        || "a cluster has no local topics",
+    );
+    let files = [
+        ("cluster.tls_cert_file", &cluster.tls_cert_file),
+        ("cluster.tls_key_file", &cluster.tls_key_file),
+        ("cluster.tls_ca_file", &cluster.tls_ca_file),
+    ];
+    let has_tls = files.iter().any(|(_, file)| file.is_some());
+    for (key, file) in files {
+        check.require(
+            file.is_some() || !has_tls,
+            key,
+            || "must be given with the other two TLS files of the cluster",
+        );
+    }
+    match config.cluster_secret.as_ref().map(|secret| secret.expose().len()) {
+        Some(bytes) => check.require(bytes >= SHORTEST_SECRET, CLUSTER_SECRET, || format!("has {bytes} bytes; at least {SHORTEST_SECRET}")),
+        None => check.require(has_tls, CLUSTER_SECRET, || "must be set to the same text on all nodes, unless they have certificates in cluster.tls_cert_file"),
+    }
 }
 
 fn telemetry(telemetry: &Telemetry, check: &mut Check<'_>) {

@@ -1,14 +1,29 @@
 //! Keeps the data directory in an object store.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io, iter,
+    path::PathBuf,
+    pin::Pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
-use narad_broker::{Broker, backup::BackupDir, metric_names};
-use narad_bucket::{BackupFolder, BucketDisk, Local, Options, check_new_bucket, wait_for_turn};
+use narad_broker::{Broker, BrokerError, backup::BackupDir, metric_names};
+use narad_bucket::{
+    BackupFolder, BucketDisk, Figures, Local, Options, check_new_bucket, last_owner, shards, wait_for_turn,
+};
 use narad_core::{
     disk::{Disk, OsDisk},
     metrics::series::Labels,
+    plugin::Registry,
+    runtime::Runtime,
 };
-use tokio::time::{sleep, timeout};
+use object_store::{ObjectStore, path::Path as ObjectPath};
+use parking_lot::Mutex;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use super::{ServeError, front_ends::Bound, service_manager, standby::Standby};
 use crate::config::Config;
@@ -28,6 +43,11 @@ pub enum BucketError {
         "there are no credentials for the bucket: set the variables of its store, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
     )]
     Credentials,
+    /// The last owner of the bucket was this node of a cluster.
+    #[error(
+        "it belongs to a cluster, whose leader was {0}: start with --etcd to join it. To go on with a single broker, stop all nodes and start with --take-over"
+    )]
+    OfCluster(String),
     /// The directory could not be taken over.
     #[error(transparent)]
     TakeOver(#[from] narad_bucket::Error),
@@ -43,7 +63,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_secs(2);
 
 /// Repeats `work` until the bucket answers.
-async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(
+pub(super) async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(
     work: impl Fn() -> F,
 ) -> Result<T, BucketError> {
     let mut metadata_tries = 0;
@@ -55,7 +75,7 @@ async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(
         let is_lasting = match &error {
             BucketError::Unfit(unfit) => unfit.is_lasting(),
             BucketError::TakeOver(error) => error.is_lasting(),
-            BucketError::Url(_) | BucketError::Credentials => true,
+            BucketError::Url(_) | BucketError::Credentials | BucketError::OfCluster(_) => true,
         };
         if error.to_string().contains(CLOUD_METADATA) {
             metadata_tries += 1;
@@ -79,7 +99,54 @@ pub(crate) fn backup_folder(url: &str) -> Result<BackupDir, String> {
 
 /// The bucket of a running server.
 #[derive(Debug, Clone)]
-pub(super) struct Bucket(Arc<BucketDisk>);
+pub(super) struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    prefix: ObjectPath,
+    options: Options,
+    first: Arc<BucketDisk>,
+    /// The shards after the first, which a cluster has left.
+    others: Arc<Mutex<Vec<Arc<BucketDisk>>>>,
+}
+
+/// Returns the options of a data directory in the configured bucket.
+pub(super) fn options(config: &Config) -> Options {
+    let mut options = Options::default();
+    options.owner.clone_from(&config.node.id);
+    options.keep_local_bytes = config.bucket.keep_local_bytes;
+    options.write_interval = config.bucket.write_interval.0;
+    // The broker waits for the bucket itself before it accepts messages.
+    options.lazy_sync = |path| path.starts_with("ingress/");
+    options
+}
+
+/// Adds the metrics of the `disks` of all shards to the broker's.
+pub(super) fn add_series(broker: &Broker, disks: impl Fn() -> Vec<Arc<BucketDisk>> + Send + Sync + 'static) {
+    broker.add_series(move |out| {
+        let (all, none): (Vec<Figures>, _) =
+            (disks().iter().map(|disk| disk.figures()).collect(), Labels::none());
+        let sum = |of: fn(&Figures) -> u64| all.iter().map(of).sum::<u64>();
+        let longest = |of: fn(&Figures) -> Duration| all.iter().map(of).max().unwrap_or_default();
+        out.add(metric_names::BUCKET_KEPT, &none, sum(|one| one.kept_bytes));
+        out.add(metric_names::BUCKET_WRITES, &none, sum(|one| one.writes));
+        out.add(
+            metric_names::BUCKET_WRITE_SECONDS,
+            &none,
+            all.iter().map(|one| one.write_time).sum::<Duration>(),
+        );
+        out.add(metric_names::BUCKET_BYTES, &none, sum(|one| one.written_bytes));
+        out.add(metric_names::BUCKET_WAITING, &none, sum(|one| one.waiting_bytes as u64));
+        out.add(metric_names::BUCKET_AWAY, &none, longest(|one| one.away_for));
+        out.add(metric_names::BUCKET_CHECKPOINT_AGE, &none, longest(|one| one.checkpoint_age));
+        out.add(metric_names::BUCKET_CHECKPOINT_BYTES, &none, sum(|one| one.checkpoint_bytes));
+        out.add(metric_names::BUCKET_REPAIRS, &none, sum(|one| one.repairs));
+    });
+}
+
+/// Fails if the last owner of the bucket was a node of a cluster. Nodes send no heartbeats, so they may be alive.
+async fn refuse_cluster(store: &dyn ObjectStore, prefix: &ObjectPath) -> Result<(), BucketError> {
+    let owner = last_owner(store, prefix).await?.unwrap_or_default();
+    owner.strip_prefix(shards::NODE).map_or(Ok(()), |node| Err(BucketError::OfCluster(node.to_owned())))
+}
 
 impl Bucket {
     /// Waits until no other broker uses the configured bucket, then takes it over. Returns `None` if no bucket is
@@ -96,13 +163,7 @@ impl Bucket {
             Ok(BucketDisk::check(&local, &*store, &prefix).await?)
         })
         .await?;
-        let owner = &config.node.id;
-        let mut options = Options::default();
-        options.owner.clone_from(owner);
-        options.keep_local_bytes = config.bucket.keep_local_bytes;
-        options.write_interval = config.bucket.write_interval.0;
-        // The broker waits for the bucket itself before it accepts messages.
-        options.lazy_sync = |path| path.starts_with("ingress/");
+        let (owner, options) = (&config.node.id, options(config));
         // After `--standby`, the broker that replaced this one may have the same name.
         let mut own_name = (!config.standby).then_some(&**owner);
         let mut waits = !config.take_over;
@@ -113,7 +174,10 @@ impl Bucket {
                     standby.set_active(active);
                     service_manager::stands_by();
                 };
+                patiently(|| refuse_cluster(&*store, &prefix)).await?;
                 wait_for_turn(&*store, &prefix, own_name, config.bucket.takeover_after.0, on_wait).await;
+                // A cluster may have come meanwhile.
+                patiently(|| refuse_cluster(&*store, &prefix)).await?;
             }
             let open = || async {
                 Ok(BucketDisk::open(local.clone(), Arc::clone(&store), &prefix, options.clone()).await?)
@@ -128,34 +192,47 @@ impl Bucket {
             tracing::info!(url, "no broker has used this prefix of the bucket before");
         }
         tracing::info!(url, session = disk.log().session(), "the data directory is kept in the bucket");
-        Ok(Some(Self(Arc::new(disk))))
+        Ok(Some(Self { store, prefix, options, first: Arc::new(disk), others: Arc::default() }))
     }
 
-    /// Adds the bucket's metrics to the broker's.
-    pub(super) fn add_series(&self, broker: &Broker) {
-        let disk = Arc::downgrade(&self.0);
-        broker.add_series(move |out| {
-            let Some(figures) = disk.upgrade().map(|disk| disk.figures()) else { return };
-            let none = Labels::none();
-            out.add(metric_names::BUCKET_KEPT, &none, figures.kept_bytes);
-            out.add(metric_names::BUCKET_WRITES, &none, figures.writes);
-            out.add(metric_names::BUCKET_WRITE_SECONDS, &none, figures.write_time);
-            out.add(metric_names::BUCKET_BYTES, &none, figures.written_bytes);
-            out.add(metric_names::BUCKET_WAITING, &none, figures.waiting_bytes);
-            out.add(metric_names::BUCKET_AWAY, &none, figures.away_for);
-            out.add(metric_names::BUCKET_CHECKPOINT_AGE, &none, figures.checkpoint_age);
-            out.add(metric_names::BUCKET_CHECKPOINT_BYTES, &none, figures.checkpoint_bytes);
-            out.add(metric_names::BUCKET_REPAIRS, &none, figures.repairs);
-        });
+    /// Opens the broker on the first shard, and on the others if it has any.
+    pub(super) async fn open_broker(
+        &self,
+        runtime: Runtime,
+        registry: Registry,
+        config: &Config,
+    ) -> Result<Broker, BrokerError> {
+        let open_disk = |shard, dir| -> Pin<Box<dyn Future<Output = _> + Send>> {
+            Box::pin(self.clone().open_shard(shard, dir))
+        };
+        let broker = Broker::open_shards(runtime, registry, config, |_| (), &open_disk).await?;
+        let disks: Vec<_> = self.disks().iter().map(Arc::downgrade).collect();
+        add_series(&broker, move || disks.iter().filter_map(Weak::upgrade).collect());
+        Ok(broker)
+    }
+
+    async fn open_shard(self, shard: u32, dir: PathBuf) -> io::Result<Arc<dyn Disk>> {
+        let (local, prefix) = (Local { disk: Arc::new(OsDisk), dir }, shards::prefix_of(&self.prefix, shard));
+        let open = || async {
+            Ok(BucketDisk::open(local.clone(), Arc::clone(&self.store), &prefix, self.options.clone())
+                .await?)
+        };
+        let disk = Arc::new(patiently(open).await.map_err(io::Error::other)?);
+        self.others.lock().push(Arc::clone(&disk));
+        Ok(disk)
+    }
+
+    fn disks(&self) -> Vec<Arc<BucketDisk>> {
+        iter::once(&self.first).chain(&*self.others.lock()).cloned().collect()
     }
 
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
-        Arc::<BucketDisk>::clone(&self.0)
+        Arc::<BucketDisk>::clone(&self.first)
     }
 
-    /// Waits until another broker has taken the bucket over.
+    /// Waits until another broker has taken the bucket over. It begins with the first shard.
     pub(super) async fn replaced(&self) {
-        self.0.log().replaced().await;
+        self.first.log().replaced().await;
     }
 
     /// Returns the error that ends a start: `Replaced` if another broker has taken over meanwhile, since that makes
@@ -169,15 +246,23 @@ impl Bucket {
 
     /// Releases the bucket. Call it after all files are closed.
     pub(super) async fn close(&self, grace: Duration) {
-        match self.0.close_within(grace).await {
-            Ok(()) => {}
-            Err(error) if error.is_lasting() || self.0.figures().away_for >= RETRY => {
-                tracing::error!(%error, "the bucket could not be given up; the next start takes longer");
-            }
-            Err(_) => tracing::error!(
-                "http.shutdown_grace is over before the bucket was given up; the next start takes longer"
-            ),
+        let mut closing = JoinSet::new();
+        for disk in self.disks() {
+            closing.spawn(close(disk, grace));
         }
+        closing.join_all().await;
+    }
+}
+
+async fn close(disk: Arc<BucketDisk>, grace: Duration) {
+    match disk.close_within(grace).await {
+        Ok(()) => {}
+        Err(error) if error.is_lasting() || disk.figures().away_for >= RETRY => {
+            tracing::error!(%error, "the bucket could not be given up; the next start takes longer");
+        }
+        Err(_) => tracing::error!(
+            "http.shutdown_grace is over before the bucket was given up; the next start takes longer"
+        ),
     }
 }
 

@@ -133,6 +133,6 @@ impl Builder {
     /// # Errors
     /// The server could not start.
     pub async fn run(self, overrides: Overrides) -> Result<(), ServeError> {
-        run_built(overrides, self).await
+        run_built(overrides, &[], self).await
     }
 }

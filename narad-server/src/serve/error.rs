@@ -26,6 +26,9 @@ pub enum ServeError {
     /// The bucket cannot be used.
     #[error("cannot use the bucket: {0}")]
     Bucket(#[from] BucketError),
+    /// The broker cannot be a node of its cluster.
+    #[error("cannot be a node of the cluster: {0}")]
+    Cluster(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// Two front ends have the same name.
     #[error("there are two front ends with the name {0}")]
     SameName(String),

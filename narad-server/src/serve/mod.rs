@@ -8,6 +8,11 @@ mod bucket;
 #[path = "no_bucket.rs"]
 mod bucket;
 mod builder;
+#[cfg(feature = "cluster")]
+mod cluster;
+#[cfg(not(feature = "cluster"))]
+#[path = "no_cluster.rs"]
+mod cluster;
 mod error;
 mod front_ends;
 mod limits;
@@ -23,6 +28,6 @@ pub(crate) use bucket::backup_folder;
 pub use builder::Builder;
 pub use error::ServeError;
 pub use run::run;
-use run::run_built;
+pub(crate) use run::run_built;
 pub(crate) use server::COPY_OF_BUCKET;
 pub use server::Server;

@@ -2,8 +2,8 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use narad_broker::{Broker, backup::BackupDir};
-use narad_core::disk::Disk;
+use narad_broker::{Broker, BrokerError, backup::BackupDir};
+use narad_core::{disk::Disk, plugin::Registry, runtime::Runtime};
 
 use super::{ServeError, front_ends::Bound};
 use crate::config::Config;
@@ -35,7 +35,12 @@ impl Bucket {
         match self.0 {}
     }
 
-    pub(super) fn add_series(&self, _: &Broker) {
+    pub(super) async fn open_broker(
+        &self,
+        _: Runtime,
+        _: Registry,
+        _: &Config,
+    ) -> Result<Broker, BrokerError> {
         match self.0 {}
     }
 

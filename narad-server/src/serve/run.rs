@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{Builder, ServeError, Server, bucket::is_replaced, limits, service_manager, signals};
 use crate::{
-    config::{self, Overrides},
+    config::{self, Flag, Overrides},
     telemetry,
 };
 
@@ -63,8 +63,12 @@ async fn show_password(server: &Server) {
     }
 }
 
-pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<(), ServeError> {
-    let settings = config::read(&overrides, config::environment()?, |storage| {
+pub(crate) async fn run_built(
+    overrides: Overrides,
+    flags: &[Flag],
+    builder: Builder,
+) -> Result<(), ServeError> {
+    let settings = config::read_with(&overrides, flags, config::environment()?, |storage| {
         check_plugins(builder.registry(), storage)
     })?;
     let config = settings.config;
@@ -107,9 +111,11 @@ pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<
         let _ = writeln!(io::stderr(), "{name}: listening on {addr}");
     }
     service_manager::serves();
+    let mut outcome = Ok(());
     tokio::select! {
         signal = signals.first() => tracing::info!(signal, "shutting down"),
         () = server.replaced() => return Err(start_over(program)),
+        error = server.failed() => outcome = Err(error),
     }
     service_manager::stops(grace);
     let end = Instant::now() + grace;
@@ -123,5 +129,5 @@ pub(super) async fn run_built(overrides: Overrides, builder: Builder) -> Result<
     }
     // Use the rest of the grace period, but not more than a working collector needs.
     telemetry.shutdown(end.min(Instant::now() + FLUSH)).await;
-    Ok(())
+    outcome
 }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::{
     ServeError,
     bucket::{Bucket, backup_folder},
+    cluster::Node,
     front_ends::{AnyFrontEnd, Bound, Listening, Running},
 };
 use crate::{config::Config, stock_plugins::default_plugins};
@@ -45,6 +46,7 @@ pub struct Server {
     generated_password: Option<Secret>,
     broker: Broker,
     bucket: Option<Bucket>,
+    node: Option<Node>,
     grace: Duration,
 }
 
@@ -83,16 +85,31 @@ impl Server {
         if config.bucket.url.is_none() && is_copy(&config.storage.data_dir) {
             return Err(ServeError::IsCopy(config.storage.data_dir));
         }
+        if config.cluster.etcd.is_some() {
+            options.workers = BUCKET_WORKERS;
+            let (mut node, broker) =
+                Box::pin(Node::join(&config, &mut bound, Runtime::new(options), registry)).await?;
+            broker.set_backup_stores(backup_folder);
+            return match Self::listen_on(Ok(bound), broker, config).await {
+                Ok(server) => Ok(Self { node: Some(node), ..server }),
+                Err(error) => {
+                    node.leave(Duration::ZERO).await;
+                    node.end().await;
+                    Err(error)
+                }
+            };
+        }
         let bucket = Bucket::open(&config, &mut bound).await?;
         if let Some(bucket) = &bucket {
             options.disk = bucket.disk();
             options.workers = BUCKET_WORKERS;
         }
         let serve = async {
-            let broker = Broker::open(Runtime::new(options), registry, &config).await.map_err(why)?;
-            if let Some(bucket) = &bucket {
-                bucket.add_series(&broker);
-            }
+            let broker = match &bucket {
+                Some(bucket) => bucket.open_broker(Runtime::new(options), registry, &config).await,
+                None => Broker::open(Runtime::new(options), registry, &config).await,
+            };
+            let broker = broker.map_err(why)?;
             broker.set_backup_stores(backup_folder);
             Self::listen_on(Ok(bound), broker, config).await
         };
@@ -139,7 +156,16 @@ impl Server {
                 broker.add_series(failures::collect);
                 let front_ends = listening.into_iter().map(Listening::serve).collect();
                 let grace = config.http.shutdown_grace.0;
-                Ok(Self { addr, front_ends, stopper, generated_password, broker, bucket: None, grace })
+                Ok(Self {
+                    addr,
+                    front_ends,
+                    stopper,
+                    generated_password,
+                    broker,
+                    bucket: None,
+                    node: None,
+                    grace,
+                })
             }
             Err(error) => {
                 if let Err(close) = broker.close(Duration::ZERO).await {
@@ -180,6 +206,14 @@ impl Server {
         }
     }
 
+    /// Waits until this node cannot go on in its cluster. Never returns for a single broker.
+    pub async fn failed(&self) -> ServeError {
+        match &self.node {
+            Some(node) => node.failed().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Returns the broker.
     pub fn broker(&self) -> &Broker {
         &self.broker
@@ -191,20 +225,29 @@ impl Server {
     }
 
     /// Shuts the server down within `http.shutdown_grace`. Waiting consume requests get an empty answer, running
-    /// requests are finished, and everything is closed.
+    /// requests are finished, and everything is closed. A node hands its shards over first.
     ///
     /// If the time is too short, this is logged, and the next start does the rest.
     ///
     /// # Errors
     /// Something could not be closed. All acknowledged messages are still on disk.
-    pub async fn shutdown(self) -> Result<(), ServeError> {
+    pub async fn shutdown(mut self) -> Result<(), ServeError> {
         let end = Instant::now() + self.grace;
+        let Some(mut node) = self.node.take() else { return self.close(end).await };
+        node.leave(self.grace * 3 / 4).await;
+        let closed = self.close(end).await;
+        node.end().await;
+        closed
+    }
+
+    async fn close(self, end: Instant) -> Result<(), ServeError> {
+        let left = end.saturating_duration_since(Instant::now());
         // A client that never finishes its request must not prevent a clean shutdown for the others.
-        let for_requests = end - self.grace * 2 / 5;
+        let for_requests = end - left * 2 / 5;
         self.stopper.begin(for_requests);
         self.broker.stop_consumes();
         // Front ends cut their connections at the deadline, which takes a moment.
-        let at_the_latest = for_requests + self.grace / 10;
+        let at_the_latest = for_requests + left / 10;
         for front_end in self.front_ends {
             front_end.end(at_the_latest).await;
         }
@@ -232,7 +275,7 @@ impl Server {
 }
 
 /// Returns true if a data directory is a copy of a bucket.
-fn is_copy(data_dir: &Path) -> bool {
+pub(super) fn is_copy(data_dir: &Path) -> bool {
     OsDisk.metadata(&data_dir.join(COPY_OF_BUCKET)).is_ok_and(|file| file.len > 0)
 }
 

@@ -4,6 +4,7 @@
 
 mod answer;
 mod api;
+pub(super) mod cluster;
 mod error;
 mod http;
 mod message;

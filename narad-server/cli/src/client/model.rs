@@ -259,13 +259,24 @@ pub(crate) struct Readiness {
 /// The nodes of a cluster.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Members {
-    /// The only node.
+    /// The living nodes.
     pub(crate) members: Vec<Member>,
 }
 
 /// A node.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Member {
+    /// Where clients reach it.
+    pub(crate) addr: String,
+    /// True if it has the metastore.
+    pub(crate) leader: bool,
+    /// True if it takes no shards.
+    pub(crate) draining: bool,
+    /// How many shards it owns.
+    pub(crate) owned_shards: u32,
+    /// How many partitions these have.
+    pub(crate) owned_partitions: u64,
     /// Its name.
     pub(crate) id: String,
     /// Its version of narad, if it reports one.

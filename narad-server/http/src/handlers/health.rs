@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz`, `/metrics`, and the list of cluster members, which holds only this node.
+//! `/healthz`, `/readyz` and `/metrics`.
 
 use axum::{
     Json,
@@ -28,19 +28,6 @@ pub(crate) struct Ready {
     degraded: Vec<String>,
 }
 
-/// The nodes of the cluster.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Members<'a> {
-    members: [Member<'a>; 1],
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Member<'a> {
-    id: &'a str,
-    status: &'static str,
-    version: &'static str,
-}
-
 /// Answers 200 until the shutdown begins.
 pub(crate) async fn alive(State(app): State<App>) -> Result<Response, ApiError> {
     if app.0.stop.has_begun() {
@@ -57,13 +44,6 @@ pub(crate) async fn ready(State(app): State<App>) -> Result<Response, ApiError> 
         }
         Readiness::Ready { degraded } => Ok(Json(Ready { status: "ready", degraded }).into_response()),
     }
-}
-
-/// Answers with the only node.
-pub(crate) async fn members(State(app): State<App>) -> Response {
-    let version = env!("CARGO_PKG_VERSION");
-    let member = Member { id: app.broker().node_id(), status: "alive", version };
-    Json(Members { members: [member] }).into_response()
 }
 
 /// Answers with the metrics as Prometheus text.

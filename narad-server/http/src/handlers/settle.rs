@@ -95,7 +95,7 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
     let refused = |message: String| Err(ApiError::bad_request(message));
     let (extend, reason) = (query.text("extend")?, query.text("reason")?);
     let pause = query.duration("retry_after", Duration::ZERO, LONGEST_LEASE)?;
-    let (rejects, is_untouched) = (is_true(query, "reject")?, is_true(query, "untouched")?);
+    let (rejects, is_untouched) = (query.is_true("reject")?, query.is_true("untouched")?);
     if is_untouched && (extend != Some("0") || pause.is_some()) {
         return refused(
             "untouched: needs extend=0, which gives the lease back, and no retry_after".to_owned(),
@@ -125,14 +125,6 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
             ));
         }
     }))
-}
-
-fn is_true(query: &Query, name: &'static str) -> Result<bool, ApiError> {
-    match query.text(name)? {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(other) => Err(ApiError::bad_request(format!("{name}: \"{other}\" is neither true nor false"))),
-    }
 }
 
 async fn one(consumer: &Consumer<'_>, handle: &str, verb: Verb<'_>) -> Result<(), ApiError> {

@@ -109,6 +109,8 @@ pub(crate) struct CreateBody {
     parent: Option<String>,
     /// How long a message waits, after its commit to the parent, before it is copied to the child.
     fanout_delay_ms: Option<UpTo<MAX_DELAY_MS>>,
+    /// In a cluster: false keeps all partitions in one shard, so that each batch is stored whole or not at all.
+    spread: Option<bool>,
 }
 
 pub(crate) async fn create(
@@ -122,7 +124,10 @@ pub(crate) async fn create(
         None => None,
     };
     let new = NewTopic { name: body.name, settings: body.settings, schema: body.schema.map(text_of), parent };
-    let topic = session.create_topic(new).await?;
+    let topic = match body.spread {
+        Some(false) => session.create_topic_in_one_shard(new).await?,
+        Some(true) | None => session.create_topic(new).await?,
+    };
     Ok((StatusCode::CREATED, Json(TopicObject::new(&topic))).into_response())
 }
 
@@ -166,7 +171,14 @@ pub(crate) struct PartitionObject<'a> {
     /// Absent if the partition cannot be inspected.
     #[serde(flatten)]
     content: Option<ContentFields>,
+    /// Empty while no node owns its shard.
     owner_node: &'a str,
+    /// In a cluster: where clients reach that node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner_addr: Option<&'a str>,
+    /// Absent if the broker has only one shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<u32>,
     #[schemars(extend("enum" = ["ok", "poisoned", "unavailable"]))]
     status: &'static str,
     /// Why the partition is unavailable, and what to do about it, if that is known.
@@ -206,7 +218,9 @@ impl<'a> PartitionObject<'a> {
         Self {
             index: report.partition.0,
             content,
-            owner_node,
+            owner_node: report.owner.as_ref().map_or(owner_node, |owner| &owner.id),
+            owner_addr: report.owner.as_ref().map(|owner| &*owner.addr),
+            shard: report.shard,
             status: match report.status {
                 PartitionStatus::Ok => "ok",
                 PartitionStatus::Poisoned => "poisoned",
@@ -241,7 +255,7 @@ pub(crate) async fn describe(
     let only = query.partition()?;
     let described = session.describe(&topic, only, query.text("group")?).await?;
     let Description { topic, schema, partitions } = described;
-    let node = app.broker().node_id();
+    let node = if app.broker().cluster().is_some() { "" } else { app.broker().node_id() };
     let described = DescribedTopic {
         topic: TopicObject::new(&topic),
         record_version: Some(topic.record_version).filter(|version| *version > 0),

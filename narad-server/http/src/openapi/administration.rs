@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     METRICS, OPENAPI,
-    handlers::{activity, backups, directories, health, tokens, topics, users},
+    handlers::{activity, backups, cluster, directories, health, tokens, topics, users},
 };
 
 const NEW_USER: &[(&str, &str)] = &[("user", "$response.body#/username")];
@@ -236,14 +236,68 @@ pub(super) static ROUTES: &[Route] = &[
     },
     Route {
         path: "/v1/cluster/members",
-        handlers: || get(health::members),
+        handlers: || get(cluster::members),
         operations: &[Operation {
             id: "listMembers",
-            summary: "List the nodes: only this one",
+            summary: "List the living nodes",
             answers: &[Answer::json(200, "The nodes", |answers| {
-                answers.subschema_for::<health::Members<'_>>()
+                answers.subschema_for::<cluster::Members<'_>>()
             })],
             ..GET
+        }],
+    },
+    Route {
+        path: "/v1/cluster/members/{member}/decommission",
+        handlers: || post(cluster::drain).delete(cluster::cancel_drain),
+        operations: &[
+            Operation {
+                id: "drainMember",
+                summary: "Make a node give its shards away",
+                query: &[Parameter::new(
+                    "dry_run",
+                    Kind::OneOf(&["true", "false"]),
+                    "Only say whether that is possible",
+                )],
+                answers: &[
+                    Answer::empty(204, "It has begun"),
+                    Answer::json(200, "What a drain would do", |answers| {
+                        answers.subschema_for::<cluster::Trial>()
+                    }),
+                ],
+                errors: &[404, 409],
+                ..POST
+            },
+            Operation {
+                id: "cancelDrain",
+                summary: "Let a node take shards again",
+                errors: &[404],
+                ..DELETE
+            },
+        ],
+    },
+    Route {
+        path: "/v1/cluster/shards",
+        handlers: || get(cluster::shards),
+        operations: &[Operation {
+            id: "listShards",
+            summary: "List the shards of the cluster, with their owners",
+            answers: &[Answer::json(200, "The shards", |answers| {
+                answers.subschema_for::<cluster::Shards<'_>>()
+            })],
+            errors: &[404],
+            ..GET
+        }],
+    },
+    Route {
+        path: "/v1/cluster/moves",
+        handlers: || post(cluster::begin_move),
+        operations: &[Operation {
+            id: "beginMove",
+            summary: "Hand the shard of a partition over to a node",
+            body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
+            answers: &[Answer::json(202, "It has begun", |answers| answers.subschema_for::<cluster::Move>())],
+            errors: &[404, 409],
+            ..POST
         }],
     },
     Route {

@@ -163,6 +163,17 @@ impl Query {
         time::parse(text).map(Some).map_err(|error| ApiError::bad_request(format!("{name}: {error}")))
     }
 
+    /// Returns a parameter that is `true` or `false`, and false if it is absent.
+    pub(crate) fn is_true(&self, name: &'static str) -> Result<bool, ApiError> {
+        match self.text(name)? {
+            None | Some("false") => Ok(false),
+            Some("true") => Ok(true),
+            Some(other) => {
+                Err(ApiError::bad_request(format!("{name}: \"{other}\" is neither true nor false")))
+            }
+        }
+    }
+
     /// Returns the partition that the query names.
     pub(crate) fn partition(&self) -> Result<Option<PartitionId>, ApiError> {
         let number = self.number("partition", u64::from(u32::MAX))?;

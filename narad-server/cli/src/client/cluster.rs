@@ -1,0 +1,59 @@
+//! Requests about a cluster.
+
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Client, Result};
+
+/// A shard of a cluster.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Shard {
+    pub(crate) shard: u32,
+    pub(crate) owner_node: Option<String>,
+    pub(crate) partitions: u64,
+}
+
+/// What a drain would do.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Trial {
+    pub(crate) would_decommission: bool,
+    pub(crate) reasons: Vec<Reason>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Reason {
+    pub(crate) code: String,
+    pub(crate) message: String,
+}
+
+impl Client {
+    pub(crate) async fn shards(&self) -> Result<Vec<Shard>> {
+        #[derive(Deserialize)]
+        struct List {
+            shards: Vec<Shard>,
+        }
+        Ok(self.json::<List>(self.request(Method::GET, &["cluster", "shards"])?).await?.shards)
+    }
+
+    /// Begins the drain of a node, or cancels it.
+    pub(crate) async fn set_draining(&self, node: &str, is_draining: bool) -> Result<()> {
+        let method = if is_draining { Method::POST } else { Method::DELETE };
+        self.send(self.request(method, &["cluster", "members", node, "decommission"])?).await.map(drop)
+    }
+
+    pub(crate) async fn try_drain(&self, node: &str) -> Result<Trial> {
+        let request = self.request(Method::POST, &["cluster", "members", node, "decommission"])?;
+        self.json(request.query(&[("dry_run", true)])).await
+    }
+
+    /// Hands the shard of a partition over to a node. Returns the shard.
+    pub(crate) async fn begin_move(&self, topic: &str, partition: u32, to: &str) -> Result<u32> {
+        #[derive(Deserialize)]
+        struct Move {
+            shard: u32,
+        }
+        let body = json!({ "topic": topic, "partition": partition, "to": to });
+        Ok(self.json::<Move>(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await?.shard)
+    }
+}

@@ -1,0 +1,176 @@
+//! `/v1/cluster`: lists nodes and shards, drains nodes, and places shards.
+
+use axum::{
+    Extension, Json,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use narad_broker::{
+    BrokerError, PartitionId, Session,
+    cluster::{ClusterReport, Order},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    ApiError, App,
+    requests::params::{NamePath, Query, json_body},
+};
+
+/// The living nodes: the one that answers, and then the others by name.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Members<'a> {
+    members: Vec<Member<'a>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Member<'a> {
+    id: &'a str,
+    status: &'static str,
+    version: &'a str,
+    /// Absent for a single broker, and unless the caller is an admin.
+    #[serde(flatten)]
+    node: Option<NodeFields<'a>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NodeFields<'a> {
+    /// Where clients reach its API.
+    addr: &'a str,
+    leader: bool,
+    /// True if it gives its shards away and takes no others.
+    draining: bool,
+    owned_shards: usize,
+    owned_partitions: u64,
+}
+
+/// Answers with all nodes. A caller that is no admin sees only this one.
+pub(crate) async fn members(
+    State(app): State<App>,
+    Extension(session): Extension<Session>,
+) -> Result<Response, ApiError> {
+    let ClusterReport { view, partitions, .. } = match session.cluster().await {
+        Err(BrokerError::NoCluster | BrokerError::Forbidden(_)) => {
+            let (id, version) = (app.broker().node_id(), env!("CARGO_PKG_VERSION"));
+            return Ok(Json(Members { members: vec![Member { id, status: "alive", version, node: None }] })
+                .into_response());
+        }
+        report => report?,
+    };
+    let (own, others): (Vec<_>, Vec<_>) =
+        view.members.iter().partition(|member| *member.id == *app.broker().node_id());
+    let members = own.into_iter().chain(others).map(|member| {
+        let shards = || view.shards_of(&member.id);
+        let node = NodeFields {
+            addr: &member.addr,
+            leader: view.owner(0) == Some(member),
+            draining: member.is_draining,
+            owned_shards: shards().count(),
+            owned_partitions: shards().filter_map(|shard| partitions.get(shard as usize)).sum(),
+        };
+        Member { id: &member.id, status: "alive", version: &member.version, node: Some(node) }
+    });
+    Ok(Json(Members { members: members.collect() }).into_response())
+}
+
+/// The shards of the cluster, by number.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Shards<'a> {
+    shards: Vec<Shard<'a>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Shard<'a> {
+    shard: u32,
+    /// Absent while no node owns it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner_node: Option<&'a str>,
+    partitions: u64,
+}
+
+pub(crate) async fn shards(Extension(session): Extension<Session>) -> Result<Response, ApiError> {
+    let ClusterReport { view, partitions, .. } = session.cluster().await?;
+    let shard = |(shard, partitions)| Shard {
+        shard,
+        owner_node: view.owner(shard).map(|owner| &*owner.id),
+        partitions,
+    };
+    Ok(Json(Shards { shards: (0..).zip(partitions).map(shard).collect() }).into_response())
+}
+
+/// What a drain would do.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Trial {
+    member: String,
+    would_decommission: bool,
+    /// Why it would not.
+    reasons: Vec<Reason>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Reason {
+    code: &'static str,
+    message: String,
+}
+
+pub(crate) async fn drain(
+    Extension(session): Extension<Session>,
+    NamePath(member): NamePath,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let order = Order::Drain(member.clone());
+    if !query.is_true("dry_run")? {
+        session.order(order).await?;
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let reasons = match session.check_order(order).await {
+        Err(BrokerError::ClusterRefuses(message)) => vec![Reason { code: "no_receivers", message }],
+        checked => checked.map(|()| Vec::new())?,
+    };
+    Ok(Json(Trial { member, would_decommission: reasons.is_empty(), reasons }).into_response())
+}
+
+pub(crate) async fn cancel_drain(
+    Extension(session): Extension<Session>,
+    NamePath(member): NamePath,
+) -> Result<StatusCode, ApiError> {
+    session.order(Order::CancelDrain(member)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Hands the whole shard of a partition over to a node.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewMove {
+    topic: String,
+    partition: u32,
+    /// The name of the node.
+    to: String,
+}
+
+/// A hand-over that has begun.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Move {
+    shard: u32,
+    to: String,
+}
+
+pub(crate) async fn begin_move(
+    Extension(session): Extension<Session>,
+    body: Bytes,
+) -> Result<Response, ApiError> {
+    let NewMove { topic, partition, to } = json_body(&body)?;
+    session.cluster().await?;
+    let topic = session.topic(&topic).await?;
+    if partition >= topic.settings.partitions {
+        return Err(ApiError::bad_request(format!(
+            "partition: {partition} is not there; the topic has {}",
+            topic.settings.partitions
+        )));
+    }
+    let shard = topic.shard_of(PartitionId(partition));
+    session.order(Order::Place { shard, node: to.clone() }).await?;
+    Ok((StatusCode::ACCEPTED, Json(Move { shard, to })).into_response())
+}

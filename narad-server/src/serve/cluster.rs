@@ -1,0 +1,105 @@
+//! Runs the broker as a node of a cluster.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_broker::{Broker, front_end::Socket};
+use narad_bucket::check_new_bucket;
+use narad_cluster::{Etcd, Http2, Options, Services, TlsFiles};
+use narad_core::{
+    disk::{Disk, OsDisk},
+    plugin::Registry,
+    runtime::Runtime,
+};
+
+use super::{
+    BucketError, ServeError,
+    bucket::{self, patiently},
+    front_ends::Bound,
+    server::is_copy,
+    service_manager,
+    standby::Standby,
+};
+use crate::config::Config;
+
+/// The node of a running server.
+#[derive(Debug)]
+pub(super) struct Node(narad_cluster::Node);
+
+fn failure(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ServeError {
+    ServeError::Cluster(error.into())
+}
+
+impl Node {
+    /// Joins the configured cluster, and returns once the broker can answer every request.
+    pub(super) async fn join(
+        config: &Config,
+        bound: &mut Bound,
+        runtime: Runtime,
+        registry: Registry,
+    ) -> Result<(Self, Broker), ServeError> {
+        let (cluster, data_dir) = (&config.cluster, &config.storage.data_dir);
+        let (Some(urls), Some(url), Some(host)) = (&cluster.etcd, &config.bucket.url, cluster.host()) else {
+            return Err(failure("a node needs cluster.etcd, cluster.advertise and bucket.url"));
+        };
+        if OsDisk.metadata(&data_dir.join("meta")).is_ok() && !is_copy(data_dir) {
+            return Err(failure(format!(
+                "{} has data that no bucket has: start a single broker with --bucket on it first, or give this node an empty directory",
+                data_dir.display()
+            )));
+        }
+        let cannot_listen = |source| ServeError::Listen { front_end: "cluster".to_owned(), source };
+        let socket = Socket::bind(&cluster.addr, config.dev).await.map_err(cannot_listen)?;
+        let (socket, listener) = socket.listen_early().map_err(cannot_listen)?;
+        let files =
+            cluster.tls_cert_file.clone().zip(cluster.tls_key_file.clone()).zip(cluster.tls_ca_file.clone());
+        let tls = files.map(|((cert, key), ca)| TlsFiles { cert, key, ca });
+        let coordinator = Arc::new(Etcd::new(urls, &cluster.name, tls.as_ref()).map_err(failure)?);
+        let network = Arc::new(Http2::new(listener, config.cluster_secret.as_ref(), tls).map_err(failure)?);
+        let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
+        let _standby = Standby::new(bound.listen_early()?, bound.tls().as_ref());
+        patiently(|| async { Ok(check_new_bucket(&*store, &prefix).await?) }).await?;
+
+        let mut options = Options::default();
+        (options.name, options.bucket_url) = (config.node.id.clone(), url.trim_end_matches('/').to_owned());
+        options.advertise = cluster.advertise.clone().unwrap_or_default();
+        options.addr = format!("{host}:{}", socket.addr().port());
+        (options.shards, options.takeover_after) = (cluster.shards, config.bucket.takeover_after.0);
+        options.bucket = bucket::options(config);
+        tracing::info!(url, etcd = urls, addr = options.addr, "joining the cluster");
+        let services = Services { coordinator, network, store, prefix, disk: Arc::new(OsDisk) };
+        let shards = cluster.shards as usize;
+        let open = async |cluster| {
+            Broker::open_node(
+                runtime,
+                registry,
+                config.into(),
+                |store| store.held_position_files /= shards,
+                cluster,
+            )
+            .await
+        };
+        let on_wait = |reason: String| {
+            tracing::warn!(reason, "this node waits for its cluster");
+            service_manager::stands_by();
+        };
+        let (node, broker) =
+            Box::pin(narad_cluster::Node::join(services, options, open, on_wait)).await.map_err(failure)?;
+        bucket::add_series(&broker, node.disks());
+        Ok((Self(node), broker))
+    }
+
+    /// Waits until the node cannot go on.
+    pub(super) async fn failed(&self) -> ServeError {
+        failure(self.0.failed().await)
+    }
+
+    /// Hands all shards over within `time`.
+    pub(super) async fn leave(&mut self, time: Duration) {
+        self.0.leave(time).await;
+    }
+
+    /// Ends the membership.
+    pub(super) async fn end(self) {
+        self.0.end().await;
+    }
+}
