@@ -54,3 +54,16 @@ tests:
             exp_annotations:
               summary: "a completes no checkpoint in its bucket"
               description: "The bucket grows, and the next start can take longer. /readyz has the reason."
+  - name: a takeover is normal, and a shard that stays without an owner is not
+    interval: 1m
+    input_series:
+      - series: narad_cluster_shards_without_owner{instance="a"}
+        values: "0 2 0 0 2x10"
+    alert_rule_test:
+      - {eval_time: 1m, alertname: NaradShardWithoutOwner}
+      - eval_time: 5m
+        alertname: NaradShardWithoutOwner
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: "a sees shards that no node owns, so their partitions are not served"

@@ -23,13 +23,17 @@ impl History {
     }
 
     async fn compare_figures(&self) -> Result<(), String> {
-        let mut families = Families::default();
-        self.machine.broker().add_all_series(&mut families).await;
-        let metrics = text::text(&families);
+        let mut metrics = String::new();
+        for broker in self.machine.brokers() {
+            let mut families = Families::default();
+            broker.add_all_series(&mut families).await;
+            metrics += &text::text(&families);
+        }
         let lines: Vec<_> = metrics.lines().filter(|line| line.contains("_messages{")).collect();
         let series = |name: String, expected| {
-            let value = lines.iter().find_map(|line| line.strip_prefix(&name)?.trim().parse().ok());
-            compare(&name, value, &expected)
+            // Each node counts its own partitions.
+            let values = lines.iter().filter_map(|line| line.strip_prefix(&name)?.trim().parse::<u64>().ok());
+            compare(&name, values.reduce(|sum, value| sum + value), &expected)
         };
         for (name, group) in self.consumers() {
             let (topic, named) = (&self.model.topics[name], Some(group).filter(|group| *group != DEFAULT));

@@ -10,8 +10,9 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use serde_json::json;
 
 use crate::{
-    machine::Machine,
+    machine::{Machine, Shape},
     model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS, REDRIVEN, is_redriven},
+    nodes::NODES,
 };
 
 /// Longer than anything takes unless it is stuck.
@@ -61,9 +62,9 @@ impl Drop for History {
 }
 
 impl History {
-    pub(crate) async fn begin(seed: u64) -> Self {
+    pub(crate) async fn begin(seed: u64, shape: Shape) -> Self {
         let mut history = Self {
-            machine: Machine::new(seed),
+            machine: Machine::new(seed, shape),
             model: Model { topics: BTreeMap::new(), link_ms: None },
             rng: StdRng::seed_from_u64(seed),
             sent: Vec::new(),
@@ -82,6 +83,12 @@ impl History {
     }
 
     pub(crate) async fn step(&mut self) {
+        if self.machine.cluster.is_some() {
+            self.machine.node = self.pick(NODES);
+            if self.rng.random_bool(0.05) {
+                self.disturb_cluster().await;
+            }
+        }
         let choice = self.rng.random_range(0..100);
         match choice {
             0..18 => self.produce().await,
@@ -154,7 +161,10 @@ impl History {
         loop {
             // A message that may be stored once more is not waited for otherwise.
             let may_repeat = self.model.topics.values().any(|topic| !topic.may_come.is_empty());
-            let backlog = if may_repeat { self.machine.broker().gauges().await.backlog } else { 0 };
+            let mut backlog = 0;
+            for broker in self.machine.brokers().into_iter().filter(|_| may_repeat) {
+                backlog += broker.gauges().await.backlog;
+            }
             self.read_topics().await;
             match self.model.outstanding(self.machine.now_ms()) {
                 Some(problem) => patience.wait(&problem).await,

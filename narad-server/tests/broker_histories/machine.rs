@@ -1,12 +1,6 @@
 //! The machine under a history: its disk, clock, bucket and keys, and the broker that runs on them.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use narad_bucket::{
@@ -22,23 +16,43 @@ use narad_core::{
 };
 use narad_server::{
     broker::{
-        Broker, Readiness, Session,
-        backup::{BackupDir, Manifest, restore, separate_topic},
+        Broker, PartitionId, Readiness, Session, Topic,
+        backup::{Manifest, restore, separate_topic},
         default_plugins,
+        settings::BrokerSettings,
     },
     config::{Config, Overrides, load},
     security::Caller,
 };
 use serde_json::{Value, json};
 
-use crate::history::{PATIENCE, Patience};
+use crate::{
+    history::{PATIENCE, Patience},
+    nodes::NODES,
+    sim_cluster::{SimCluster, backup_dir},
+};
 
-const DATA: &str = "/data";
+pub(crate) const DATA: &str = "/data";
 /// The year 2100. The restore of one topic reads the real clock, which must not be ahead.
 const START_MS: i64 = 4_102_444_800_000;
 
+/// What runs under a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    /// A broker with one shard. With an odd seed, it has a bucket.
+    Single,
+    /// A broker with three shards on one disk.
+    Shards,
+    /// Three nodes with three shards.
+    Nodes,
+}
+
 pub(crate) struct Machine {
     pub(crate) clock: ManualClock,
+    pub(crate) shape: Shape,
+    pub(crate) cluster: Option<SimCluster>,
+    /// The node that takes the requests.
+    pub(crate) node: &'static str,
     seed: u64,
     disk: SimDisk,
     bucket: Option<SimBucket>,
@@ -53,20 +67,57 @@ struct Running {
 }
 
 impl Machine {
-    /// An odd seed has a bucket.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64, shape: Shape) -> Self {
         let clock = ManualClock::at(START_MS);
         let (disk, backups) = (SimDisk::with_clock(seed, Arc::new(clock.clone())), SimDisk::new(seed));
-        let (bucket, keys) = ((seed % 2 == 1).then(|| new_bucket(seed)), tempfile::tempdir().unwrap());
-        Self { clock, seed, disk, bucket, backups, keys, running: None }
+        let (bucket, keys) = (
+            (shape == Shape::Single && seed % 2 == 1).then(|| new_bucket(seed)),
+            tempfile::tempdir().unwrap(),
+        );
+        let mut machine = Self {
+            clock,
+            shape,
+            cluster: None,
+            node: NODES[0],
+            seed,
+            disk,
+            bucket,
+            backups,
+            keys,
+            running: None,
+        };
+        machine.cluster = (shape == Shape::Nodes).then(|| machine.new_cluster());
+        machine
+    }
+
+    fn new_cluster(&self) -> SimCluster {
+        let mut cluster = SimCluster::new(
+            self.seed,
+            Arc::new(self.clock.clone()),
+            new_bucket(self.seed),
+            config(Path::new(DATA)),
+        );
+        (cluster.adjust, cluster.backups) = (sweep_often, self.backups.clone());
+        cluster.etcd.keep_leases();
+        cluster
     }
 
     pub(crate) fn has_bucket(&self) -> bool {
-        self.bucket.is_some()
+        self.bucket.is_some() || self.cluster.is_some()
     }
 
-    pub(crate) fn broker(&self) -> &Broker {
-        &self.running.as_ref().unwrap().broker
+    fn broker(&self) -> &Broker {
+        self.cluster.as_ref().map_or_else(
+            || &self.running.as_ref().unwrap().broker,
+            |cluster| &cluster.nodes[self.node].broker,
+        )
+    }
+
+    pub(crate) fn brokers(&self) -> Vec<&Broker> {
+        self.cluster.as_ref().map_or_else(
+            || vec![self.broker()],
+            |cluster| cluster.nodes.values().map(|node| &node.broker).collect(),
+        )
     }
 
     pub(crate) fn session(&self) -> Session {
@@ -80,6 +131,9 @@ impl Machine {
     pub(crate) async fn pass(&self, time: Duration) {
         self.clock.advance(time);
         tokio::time::advance(time).await;
+        if let Some(cluster) = &self.cluster {
+            cluster.settle().await;
+        }
     }
 
     /// Returns the codec that uses the keys of [`write_keys`](Self::write_keys).
@@ -100,6 +154,9 @@ impl Machine {
     }
 
     pub(crate) async fn start(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
+            return cluster.start_all().await;
+        }
         let (mut disk, mut bucket): (Arc<dyn Disk>, _) = (Arc::new(self.disk.process()), None);
         if let Some(store) = &self.bucket {
             let mut options = Options::default();
@@ -112,15 +169,12 @@ impl Machine {
         }
         let mut options = RuntimeOptions::default();
         (options.disk, options.clock) = (disk, Arc::new(self.clock.clone()));
-        // Retention runs soon after each step of the clock.
-        let often = |options: &mut StoreOptions| {
-            options.sweep_interval = Duration::from_millis(2);
-            options.cold_walk = Some(Duration::from_millis(10));
-        };
-        let config = config(Path::new(DATA));
-        let broker = Broker::open_with(Runtime::new(options), default_plugins().unwrap(), &config, often)
-            .await
-            .unwrap();
+        let mut settings = BrokerSettings::from(&config(Path::new(DATA)));
+        settings.shards = if self.shape == Shape::Shards { 3 } else { 1 };
+        let broker =
+            Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, sweep_often)
+                .await
+                .unwrap();
         let backups = self.backups.clone();
         broker.set_backup_stores(move |url| Ok(backup_dir(&backups, url)));
         let patience = Patience::new();
@@ -131,6 +185,9 @@ impl Machine {
     }
 
     pub(crate) async fn stop(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
+            return cluster.stop_all().await;
+        }
         let running = self.running.take().unwrap();
         running.broker.close(PATIENCE).await.unwrap();
         if let Some(bucket) = &running.bucket {
@@ -142,6 +199,9 @@ impl Machine {
 
     /// Kills the broker and starts another one. `is_total` adds a power loss or, with a bucket, the loss of the disk.
     pub(crate) async fn crash(&mut self, is_total: bool) {
+        if let Some(cluster) = &mut self.cluster {
+            return cluster.crash(self.node, is_total).await;
+        }
         if is_total {
             self.disk.power_loss();
         } else {
@@ -171,11 +231,18 @@ impl Machine {
     }
 
     /// Takes the files of a partition away from a stopped broker.
-    pub(crate) fn lose_partition(&self, topic: &str, partition: u32) {
+    pub(crate) fn lose_partition(&self, topic: &Topic, partition: u32) {
+        let shard = match topic.shard_of(PartitionId(partition)) {
+            0 => String::new(),
+            shard => format!("/shards/{shard}"),
+        };
         let mut names = (0..).map(|number| format!("/lost-{number}"));
         let aside = names.find(|name| self.disk.metadata(Path::new(name)).is_err()).unwrap();
         self.disk
-            .rename(Path::new(&format!("{DATA}/topics/{topic}/p{partition:05}")), Path::new(&aside))
+            .rename(
+                Path::new(&format!("{DATA}{shard}/topics/{}/p{partition:05}", topic.name)),
+                Path::new(&aside),
+            )
             .unwrap();
     }
 
@@ -198,13 +265,18 @@ impl Machine {
     }
 
     /// Restores a whole backup to a new disk, with a new bucket. The broker is stopped.
-    pub(crate) fn restore_all(&mut self, url: &str) {
+    pub(crate) async fn restore_all(&mut self, url: &str) {
         self.replace_disk();
-        self.bucket = self.has_bucket().then(|| new_bucket(self.seed));
+        self.bucket = self.bucket.is_some().then(|| new_bucket(self.seed));
         let backup = backup_dir(&self.backups, url);
         let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
         self.disk.create_dir_all_durable(Path::new(DATA)).unwrap();
         restore(&backup, &manifest, |_| true, &self.disk, Path::new(DATA)).unwrap();
+        if self.cluster.is_some() {
+            let cluster = self.new_cluster();
+            cluster.upload(&self.disk).await;
+            self.cluster = Some(cluster);
+        }
     }
 
     /// Puts the directory of one topic in place, as `narad restore --topic` does. That needs a real directory.
@@ -245,12 +317,10 @@ fn new_bucket(seed: u64) -> SimBucket {
     bucket
 }
 
-fn backup_dir(disk: &SimDisk, url: &str) -> BackupDir {
-    BackupDir {
-        disk: Arc::new(disk.clone()),
-        dir: PathBuf::from(url.replace("sim://", "/")),
-        can_link: false,
-    }
+/// Retention runs soon after each step of the clock.
+fn sweep_often(options: &mut StoreOptions) {
+    options.sweep_interval = Duration::from_millis(2);
+    options.cold_walk = Some(Duration::from_millis(10));
 }
 
 fn copy_dir(from: &Path, disk: &dyn Disk, to: &Path) {

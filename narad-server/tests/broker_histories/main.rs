@@ -1,13 +1,14 @@
-//! Seeded histories of a whole broker on the simulated disk and the manual clock, with and without a bucket.
+//! Seeded histories of a whole broker on the simulated disk and the manual clock, with and without a bucket, with
+//! three shards, and on three nodes.
 //!
 //! A history mixes what clients do (`clients.rs`) with what operators do (`operators.rs`, `recoveries.rs`). After each
 //! step, `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`,
 //! `retention.rs`). `figures.rs` does the same with what the broker reports.
-//! Only `machine.rs` knows how a broker is started; all else goes through `Session`.
+//! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session`.
 //!
 //! `NARAD_HISTORIES=1000` runs more seeds, and `NARAD_SEED` names the first one. Odd seeds have a bucket. A seed fixes
 //! the random choices but not the timing of the broker's threads, so a finding can need several runs to show again.
-#![cfg(all(feature = "bucket", feature = "codec-aead"))]
+#![cfg(all(feature = "cluster", feature = "codec-aead"))]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod clients;
@@ -15,50 +16,67 @@ mod figures;
 mod history;
 mod machine;
 mod model;
+mod nodes;
 mod operators;
 mod recoveries;
 mod retention;
 mod scripts;
+#[path = "../sim_cluster/mod.rs"]
+mod sim_cluster;
 
 use std::time::Duration;
 
 use history::History;
+use machine::Shape;
 
 const STEPS: usize = 80;
 const HISTORIES: u64 = 48;
 
 #[test]
 fn accepted_messages_are_delivered_on_a_disk() {
-    run_seeds(0);
+    run_seeds(Shape::Single, HISTORIES, |seed| seed % 2 == 0);
 }
 
 #[test]
 fn accepted_messages_are_delivered_with_a_bucket() {
-    run_seeds(1);
+    run_seeds(Shape::Single, HISTORIES, |seed| seed % 2 == 1);
 }
 
-/// Runs the even seeds or the odd ones.
-fn run_seeds(parity: u64) {
+#[test]
+fn three_shards_deliver_accepted_messages() {
+    run_seeds(Shape::Shards, HISTORIES / 4, |_| true);
+}
+
+#[test]
+fn three_nodes_deliver_accepted_messages() {
+    run_seeds(Shape::Nodes, HISTORIES / 6, |_| true);
+}
+
+fn run_seeds(shape: Shape, count: u64, takes: fn(&u64) -> bool) {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (first, count) = (number("NARAD_SEED", 0), number("NARAD_HISTORIES", HISTORIES));
-    let seeds = (0..count).map(|index| first.wrapping_add(index)).filter(|seed| seed % 2 == parity);
+    let (first, count) = (number("NARAD_SEED", 0), number("NARAD_HISTORIES", count));
+    let seeds = (0..count).map(|index| first.wrapping_add(index)).filter(takes);
     let steps = async |history: &mut History| {
         for _ in 0..STEPS {
             history.step().await;
         }
     };
     let failed: Vec<u64> =
-        seeds.filter(|&seed| std::panic::catch_unwind(|| run(seed, steps)).is_err()).collect();
+        seeds.filter(|&seed| std::panic::catch_unwind(|| run_on(shape, seed, steps)).is_err()).collect();
     assert!(failed.is_empty(), "repeat each of {failed:?} with NARAD_HISTORIES=1 NARAD_SEED=…");
 }
 
 fn run(seed: u64, steps: impl AsyncFnOnce(&mut History)) {
+    run_on(Shape::Single, seed, steps);
+}
+
+fn run_on(shape: Shape, seed: u64, steps: impl AsyncFnOnce(&mut History)) {
     // The broker's tasks sleep on tokio's clock. It is paused so that it can jump with the manual clock.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.spawn(follow_real_time());
     runtime.block_on(Box::pin(async {
-        let mut history = History::begin(seed).await;
+        let mut history = History::begin(seed, shape).await;
         steps(&mut history).await;
         history.end().await;
     }));

@@ -28,7 +28,8 @@ impl History {
         if name == ORDERS {
             (topic.has_dead_letter, topic.max_deliveries) = (true, self.pick([0, 1, 2]));
             topic.is_encrypted = self.rng.random_bool(0.4);
-            topic.is_local = self.machine.has_bucket() && self.rng.random_bool(0.2);
+            topic.is_local =
+                self.machine.has_bucket() && self.machine.cluster.is_none() && self.rng.random_bool(0.2);
             if topic.is_local {
                 json["durability"] = "local".into();
             }
@@ -104,7 +105,13 @@ impl History {
         let (aead, which) = (self.machine.aead(), self.rng.random_range(0..8));
         let orders = self.model.topic(ORDERS);
         let json = match which {
-            0 if !orders.is_ordered => json!({"partitions": current.settings.partitions + 1}),
+            0 if !orders.is_ordered => {
+                if !current.places.is_empty() {
+                    // A repeat may reach another shard now (CL-06).
+                    orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+                }
+                json!({"partitions": current.settings.partitions + 1})
+            }
             0 | 1 => {
                 (orders.has_dead_letter, orders.max_deliveries) = (true, number);
                 json!({"dead_letter": DEAD, "max_deliveries": number})

@@ -1,5 +1,7 @@
 //! The steps that stop a broker or take its data away: restarts, crashes, backups, restores and losses.
 
+use std::time::Duration;
+
 use narad_server::broker::{GivenSettings, Message, backup::BackupState};
 use rand::RngExt;
 use serde_json::json;
@@ -7,7 +9,8 @@ use serde_json::json;
 use crate::{
     clients::LONGEST_PAUSE,
     history::{History, Patience},
-    model::{AUDIT, DEAD, Id, Name, ORDERS},
+    machine::Shape,
+    model::{AUDIT, DEAD, Id, LEASE_MS, Name, ORDERS},
     retention::Retention,
 };
 
@@ -89,6 +92,10 @@ impl History {
         self.model.topic(ORDERS).may_come.clear();
         // The crash may have brought back a pause that had ended.
         self.pass(LONGEST_PAUSE).await;
+        if self.machine.cluster.is_some() {
+            // The leases at the other nodes have gone on.
+            self.pass(Duration::from_millis(LEASE_MS as u64)).await;
+        }
     }
 
     pub(crate) async fn back_up(&mut self, cancels: bool) {
@@ -118,7 +125,8 @@ impl History {
         let Some((url, _)) = &self.backup else { return self.back_up(false).await };
         let (entry, is_old) = (self.rng.random(), self.rng.random_bool(0.3));
         assert!(!self.machine.takes_damaged_backup(url, entry, is_old), "a restore misses a file in silence");
-        if self.rng.random_bool(0.4) {
+        // A topic that is spread over shards is restored only with all others.
+        if self.rng.random_bool(0.4) || self.machine.shape != Shape::Single {
             self.restore_all().await;
         } else {
             self.restore_orders().await;
@@ -130,7 +138,7 @@ impl History {
         let (url, model) = self.backup.clone().unwrap();
         self.note(format!("restore {url}"));
         self.machine.stop().await;
-        self.machine.restore_all(&url);
+        self.machine.restore_all(&url).await;
         self.machine.start().await;
         self.model = model;
         // A new bucket gets the local topics too, except one that has no files yet.
@@ -162,8 +170,9 @@ impl History {
             return self.crash().await;
         };
         self.note(format!("lose orders/{partition}, and accept the loss"));
+        let topic = self.machine.session().topic(ORDERS).await.unwrap();
         self.stop().await;
-        self.machine.lose_partition(ORDERS, partition);
+        self.machine.lose_partition(&topic, partition);
         self.machine.start().await;
         let session = self.machine.session();
         session.begin_backup("sim://incomplete").await.unwrap();

@@ -1,0 +1,113 @@
+//! Three nodes under a history, and the steps that only a cluster has.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use narad_bucket::{BucketDisk, Local, Options, shards::prefix_of};
+use narad_core::testkit::SimDisk;
+use narad_server::broker::cluster::Order;
+use rand::RngExt;
+use tokio::time::{advance, sleep};
+
+use crate::{
+    history::{History, Patience},
+    machine::DATA,
+    sim_cluster::{PREFIX, SimCluster},
+};
+
+pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
+/// Less than the pause between two keep-alives.
+const STEP: Duration = Duration::from_millis(250);
+
+/// Lets a quarter of a second pass for the nodes, but not for their messages.
+async fn hurry() {
+    advance(STEP).await;
+    sleep(Duration::from_millis(1)).await;
+}
+
+impl SimCluster {
+    /// Starts all nodes. They claim shards only after a whole lease, which this skips.
+    pub(crate) async fn start_all(&mut self) {
+        let steps = self.options.lease.div_duration_f32(STEP) as u32 + 8;
+        let skip = async {
+            for _ in 0..steps {
+                hurry().await;
+            }
+        };
+        tokio::join!(self.start(&NODES), skip);
+        self.take_over().await;
+    }
+
+    pub(crate) async fn stop_all(&mut self) {
+        for name in NODES {
+            self.stop(name).await;
+            self.settle().await;
+        }
+    }
+
+    /// Kills a node, lets the others take over, and starts it again: on an empty disk if the loss `is_total`.
+    pub(crate) async fn crash(&mut self, name: &'static str, is_total: bool) {
+        self.kill(name);
+        if is_total {
+            self.disks.remove(name);
+        }
+        self.etcd.expire(name);
+        self.take_over().await;
+        self.start(&[name]).await;
+        self.settle().await;
+    }
+
+    /// Waits until every shard is served.
+    async fn take_over(&self) {
+        let patience = Patience::new();
+        while self.owners().iter().any(|owner| !self.nodes.contains_key(owner)) {
+            hurry().await;
+            patience.wait("a shard has no owner").await;
+        }
+        self.settle().await;
+    }
+
+    /// Copies the shards of a restored data directory to the bucket, as a single broker does.
+    pub(crate) async fn upload(&self, disk: &SimDisk) {
+        for shard in 0..self.options.shards {
+            let dir = if shard == 0 { DATA.into() } else { Path::new(DATA).join(format!("shards/{shard}")) };
+            let (local, prefix) =
+                (Local { disk: Arc::new(disk.process()), dir }, prefix_of(&PREFIX.into(), shard));
+            let opened =
+                BucketDisk::open(local, Arc::new(self.bucket.clone()), &prefix, Options::default()).await;
+            opened.unwrap().close().await.unwrap();
+        }
+    }
+}
+
+impl History {
+    /// Disturbs the cluster in a way that no client may notice, so the model stays as it is.
+    pub(crate) async fn disturb_cluster(&mut self) {
+        let (name, choice) = (self.pick(NODES), self.rng.random_range(0..4));
+        self.note(format!(
+            "disturb the cluster: {}",
+            ["restart", "drain", "wipe etcd", "expire"][choice].to_owned() + " " + name
+        ));
+        let session = self.machine.session();
+        let cluster = self.machine.cluster.as_mut().unwrap();
+        match choice {
+            0 => {
+                cluster.stop(name).await;
+                cluster.settle().await;
+                cluster.start(&[name]).await;
+            }
+            1 => {
+                session.order(Order::Drain(name.to_owned())).await.unwrap();
+                cluster.settle().await;
+                session.order(Order::CancelDrain(name.to_owned())).await.unwrap();
+            }
+            2 => cluster.etcd.wipe(),
+            _ => cluster.etcd.expire(name),
+        }
+        if choice >= 2 {
+            // The next keep-alive finds out.
+            advance(cluster.options.lease / 5).await;
+            hurry().await;
+        }
+        cluster.settle().await;
+    }
+}

@@ -1,0 +1,176 @@
+//! What clients get from a cluster.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use narad_cluster::Network;
+use narad_server::broker::{
+    BrokerError, Consume, ErrorKind, GroupStart, IdempotencyKey, Message, NewTopic, PartitionId,
+    PartitionStatus, Settle,
+};
+use serde_json::{from_value, json};
+use tokio::time::sleep;
+
+use crate::{
+    sim_cluster::PATIENCE,
+    support::{
+        NODES, create, empty, message, partition_at, payload, produce, receive, request, start, stored, until,
+    },
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_02_waiting_consumers_are_silent_each_gets_a_message_and_acks_it_at_another_node() {
+    let cluster = start(empty()).await;
+    create(&cluster.session("a"), "t", json!({})).await;
+    let wait = |index: usize| {
+        let session = cluster.session(NODES[index % 3]);
+        tokio::spawn(async move {
+            session.consumer("t").unwrap().consume(Consume { max: 1, ..request(PATIENCE) }).await
+        })
+    };
+    let waiting: Vec<_> = (0..30).map(wait).collect();
+    until("no node calls another for a second", async || {
+        let before = cluster.network.calls();
+        sleep(Duration::from_secs(1)).await;
+        cluster.network.calls() == before
+    })
+    .await;
+    assert!(waiting.iter().all(|consumer| !consumer.is_finished()));
+
+    for number in 0..30 {
+        produce(&cluster.session("b"), number, None).await.unwrap();
+    }
+
+    let mut payloads = Vec::new();
+    for (index, deliveries) in join_all(waiting).await.into_iter().enumerate() {
+        let [delivery] = &deliveries.unwrap().unwrap()[..] else { panic!("consumer {index} has starved") };
+        assert_eq!(delivery.deliveries, 1, "a surplus lease is no delivery");
+        cluster
+            .session(NODES[(index + 1) % 3])
+            .consumer("t")
+            .unwrap()
+            .settle(delivery.receipt, Settle::Ack)
+            .await
+            .unwrap();
+        payloads.push(payload(delivery).parse::<u32>().unwrap());
+    }
+    payloads.sort_unstable();
+    assert_eq!(payloads, Vec::from_iter(0..30));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_03_cl_09_all_nodes_name_the_same_owners_and_count_the_whole_cluster() {
+    let cluster = start(empty()).await;
+    create(&cluster.session("c"), "t", json!({})).await;
+    let new = NewTopic {
+        name: "one".to_owned(),
+        settings: from_value(json!({"partitions": 4})).unwrap(),
+        ..NewTopic::default()
+    };
+    assert_eq!(cluster.session("b").create_topic_in_one_shard(new).await.unwrap().shards().len(), 1);
+    for (number, node) in NODES.into_iter().enumerate() {
+        produce(&cluster.session(node), number, Some(PartitionId(number as u32))).await.unwrap();
+    }
+    assert_eq!(stored(&cluster).await, 3);
+
+    let mut seen = Vec::new();
+    for node in NODES {
+        let reports = cluster.session(node).describe("t", None, None).await.unwrap().partitions;
+        seen.push(Vec::from_iter(reports.into_iter().map(|report| report.owner.unwrap().id.to_string())));
+        let topics = cluster.session(node).activity(0).await.topics;
+        let of_topic = topics.iter().find(|one| &*one.topic == "t").unwrap();
+        assert_eq!((of_topic.produced, of_topic.lag), (3, Some(3)));
+    }
+    assert!(seen.iter().all(|owners| *owners == seen[0]));
+    seen[0].sort();
+    assert_eq!(seen[0], NODES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_04_cl_05_cl_07_cl_09_only_what_needs_a_dead_node_is_refused() {
+    let mut cluster = start(empty()).await;
+    let session = cluster.session("b");
+    let (topic, child) = (create(&session, "t", json!({})).await, create(&session, "child", json!({})).await);
+    let (alive, dead) = (partition_at(&cluster, &topic, "a"), partition_at(&cluster, &topic, "c"));
+    cluster.etcd.keep_leases();
+    cluster.kill("c");
+    until("c takes no calls", async || cluster.network.call("c", Default::default()).await.is_err()).await;
+
+    let (consumer, producer) = (session.consumer("t").unwrap(), session.producer("t").unwrap());
+    let keyed =
+        |number: u32| producer.produce(Message { key: number.to_string().into(), ..message(number, None) });
+    let refusals = async {
+        let (named, batch, group, attach) = tokio::join!(
+            produce(&session, "named", Some(dead)),
+            producer.produce_batch(vec![message("part", Some(alive)), message("part", Some(dead))]),
+            consumer.create_group("latest", GroupStart::Latest),
+            session.attach(&topic, &child, 0),
+        );
+        [named.err(), batch.err(), group.err(), attach.err()]
+    };
+    let free = join_all((0..6).map(|number| produce(&session, number, None)));
+    let (refusals, free, keyed) = tokio::join!(refusals, free, join_all((6..12).map(keyed)));
+
+    assert!(free.iter().chain(&keyed).all(Result::is_ok), "{free:?} {keyed:?}");
+    for refusal in refusals.map(Option::unwrap) {
+        assert!(
+            refusal.kind() == ErrorKind::Unavailable && refusal.to_string().contains("node c"),
+            "{refusal}"
+        );
+    }
+    consumer.create_group("earliest", GroupStart::Earliest).await.unwrap();
+    for report in session.describe("t", None, None).await.unwrap().partitions {
+        let is_away = report.status == PartitionStatus::Unavailable && report.reason.is_some();
+        assert_eq!(is_away, report.partition == dead);
+    }
+    assert_eq!(receive(&session, 0..12).await.len(), 12);
+    assert_eq!(stored(&cluster).await, 12, "nothing of the refused batch is kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_06_an_idempotency_key_holds_through_any_node_and_over_a_takeover() {
+    let mut cluster = start(empty()).await;
+    create(&cluster.session("a"), "t", json!({})).await;
+    let send = async |session: narad_server::broker::Session, key: u32, content: &str| {
+        let key = IdempotencyKey::new(&key.to_string(), [content.as_bytes()]).unwrap();
+        session.producer("t").unwrap().idempotent(key).produce(message(content, None)).await
+    };
+    for (key, node) in (0..6).flat_map(|key| NODES.map(|node| (key, node))) {
+        send(cluster.session(node), key, "same").await.unwrap();
+    }
+
+    cluster.kill("a");
+    cluster.settle().await;
+
+    for key in 0..6 {
+        send(cluster.session("b"), key, "same").await.unwrap();
+        assert!(matches!(send(cluster.session("c"), key, "other").await, Err(BrokerError::KeyReused(_))));
+    }
+    assert_eq!(stored(&cluster).await, 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_07_a_group_expires_only_if_no_node_has_used_it() {
+    let mut cluster = empty();
+    cluster.config.topic.group_expiry_ms = 3000;
+    let cluster = start(cluster).await;
+    let session = cluster.session("b");
+    let topic = create(&session, "t", json!({})).await;
+    let (consumer, partition) = (session.consumer("t").unwrap(), Some(partition_at(&cluster, &topic, "c")));
+    for name in ["used", "unused"] {
+        consumer.create_group(name, GroupStart::Latest).await.unwrap();
+    }
+    let names = async || {
+        Vec::from_iter(consumer.groups().await.unwrap().into_iter().map(|group| group.name.to_string()))
+    };
+
+    let used = session.consumer("t").unwrap().in_group("used", GroupStart::Latest);
+    let unused_expires = async {
+        until("the unused group expires", async || names().await.len() < 2).await;
+        sleep(Duration::from_secs(2)).await;
+    };
+    tokio::select! {
+        ended = used.consume(Consume { partition, ..request(PATIENCE) }) => panic!("the group in use has ended: {ended:?}"),
+        () = unused_expires => assert_eq!(names().await, ["used"]),
+    }
+}

@@ -1,0 +1,71 @@
+//! Nodes that must not join, and topics that a cluster must not have.
+
+use narad_cluster::{Coordinator, Error, Write};
+use narad_core::{
+    origin,
+    plugin::{NoConfig, Registry},
+};
+use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
+use serde_json::{from_value, json};
+
+use crate::support::{create, empty, start};
+
+fn with_another_plugin() -> Registry {
+    let mut registry = default_plugins().unwrap();
+    registry
+        .retention(origin!(), "mine", |NoConfig {}, _| Ok(narad_retention::from_retention_ms(0)))
+        .unwrap();
+    registry
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_31_a_node_with_another_bucket_a_name_in_use_or_another_protocol_changes_nothing() {
+    let mut cluster = start(empty()).await;
+    cluster.etcd.keep_leases();
+    let before = cluster.etcd.list().await.unwrap().entries;
+
+    assert!(
+        matches!(cluster.join("b", "elsewhere").await, Err(Error::NameInUse { addr, .. }) if addr == "http://b")
+    );
+    let url = std::mem::replace(&mut cluster.options.bucket_url, "sim://other".to_owned());
+    assert!(matches!(cluster.join("d", "d").await, Err(Error::OtherBucket { theirs, .. }) if theirs == url));
+    assert_eq!(cluster.etcd.list().await.unwrap().entries, before);
+
+    cluster.options.bucket_url = url;
+    let later = json!({"version": "9.0.0", "protocols": [7, 8], "phase": "leaving"}).to_string();
+    cluster.etcd.write(Vec::new(), vec![Write::Put("member/z".to_owned(), later, 0)]).await.unwrap();
+    assert!(
+        matches!(cluster.join("d", "d").await, Err(Error::OtherVersion { version, .. }) if version == "9.0.0")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
+    let mut cluster = empty();
+    let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
+    cluster.start(&["a"]).await;
+    cluster.plugins = stock;
+    cluster.start(&["b"]).await;
+    cluster.settle().await;
+    let new = |settings| NewTopic {
+        name: "t".to_owned(),
+        settings: from_value(settings).unwrap(),
+        ..NewTopic::default()
+    };
+
+    let session = cluster.session("a");
+    let refusal = session.create_topic(new(json!({"retention": "mine"}))).await.unwrap_err().to_string();
+    assert!(refusal.contains("at node b") && refusal.contains("mine"), "{refusal}");
+    let refusal = session.create_topic(new(json!({"durability": "local"}))).await.unwrap_err().to_string();
+    assert_eq!(refusal, "durability: a cluster has no local topics");
+
+    cluster.stop("b").await;
+    cluster.settle().await;
+    create(&session, "t", json!({"retention": "mine"})).await;
+    let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+    assert!(refusal.contains("topic t") && refusal.contains("mine"), "{refusal}");
+    cluster.settle().await;
+    assert_eq!(cluster.owners(), ["a"; 3]);
+    let refusal = session.order(Order::Drain("a".to_owned())).await.unwrap_err().to_string();
+    assert_eq!(refusal, "no other node can take the shards of a");
+}

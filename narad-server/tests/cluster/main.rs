@@ -1,0 +1,12 @@
+//! The rules of a cluster, on three nodes with a simulated bucket, etcd and network. `broker_histories` mixes them with
+//! all other features, and `.ci/cluster` tries them on real processes.
+#![cfg(feature = "cluster")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
+
+mod clients;
+mod joining;
+mod metadata;
+mod ownership;
+#[path = "../sim_cluster/mod.rs"]
+mod sim_cluster;
+mod support;

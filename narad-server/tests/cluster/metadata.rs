@@ -1,0 +1,115 @@
+//! The copies of the metadata, also when they are out of date.
+
+use std::path::Path;
+
+use narad_core::disk::Disk;
+use narad_server::broker::{ErrorKind, NewTopic, NewUser, cluster::Order};
+use serde_json::json;
+
+use crate::support::{
+    NODES, create, empty, is_degraded, partition_at, produce, receive, start, stored, until,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_20_every_node_has_a_change_when_it_is_answered_and_goes_on_without_the_leader() {
+    let mut cluster = start(empty()).await;
+    let (grants, limits) = Default::default();
+    cluster
+        .session("b")
+        .create_user(NewUser { name: "ann".to_owned(), password: "secret".into(), grants, limits })
+        .await
+        .unwrap();
+    let topic = create(&cluster.session("b"), "t", json!({})).await;
+    for node in NODES {
+        assert_eq!(cluster.session(node).topic("t").await.unwrap().id, topic.id);
+    }
+    let partition = Some(partition_at(&cluster, &topic, "b"));
+    produce(&cluster.session("c"), "first", partition).await.unwrap();
+    assert_eq!(stored(&cluster).await, 1);
+
+    cluster.etcd.keep_leases();
+    cluster.kill("a");
+
+    until("c says that its copy may be old", async || is_degraded(&cluster, "c", "metadata: ").await).await;
+    assert!(cluster.nodes["c"].broker.authenticate("ann", &"secret".into()).await.unwrap().is_some());
+    produce(&cluster.session("c"), "second", partition).await.unwrap();
+    receive(&cluster.session("c"), ["first", "second"]).await;
+    let refusal =
+        cluster.session("c").create_topic(NewTopic { name: "new".to_owned(), ..NewTopic::default() }).await;
+    assert_eq!(refusal.unwrap_err().kind(), ErrorKind::Unavailable);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused() {
+    let cluster = start(empty()).await;
+    for round in 0..5 {
+        let (one, other) = (format!("one{round}"), format!("other{round}"));
+        let topics = (
+            create(&cluster.session("a"), &one, json!({})).await,
+            create(&cluster.session("a"), &other, json!({})).await,
+        );
+        let route = async |node, topic, to: &str| {
+            let settings = serde_json::from_value(json!({"dead_letter": to})).unwrap();
+            cluster
+                .session(node)
+                .update_topic(topic, narad_server::broker::TopicEdit { settings, ..Default::default() })
+                .await
+        };
+        let (there, back) = tokio::join!(route("b", &topics.0, &other), route("c", &topics.1, &one));
+        assert!(there.is_ok() != back.is_ok(), "{there:?} {back:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks() {
+    let mut cluster = start(empty()).await;
+    let (leader, owner) = (cluster.session("a"), cluster.session("b"));
+    cluster.nodes["c"].to_nodes.set_cut(true);
+    let topic = create(&owner, "t", json!({})).await;
+    let partition = partition_at(&cluster, &topic, "b");
+    // Without the leader, the first message of a partition stays in the produce log.
+    cluster.nodes["b"].to_nodes.set_cut(true);
+    produce(&owner, "accepted", Some(partition)).await.unwrap();
+    cluster.kill("b");
+    let shard = topic.shard_of(partition);
+    leader.order(Order::Place { shard, node: "c".to_owned() }).await.unwrap();
+
+    let is_waiting = format!("shard {shard}: shard 0 is away");
+    until("c has fenced the shard and waits for the leader", async || {
+        is_degraded(&cluster, "c", &is_waiting).await
+    })
+    .await;
+    assert!(cluster.session("c").topic("t").await.is_err());
+    cluster.nodes["c"].to_nodes.set_cut(false);
+
+    receive(&leader, ["accepted"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none_of_the_old_messages() {
+    let mut cluster = start(empty()).await;
+    let session = cluster.session("a");
+    let (old, gone) = (create(&session, "t", json!({})).await, create(&session, "gone", json!({})).await);
+    let partition = partition_at(&cluster, &old, "c");
+    produce(&session, "old", Some(partition)).await.unwrap();
+    let message = crate::support::message("old", Some(partition_at(&cluster, &gone, "c")));
+    session.producer("gone").unwrap().produce(message).await.unwrap();
+    assert_eq!(stored(&cluster).await, 1);
+    let dir = format!("/data/shards/{}/topics/gone", old.shard_of(partition));
+    assert!(cluster.disks["c"].metadata(Path::new(&dir)).is_ok());
+    cluster.etcd.keep_leases();
+    cluster.kill("c");
+
+    session.delete_topic(&old).await.unwrap();
+    session.delete_topic(&gone).await.unwrap();
+    let new = create(&session, "t", json!({})).await;
+    cluster.start(&["c"]).await;
+    cluster.settle().await;
+
+    produce(&session, "new", Some(partition_at(&cluster, &new, "c"))).await.unwrap();
+    assert_eq!((receive(&session, ["new"]).await, stored(&cluster).await), (vec!["new".to_owned()], 1));
+    until("the files of the deleted topic are gone", async || {
+        cluster.disks["c"].metadata(Path::new(&dir)).is_err()
+    })
+    .await;
+}

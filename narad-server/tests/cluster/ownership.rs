@@ -1,0 +1,197 @@
+//! Takeovers, hand-overs, and an etcd that fails.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use narad_server::broker::{Consume, ErrorKind, PartitionId, Settle, cluster::Order};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::sim_cluster::PATIENCE;
+use crate::support::{
+    LEASE, NODES, create, empty, epochs, is_degraded, partition_at, payload, produce, receive, request,
+    start, until,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_12_others_serve_all_that_a_dead_leader_has_accepted() {
+    let mut cluster = start(empty()).await;
+    create(&cluster.session("a"), "t", json!({})).await;
+    for number in 0..30 {
+        produce(&cluster.session("a"), number, Some(PartitionId(number % 3))).await.unwrap();
+    }
+
+    cluster.kill("a");
+
+    receive(&cluster.session("b"), 0..30).await;
+    create(&cluster.session("c"), "later", json!({})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_12_a_node_that_is_back_at_once_goes_on_with_its_shards() {
+    let mut cluster = start(empty()).await;
+    let before = cluster.owners();
+    cluster.etcd.keep_leases();
+
+    cluster.kill("b");
+    cluster.start(&["b"]).await;
+
+    cluster.settle().await;
+    assert_eq!(cluster.owners(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_10_cl_11_a_replaced_node_accepts_and_gives_out_nothing() {
+    let cluster = start(empty()).await;
+    let (old, session) = (cluster.session("c"), cluster.session("a"));
+    let topic = create(&session, "t", json!({})).await;
+    let partition = Some(partition_at(&cluster, &topic, "c"));
+    produce(&old, "before", partition).await.unwrap();
+    let epochs_before = epochs(&cluster).await;
+
+    cluster.nodes["c"].to_etcd.set_cut(true);
+    cluster.nodes["c"].to_nodes.set_cut(true);
+    assert_eq!(receive(&session, ["before"]).await, ["before"]);
+
+    let consumer = old.consumer("t").unwrap();
+    let (produced, consumed) = tokio::join!(
+        produce(&old, "after", partition),
+        consumer.consume(Consume { partition, ..request(Duration::ZERO) })
+    );
+    assert!(produced.is_err());
+    assert_eq!(consumed.unwrap_err().kind(), ErrorKind::Unavailable);
+
+    cluster.nodes["c"].to_etcd.set_cut(false);
+    cluster.nodes["c"].to_nodes.set_cut(false);
+    cluster.settle().await;
+    until("the node takes messages again", async || produce(&old, "back", partition).await.is_ok()).await;
+    assert_ne!(epochs(&cluster).await, epochs_before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_11_a_node_without_etcd_and_without_the_bucket_gives_out_and_settles_nothing() {
+    let mut cluster = empty();
+    cluster.start(&["a"]).await;
+    cluster.settle().await;
+    let session = cluster.session("a");
+    create(&session, "t", json!({})).await;
+    let consumer = session.consumer("t").unwrap();
+    produce(&session, "leased", None).await.unwrap();
+    let receipt = consumer.consume(request(LEASE * 10)).await.unwrap()[0].receipt;
+    produce(&session, "waits", None).await.unwrap();
+
+    cluster.etcd.set_frozen(true);
+    cluster.bucket.set_faults(narad_bucket::testkit::Faults { refused: 1.0, ..Default::default() });
+    sleep(LEASE).await;
+
+    let both = async {
+        tokio::join!(consumer.settle(receipt, Settle::Ack), consumer.consume(request(Duration::ZERO)))
+    };
+    let (settled, consumed) = timeout(PATIENCE, both).await.unwrap();
+    for refusal in [settled.unwrap_err(), consumed.unwrap_err()] {
+        assert_eq!(refusal.kind(), ErrorKind::Unavailable);
+        assert!(refusal.to_string().contains("cannot tell whether it still owns"), "{refusal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_13_cl_17_hand_overs_refuse_nothing_keep_leases_and_repeat_no_acked_message() {
+    let mut cluster = empty();
+    // A slow machine must not turn a hand-over into a takeover.
+    cluster.etcd.keep_leases();
+    cluster.options.lease = LEASE * 2;
+    let mut cluster = start(cluster).await;
+    let session = cluster.session("b");
+    create(&session, "t", json!({"visibility_timeout_ms": 600_000})).await;
+    let (consumer, mut held) = (session.consumer("t").unwrap(), Vec::new());
+    for partition in (0..3).map(PartitionId).map(Some) {
+        produce(&session, "held", partition).await.unwrap();
+        held.extend(consumer.consume(Consume { partition, ..request(LEASE * 10) }).await.unwrap());
+    }
+
+    let is_over = AtomicBool::new(false);
+    let load = async {
+        for number in (0_u32..).take_while(|_| !is_over.load(Relaxed)) {
+            produce(&session, number, Some(PartitionId(number % 3))).await.unwrap();
+            let deliveries = consumer.consume(request(LEASE * 10)).await.unwrap();
+            assert_eq!(Vec::from_iter(deliveries.iter().map(payload)), [number.to_string()]);
+            consumer.settle(deliveries[0].receipt, Settle::Ack).await.unwrap();
+        }
+    };
+    let hand_overs = async {
+        cluster.stop("a").await;
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        session.order(Order::Drain("b".to_owned())).await.unwrap();
+        cluster.settle().await;
+        cluster.stop("c").await;
+        cluster.settle().await;
+        is_over.store(true, Relaxed);
+    };
+    tokio::join!(load, hand_overs);
+
+    assert_eq!(cluster.owners(), ["a"; 3]);
+    for delivery in held {
+        consumer.settle(delivery.receipt, Settle::Ack).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_17_a_hand_over_whose_answer_from_etcd_is_lost_ends_with_one_owner_and_all_messages() {
+    let cluster = start(empty()).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({})).await;
+    let partition = partition_at(&cluster, &topic, "b");
+    produce(&session, "before", Some(partition)).await.unwrap();
+
+    // The first answer is that of the order, which is stored all the same.
+    cluster.etcd.lose_answers(2);
+    let shard = topic.shard_of(partition);
+    session.order(Order::Place { shard, node: "c".to_owned() }).await.unwrap_err();
+
+    until("c serves the shard", async || {
+        cluster.owners()[shard as usize] == "c" && cluster.unrest(false).await.is_none()
+    })
+    .await;
+    until("it takes a message", async || produce(&session, "after", Some(partition)).await.is_ok()).await;
+    receive(&session, ["before", "after"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_22_cl_23_cl_24_all_goes_on_without_etcd_and_no_shard_changes_its_owner() {
+    let mut cluster = empty();
+    cluster.options.lease = LEASE * 2;
+    let cluster = start(cluster).await;
+    let before = epochs(&cluster).await;
+
+    cluster.etcd.set_frozen(true);
+    sleep(LEASE * 3).await;
+    create(&cluster.session("b"), "t", json!({})).await;
+    for (number, node) in NODES.into_iter().enumerate() {
+        produce(&cluster.session(node), number, Some(PartitionId((number as u32 + 1) % 3))).await.unwrap();
+        assert!(is_degraded(&cluster, node, "etcd: no answer").await);
+    }
+    receive(&cluster.session("c"), 0..3).await;
+
+    cluster.etcd.set_frozen(false);
+    cluster.settle().await;
+    cluster.etcd.wipe();
+    sleep(LEASE * 3).await;
+    cluster.settle().await;
+    assert_eq!(epochs(&cluster).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_cluster_writes_nothing_to_the_bucket() {
+    let mut cluster = empty();
+    cluster.options.lease = LEASE * 2;
+    let cluster = start(cluster).await;
+    let quiet = until("no byte is written for longer than a heartbeat", async || {
+        let before = cluster.bucket.written_bytes();
+        sleep(Duration::from_millis(2500)).await;
+        cluster.bucket.written_bytes() == before
+    });
+    timeout(Duration::from_secs(20), quiet).await.unwrap();
+}

@@ -1,0 +1,310 @@
+"""Tries the failures of a cluster on real processes: `python3 tools/cluster/faults.py NARAD [SECONDS]`.
+
+A single broker grows into three nodes. Under load, they meet each failure below. In the end they are backed up, and shrink to one
+broker. Every message that was answered 202 must be delivered, and no offset may have two contents. The load runs for SECONDS (2)
+before the first failure.
+"""
+
+import http.server
+import json
+import re
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections.abc import Callable
+
+from load import LEASE_MS, TOPIC, Load
+from rig import BUCKET, Failure, Node, Process, Rig, rig, wait_until
+
+WARM_UP = float(sys.argv[2]) if len(sys.argv) > 2 else 2
+TAKEOVERS: list[float] = []
+
+
+def require(holds: object, what: str) -> None:
+    if not holds:
+        raise Failure(f"it is not true that {what}")
+
+
+def owner_of(cluster: Rig, shard: int) -> Node:
+    owner = cluster.owners()[shard]
+    return next(node for node in cluster.nodes if node.name == owner)
+
+
+def follower(cluster: Rig) -> Node:
+    leader = owner_of(cluster, 0)
+    return next(node for node in cluster.nodes if node is not leader)
+
+
+def kill(cluster: Rig, node: Node) -> float:
+    """Returns how long the others take to serve all shards."""
+    node.is_up = False
+    node.end()
+    return wait_until("the others serve all shards", cluster.is_served)
+
+
+def kill_an_owner_and_lose_its_disk(cluster: Rig) -> None:
+    node = follower(cluster)
+    TAKEOVERS.append(kill(cluster, node))
+    shutil.rmtree(node.dir)
+    node.start()
+
+
+def kill_the_leader(cluster: Rig) -> None:
+    node = owner_of(cluster, 0)
+    TAKEOVERS.append(kill(cluster, node))
+    node.start()
+
+
+def etcd_leader(cluster: Rig) -> Process:
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    for server, url in zip(cluster.etcd, cluster.etcd_urls, strict=True):
+        with direct.open(f"{url}/v3/maintenance/status", b"{}", timeout=10) as answer:
+            status = json.load(answer)
+        if status.get("leader") == status["header"]["member_id"]:
+            return server
+    raise Failure("etcd has no leader")
+
+
+def kill_the_leader_with_that_of_etcd(cluster: Rig) -> None:
+    server, node = etcd_leader(cluster), owner_of(cluster, 0)
+    server.end()
+    kill(cluster, node)
+    server.start()
+    node.start()
+
+
+def pause(cluster: Rig, node: Node) -> None:
+    node.is_up = False
+    node.send(signal.SIGSTOP)
+    wait_until("the others serve all shards", cluster.is_served)
+    time.sleep(2)
+    # Requests reach it while it does not know yet that it was replaced.
+    node.is_up = True
+    time.sleep(0.5)
+    node.send(signal.SIGCONT)
+
+
+def pause_the_leader(cluster: Rig) -> None:
+    pause(cluster, owner_of(cluster, 0))
+
+
+def pause_a_node_in_a_hand_over(cluster: Rig) -> None:
+    node, path = follower(cluster), "/v1/cluster/members/{}/decommission"
+    node.call("POST", path.format(node.name))
+    time.sleep(0.02)
+    pause(cluster, node)
+    owner_of(cluster, 0).call("DELETE", path.format(node.name))
+
+
+def delete_and_create_a_topic_while_its_node_is_away(cluster: Rig) -> None:
+    leader, node, topic = owner_of(cluster, 0), follower(cluster), {"name": "again", "partitions": 6}
+    leader.call("POST", "/v1/topics", topic)
+    for partition in range(6):
+        leader.call("POST", f"/v1/topics/again/produce?partition={partition}", "old")
+    node.is_up = False
+    node.end()
+    leader.call("DELETE", "/v1/topics/again")
+    leader.call("POST", "/v1/topics", topic)
+    node.start()
+    cluster.settle()
+    require(not node.call("GET", "/v1/topics/again/consume?wait=1s"), "the new topic has none of the old messages")
+
+
+def freeze(processes: list[Process], seconds: float) -> None:
+    for number in (signal.SIGSTOP, signal.SIGCONT):
+        for process in processes:
+            process.send(number)
+        time.sleep(seconds if number == signal.SIGSTOP else 0)
+
+
+def freeze_the_bucket(cluster: Rig) -> None:
+    freeze([cluster.store], 5)
+
+
+def freeze_etcd(cluster: Rig) -> None:
+    freeze(cluster.etcd, 8)
+
+
+def stop_and_wipe_etcd(cluster: Rig) -> None:
+    for server in cluster.etcd:
+        server.end()
+        shutil.rmtree(server.dir)
+    time.sleep(5)
+    cluster.nodes[1].call("POST", "/v1/topics", {"name": "without-etcd"})
+    for server in cluster.etcd:
+        server.start()
+
+
+def drain_a_node_and_let_it_back(cluster: Rig) -> None:
+    node, server = owner_of(cluster, 0), ("--server", cluster.nodes[1].url)
+    cluster.run(*server, "cluster", "drain", node.name)
+    require(node.name not in cluster.owners(), "a drained node owns nothing")
+    require(re.search(f"(?m)^{node.name} .* draining", cluster.run(*server, "cluster", "members")), "the list says so")
+    cluster.run(*server, "cluster", "drain", node.name, "--cancel")
+
+
+def place_a_shard(cluster: Rig) -> None:
+    stats = cluster.nodes[0].call("GET", TOPIC)["partition_stats"][3]
+    node = next(node for node in cluster.nodes if node.name != stats["owner_node"])
+    cluster.run("--server", node.url, "cluster", "move", "load", "3", "--to", node.name)
+    require(owner_of(cluster, stats["shard"]) is node, "the shard is where it was placed")
+
+
+def restart_all_nodes_in_turn(cluster: Rig) -> None:
+    for node in cluster.nodes:
+        node.is_up = False
+        require(node.end(signal.SIGTERM) == 0, f"{node.name} ends with 0")
+        node.start()
+        cluster.settle()
+
+
+# No client may notice these.
+UNNOTICED = [drain_a_node_and_let_it_back, place_a_shard, restart_all_nodes_in_turn, freeze_etcd, stop_and_wipe_etcd]
+FAILURES = [
+    kill_an_owner_and_lose_its_disk,
+    kill_the_leader,
+    kill_the_leader_with_that_of_etcd,
+    pause_the_leader,
+    pause_a_node_in_a_hand_over,
+    delete_and_create_a_topic_while_its_node_is_away,
+    freeze_the_bucket,
+    kill_the_leader,
+]
+
+
+def try_one(cluster: Rig, load: Load, disturb: Callable[[Rig], None]) -> None:
+    begun, load.failures, load.repeats, load.slowest = time.monotonic(), [], 0, 0
+    disturb(cluster)
+    cluster.settle()
+    accepted = len(load.accepted)
+    wait_until("messages are accepted again", lambda: len(load.accepted) > accepted + 10)
+    name, took = disturb.__name__.replace("_", " "), time.monotonic() - begun
+    print(f"{name}: {took:.0f} s, {len(load.failures)} failed requests, the slowest {load.slowest:.1f} s, {load.repeats} repeats", flush=True)
+    # A lease can run out on a slow machine.
+    failures = [failure for failure in load.failures if ": 410 " not in failure or load.slowest < LEASE_MS / 5000]
+    require(disturb not in UNNOTICED or not (failures or load.repeats), f"no client has noticed it: {failures[:5]}")
+
+
+def refuses(broker: Node, reason: str) -> None:
+    broker.start()
+    wait_until(f"{broker.name} ends", lambda: broker.child and broker.child.poll() is not None)
+    require(broker.end() == 1 and reason in broker.log.read_text(), f"{broker.name} is refused because of {reason}")
+
+
+def certificates(cluster: Rig, name: str) -> dict[str, str]:
+    """Returns the settings for a new certificate that is its own authority."""
+    cert, key = cluster.root / f"{name}.pem", cluster.root / f"{name}.key"
+    command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}"]
+    command += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
+    subprocess.run([*command, "-out", cert, "-keyout", key], check=True, capture_output=True)
+    return {f"NARAD_CLUSTER_TLS_{part}_FILE": str(file) for part, file in {"CERT": cert, "KEY": key, "CA": cert}.items()}
+
+
+def grow(cluster: Rig) -> None:
+    """Starts the nodes on the bucket of a single broker, and tries strangers on them."""
+    single, tls = cluster.broker("single", "--bucket", BUCKET), certificates(cluster, "nodes")
+    single.start()
+    single.wait_until_ready()
+    single.call("POST", "/v1/topics", {"name": "old"})
+    single.call("POST", "/v1/topics/old/produce", "from before")
+    for node in cluster.nodes:
+        node.env |= tls
+        node.start()
+    wait_until("a node waits for the single broker", lambda: any("is active" in node.log.read_text() for node in cluster.nodes))
+    single.call("POST", "/v1/topics/old/produce", "while they wait")
+    require(single.end(signal.SIGTERM) == 0, "the single broker ends with 0")
+    cluster.settle()
+    require(len(cluster.nodes[2].call("GET", "/v1/topics/old/consume?max=5&wait=5s")["messages"]) == 2, "its messages are there")
+    refuses(single, "--take-over")
+    strangers = {
+        "secret": ({**tls, "NARAD_CLUSTER_SECRET": "that of another cluster"}, "another NARAD_CLUSTER_SECRET"),
+        "certificate": ({**certificates(cluster, "other"), "NARAD_CLUSTER_TLS_CA_FILE": tls["NARAD_CLUSTER_TLS_CA_FILE"]}, "let this node in"),
+    }
+    for name, (env, reason) in strangers.items():
+        stranger = cluster.node(f"with-another-{name}")
+        stranger.env |= env
+        refuses(stranger, reason)
+
+
+def trace(cluster: Rig, exports: dict[str, bytes]) -> None:
+    """Sends a traced message to each partition through one node. The owners must export their spans with the same trace."""
+    trace_id = bytes(range(1, 17))
+    cluster.nodes[0].call("POST", "/v1/topics", {"name": "traced"})
+    for partition in range(3):
+        path = f"/v1/topics/traced/produce?partition={partition}"
+        cluster.nodes[0].call("POST", path, "m", {"traceparent": f"00-{trace_id.hex()}-0123456789abcdef-01"})
+    for node in cluster.nodes[1:]:
+        wait_until(f"{node.name} exports the trace", lambda: all(part in exports[node.name] for part in (trace_id, b"narad.caller")))  # noqa: B023
+
+
+def collect_traces(cluster: Rig) -> dict[str, bytes]:
+    """Starts a collector. Returns what each node sends to it."""
+    exports = {node.name: b"" for node in cluster.nodes}
+
+    class Collector(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            exports[self.path.split("/")[1]] += self.rfile.read(int(self.headers["Content-Length"]))
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Collector)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    for node in cluster.nodes:
+        node.env["OTEL_EXPORTER_OTLP_ENDPOINT"] = f"http://127.0.0.1:{server.server_port}/{node.name}"
+        node.env |= {"OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf", "OTEL_METRICS_EXPORTER": "none"}
+        node.env |= {"OTEL_TRACES_SAMPLER": "parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG": "0"}
+    return exports
+
+
+def require_all_messages(broker: Node, load: Load) -> None:
+    broker.start()
+    broker.wait_until_ready()
+    unread = set(load.accepted)
+
+    def read() -> bool:
+        answer = broker.call("GET", f"{TOPIC}/consume?group=all-{broker.name}&start=earliest&max=100")
+        for message in answer["messages"] if answer else []:
+            require(load.contents.get((message["partition"], message["offset"]), message["payload"]) == message["payload"], "it is the same")
+            unread.discard(message["payload"])
+        if answer:
+            handles = [message["receipt_handle"] for message in answer["messages"]]
+            broker.call("POST", f"{TOPIC}/ack?group=all-{broker.name}", {"receipt_handles": handles})
+        return not unread
+
+    wait_until(f"the broker {broker.name} has all messages", read, 90 + len(unread) / 200)
+    require(broker.end(signal.SIGTERM) == 0, f"{broker.name} ends with 0")
+
+
+def shrink(cluster: Rig, load: Load) -> None:
+    """Serves all messages with one broker: from a backup, from a download, and from the bucket."""
+    cluster.run("--server", cluster.nodes[1].url, "backup", "s3://test/backup")
+    for node in cluster.nodes:
+        node.send(signal.SIGTERM)
+    require(all(node.child and node.child.wait() == 0 for node in cluster.nodes), "all nodes end with 0")
+    restored, downloaded = cluster.broker("restored"), cluster.broker("downloaded")
+    cluster.run("restore", "s3://test/backup", "--data-dir", str(restored.dir / "data"))
+    cluster.run("bucket", "download", BUCKET, str(downloaded.dir / "data"))
+    for broker in (restored, downloaded, cluster.broker("alone", "--bucket", BUCKET, "--take-over")):
+        require_all_messages(broker, load)
+
+
+def main() -> None:
+    with rig(sys.argv[1], etcd_servers=3) as cluster:
+        exports = collect_traces(cluster)
+        grow(cluster)
+        trace(cluster, exports)
+        load = Load(cluster, pause=0.05)
+        time.sleep(WARM_UP)
+        for disturb in UNNOTICED + FAILURES:
+            try_one(cluster, load, disturb)
+        print(load.finish())
+        print(f"takeovers after kill -9: {statistics.median(TAKEOVERS):.1f} s in the median, {max(TAKEOVERS):.1f} s at worst")
+        shrink(cluster, load)
+        print(f"{len(UNNOTICED + FAILURES) + 3} passed, 0 failed")
+
+
+main()

@@ -1,0 +1,96 @@
+"""Measures a cluster on this machine: `python3 tools/cluster/measure.py NARAD [ROUNDS [MINUTES]]`.
+
+Each of ROUNDS (5) produces to a single broker, to the owner of a shard and to another node, all on the same store. Then come
+hand-overs and takeovers under a load that has run for MINUTES (10).
+"""
+
+import json
+import os
+import pathlib
+import re
+import signal
+import statistics
+import sys
+import time
+from collections import defaultdict
+
+from load import TOPIC, Load
+from rig import Node, Rig, rig, wait_until
+
+ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 5
+MINUTES = float(sys.argv[3]) if len(sys.argv) > 3 else 10
+
+
+def of_process(node: Node, file: str) -> str:
+    return pathlib.Path(f"/proc/{node.child and node.child.pid}/{file}").read_text()
+
+
+def processor_seconds(nodes: list[Node]) -> float:
+    return sum(int(ticks) for node in nodes for ticks in of_process(node, "stat").split()[13:15]) / os.sysconf("SC_CLK_TCK")
+
+
+def idle(cluster: Rig) -> None:
+    node = cluster.nodes[0]
+    node.start()
+    node.wait_until_ready()
+    wait_until("one node serves all shards", cluster.is_served)
+    time.sleep(15)
+    before = re.findall("(?m)^narad_bucket_writes_total .*", node.call("GET", "/metrics"))[0]
+    time.sleep(15)
+    megabytes = int(re.findall(r"VmRSS:\s+(\d+)", of_process(node, "status"))[0]) / 1000
+    print(f"a node with 6 idle shards: {megabytes:.0f} MB; no write in 15 s: {before in node.call('GET', '/metrics').splitlines()}")
+
+
+def produce(cluster: Rig) -> None:
+    single = cluster.broker("single", "--bucket", "s3://test/single")
+    single.start()
+    single.wait_until_ready()
+    for node in (single, cluster.nodes[0]):
+        node.call("POST", "/v1/topics", {"name": "bench", "spread": False})
+    name = cluster.nodes[0].call("GET", "/v1/topics/bench")["partition_stats"][0]["owner_node"]
+    owner, other, _ = sorted(cluster.nodes, key=lambda node: node.name != name)
+    rates, times = defaultdict[str, list[float]](list), defaultdict[str, list[float]](list)
+    for _round in range(ROUNDS):
+        for where, node, all_nodes in (("single", single, [single]), ("owner", owner, cluster.nodes), ("other", other, cluster.nodes)):
+            before = processor_seconds(all_nodes)
+            output = cluster.run("--server", node.url, "--json", "bench", "bench", "--connections", "64", "--duration", "3s")
+            result = json.loads(output.splitlines()[0])
+            rates[where].append(result["messages"] / result["seconds"])
+            times[where].append((processor_seconds(all_nodes) - before) / result["messages"] * 1e6)
+    for where in rates:
+        rate, cost = (statistics.median(one / base for one, base in zip(of[where], of["single"], strict=True)) for of in (rates, times))
+        print(f"produce at {where}: {statistics.median(rates[where]):.0f}/s; of a single broker: {rate:.2f} rate, {cost:.2f} processor time")
+    single.end(signal.SIGTERM)
+
+
+def change_owners(cluster: Rig) -> None:
+    load, hand_overs, takeovers = Load(cluster, pause=0.01), [], []
+    time.sleep(MINUTES * 60)
+    for node in cluster.nodes * 2:
+        node.is_up = False
+        node.end()
+        takeovers.append(wait_until("the others serve all shards", cluster.is_served))
+        node.start()
+        cluster.settle()
+    for node in cluster.nodes * 2:
+        load.slowest = 0
+        partition = next(one["index"] for one in node.call("GET", TOPIC)["partition_stats"] if one["owner_node"] != node.name)
+        cluster.run("--server", node.url, "cluster", "move", "load", str(partition), "--to", node.name)
+        time.sleep(2)
+        hand_overs.append(load.slowest)
+    for what, seconds in (("takeover after kill -9", takeovers), ("slowest request in a hand-over", hand_overs)):
+        print(f"{what}: {statistics.median(seconds):.1f} s in the median, {max(seconds):.1f} s at worst")
+    print(load.finish())
+
+
+def main() -> None:
+    with rig(sys.argv[1], etcd_servers=1) as cluster:
+        idle(cluster)
+        for node in cluster.nodes[1:]:
+            node.start()
+        cluster.settle()
+        produce(cluster)
+        change_owners(cluster)
+
+
+main()

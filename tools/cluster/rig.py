@@ -1,0 +1,209 @@
+"""Starts a cluster on this machine: etcd, SeaweedFS as its bucket, and nodes. All listen on loopback only."""
+
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+BUCKET = "s3://test/narad"
+KEYS = {"accessKey": "test", "secretKey": "not-a-secret"}
+# The programs that a cluster needs, and how to get them.
+PROGRAMS = {
+    "etcd": "apt-get install etcd-server, or brew install etcd",
+    "weed": "micromamba install --channel conda-forge seaweedfs, or brew install seaweedfs",
+}
+TAKEN: set[int] = set()
+
+
+class Failure(Exception):
+    """The cluster does not do what it should."""
+
+
+def free_port() -> int:
+    """Returns a port that is free, and free 10,000 above too: SeaweedFS needs both. The system gives neither to a client."""
+    while True:
+        port = 12_000 + secrets.randbelow(10_000)
+        with contextlib.suppress(OSError), socket.socket() as one, socket.socket() as other:
+            one.bind(("127.0.0.1", port))
+            other.bind(("127.0.0.1", port + 10_000))
+            if port not in TAKEN:
+                TAKEN.add(port)
+                return port
+
+
+def wait_until(what: str, holds: Callable[[], object], seconds: float = 90) -> float:
+    """Returns how many seconds it took."""
+    begun = time.monotonic()
+    while time.monotonic() - begun < seconds:
+        with contextlib.suppress(OSError, http.client.HTTPException, Failure):
+            if holds():
+                return time.monotonic() - begun
+        time.sleep(0.05)
+    raise Failure(f"after {seconds} s it is not true that {what}")
+
+
+class Process:
+    """A program that can be killed, paused and started again. Its output goes to `NAME.log`."""
+
+    def __init__(self, root: pathlib.Path, name: str, command: list[str], env: dict[str, str]) -> None:
+        self.name, self.command, self.env = name, command, {"PATH": os.environ["PATH"], **env}
+        self.dir, self.log = root / name, root / f"{name}.log"
+        self.child: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        self.dir.mkdir(exist_ok=True)
+        with self.log.open("ab") as log:
+            self.child = subprocess.Popen(self.command, cwd=self.dir, env=self.env, stdout=log, stderr=log, start_new_session=True)
+
+    def send(self, number: signal.Signals) -> None:
+        if self.child:
+            self.child.send_signal(number)
+
+    def end(self, number: signal.Signals = signal.SIGKILL) -> int | None:
+        """Returns its exit status."""
+        self.send(number)
+        return self.child.wait() if self.child else None
+
+
+class Node(Process):
+    """A broker, and requests to it."""
+
+    def __init__(self, root: pathlib.Path, name: str, command: list[str], env: dict[str, str]) -> None:
+        self.port = free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        env = {**env, "NARAD_NODE_ID": name, "NARAD_CLUSTER_ADDR": f"127.0.0.1:{free_port()}"}
+        super().__init__(root, name, [*command, "--dev", "--port", str(self.port), "--data-dir", "data"], env)
+        # False from the moment at which it is stopped or paused until it is ready again.
+        self.is_up = False
+
+    def connect(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+
+    def call(self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
+        with contextlib.closing(self.connect()) as connection:
+            connection.request(method, path, None if body is None else json.dumps(body), headers or {})
+            answer = connection.getresponse()
+            text = answer.read()
+        if answer.status >= 300:
+            raise Failure(f"{self.name}: {method} {path}: {answer.status} {text.decode()}")
+        return json.loads(text) if text.startswith(b"{") else text.decode()
+
+    def wait_until_ready(self) -> None:
+        wait_until(f"{self.name} is ready", lambda: self.call("GET", "/readyz"))
+        self.is_up = True
+
+
+class Rig:
+    """The processes of one cluster."""
+
+    def __init__(self, root: pathlib.Path, narad: str, etcd_servers: int) -> None:
+        self.root, self.narad, self.all = root, narad, list[Process]()
+        self.store, endpoint = self.seaweed_fs()
+        self.env = {
+            "AWS_ACCESS_KEY_ID": KEYS["accessKey"],
+            "AWS_SECRET_ACCESS_KEY": KEYS["secretKey"],
+            "AWS_REGION": "us-east-1",
+            "AWS_ENDPOINT_URL": endpoint,
+            "NARAD_CLUSTER_SECRET": secrets.token_hex(16),
+        }
+        clients, peers = ([f"http://127.0.0.1:{free_port()}" for _ in range(etcd_servers)] for _ in range(2))
+        members = ",".join(f"etcd{index}={url}" for index, url in enumerate(peers))
+        self.etcd_urls, self.etcd = clients, list[Process]()
+        for index, (client, peer) in enumerate(zip(clients, peers, strict=True)):
+            command = ["etcd", f"--name=etcd{index}", "--data-dir=data", f"--initial-cluster={members}"]
+            command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+            command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
+            self.etcd.append(Process(root, f"etcd{index}", command, {}))
+        self.all += [self.store, *self.etcd]
+        self.nodes = [self.node(name) for name in "abc"]
+
+    def seaweed_fs(self) -> tuple[Process, str]:
+        user = {"name": "test", "credentials": [KEYS], "actions": ["Admin", "Read", "Write", "List"]}
+        (self.root / "s3.json").write_text(json.dumps({"identities": [user]}))
+        ports = {part: free_port() for part in ("master", "volume", "filer", "s3")}
+        command = ["weed", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3", "-s3.config=../s3.json"]
+        command += ["-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=10MiB"]
+        command += ["-s3.port.iceberg=0", *(f"-{part}.port={port}" for part, port in ports.items())]
+        return Process(self.root, "store", command, {"WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}), f"http://127.0.0.1:{ports['s3']}"
+
+    def broker(self, name: str, *flags: str) -> Node:
+        """Returns a single broker. It is not started."""
+        broker = Node(self.root, name, [self.narad, "serve", *flags], self.env)
+        self.all.append(broker)
+        return broker
+
+    def node(self, name: str) -> Node:
+        """Returns a node. It is not started."""
+        node = self.broker(name, "--bucket", BUCKET, "--etcd", ",".join(self.etcd_urls))
+        node.command += ["--advertise", node.url]
+        return node
+
+    def run(self, *arguments: str) -> str:
+        """Runs a command of `narad`, and returns its output."""
+        done = subprocess.run([self.narad, *arguments], env=self.env, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise Failure(f"narad {' '.join(arguments)}: {done.stderr}")
+        return done.stdout
+
+    def start_services(self) -> None:
+        for process in [self.store, *self.etcd]:
+            process.start()
+        wait_until("the store answers", lambda: self.run("bucket", "check", "s3://test/check"), 180)
+
+    def start_nodes(self) -> None:
+        for node in self.nodes:
+            node.start()
+        self.settle()
+
+    def up(self) -> list[Node]:
+        return [node for node in self.nodes if node.is_up]
+
+    def owners(self) -> list[str]:
+        return [shard.get("owner_node", "-") for shard in self.up()[0].call("GET", "/v1/cluster/shards")["shards"]]
+
+    def is_served(self) -> bool:
+        """Returns true if the nodes that are up serve all shards."""
+        names = {node.name for node in self.up()}
+        return set(self.owners()) <= names and not any(node.call("GET", "/readyz").get("degraded") for node in self.up())
+
+    def settle(self) -> None:
+        """Waits until all nodes are up, and each serves its share."""
+        for node in self.nodes:
+            node.wait_until_ready()
+        shares = sorted(node.name for node in self.nodes for _ in range(2))
+        wait_until("each node serves two shards", lambda: sorted(self.owners()) == shares and self.is_served())
+
+
+@contextlib.contextmanager
+def rig(narad: str, etcd_servers: int) -> Iterator[Rig]:
+    """Gives a rig whose store and etcd run. In the end it kills all processes, and removes their files unless something failed."""
+    for program, how in PROGRAMS.items():
+        if not shutil.which(program):
+            sys.exit(f"there is no program `{program}`. Install it with: {how}")
+    if not os.access(narad, os.X_OK):
+        sys.exit(f"there is no program {narad}. Build it with: cargo build --release")
+    root = pathlib.Path(tempfile.mkdtemp(prefix="narad-cluster-"))
+    cluster, has_failed = Rig(root, os.path.abspath(narad), etcd_servers), False
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    try:
+        cluster.start_services()
+        yield cluster
+    except Failure as failure:
+        has_failed = True
+        sys.exit(f"{failure}\nThe logs are in {root}")
+    finally:
+        for process in cluster.all:
+            process.end()
+        if not has_failed:
+            shutil.rmtree(root)
