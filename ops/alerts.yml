@@ -122,6 +122,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has repaired local files from its bucket"
           description: "Nothing is lost, but the disk may be failing. The log names the files."
+      - alert: NaradShardWithoutOwner
+        expr: narad_cluster_shards_without_owner > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees shards that no node owns, so their partitions are not served"
+      - alert: NaradEtcdAway
+        expr: narad_cluster_etcd_away_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets no answer from etcd, and can take no shard over"
+      - alert: NaradLeaderAway
+        expr: narad_cluster_metadata_age_seconds > 60
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the leader, and goes on with old topics and users"
+      - alert: NaradShardsChangeOften
+        expr: increase(narad_cluster_shard_open_seconds_count{how="takeover"}[1h]) > 20
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps taking shards over: nodes die, or lose their leases in etcd"
       - alert: NaradQuarantined
         expr: narad_quarantined_copies > 0
         for: 1h
