@@ -32,7 +32,8 @@ fn exists(series: &str) -> bool {
 
 #[test]
 fn every_series_that_is_named_exists() {
-    let pages = ["backup", "cluster", "limits", "metrics", "observability", "shared-storage", "troubleshooting"];
+    let pages =
+        ["backup", "cluster", "limits", "metrics", "observability", "shared-storage", "troubleshooting"];
     let pages = pages.map(|page| format!("docs/{page}.md"));
     for file in pages.iter().map(String::as_str).chain(["ops/alerts.yml", "ops/grafana-dashboard.json"]) {
         let text = read(file);

@@ -94,7 +94,7 @@ pub enum CallError {
 #[doc(hidden)]
 #[async_trait]
 pub trait Cluster: Send + Sync + 'static {
-    /// Watches the cluster. While nobody can say how it is, it stays as it was.
+    /// Watches the nodes and the owners. While etcd is away, the last view stays.
     fn view(&self) -> watch::Receiver<Arc<View>>;
 
     /// Returns true if this node knows that it owned `shard` a moment ago.

@@ -104,8 +104,8 @@ impl Node {
     /// Waits until the node cannot go on.
     pub async fn failed(&self) -> Error {
         loop {
-            self.shared.fatal.1.notified().await;
-            if let Some(error) = self.shared.fatal.0.lock().take() {
+            self.shared.has_failed.notified().await;
+            if let Some(error) = self.shared.fatal.lock().take() {
                 return error;
             }
         }
@@ -162,7 +162,7 @@ async fn check(shared: &Shared, on_wait: &mut impl FnMut(String)) -> Result<(), 
         match shared.refresh().await {
             Ok(state) => {
                 shared.check_bucket(&state)?;
-                // This process has bound the address of the last one, so that one has ended.
+                // A member with this name and address is an earlier process. It has ended, because this one has the address.
                 let Some(other) =
                     state.members.get(shared.name()).filter(|other| other.value.addr != options.addr)
                 else {

@@ -24,7 +24,10 @@ const GIVING_UP: Duration = Duration::from_secs(4);
 const TRIES: usize = 5;
 
 /// The wish to give a shard away, with its next owner if there is one.
-pub(crate) type Wish = Option<Option<String>>;
+#[derive(Clone)]
+pub(crate) struct GiveAway {
+    pub(crate) to: Option<String>,
+}
 
 /// A shard that etcd has given to this node.
 pub(crate) struct Ownership {
@@ -32,7 +35,7 @@ pub(crate) struct Ownership {
     pub(crate) host: ShardHost,
     pub(crate) shard: u32,
     pub(crate) is_handed_over: bool,
-    pub(crate) wish: watch::Sender<Wish>,
+    pub(crate) wish: watch::Sender<Option<GiveAway>>,
 }
 
 impl Ownership {
@@ -46,8 +49,8 @@ impl Ownership {
                 Some(disk) => self.serve(disk).await,
                 None => self.wish.borrow().clone(),
             };
-            let Some(wanted) = wanted else { return };
-            match self.name_next_owner(wanted.as_deref()).await {
+            let Some(GiveAway { to }) = wanted else { return };
+            match self.name_next_owner(to.as_deref()).await {
                 Ok(next) => return tracing::info!(shard, to = next, "gave a shard away"),
                 Err(error) => tracing::warn!(shard, error, "a shard could not be given away"),
             }
@@ -67,7 +70,7 @@ impl Ownership {
                 Some(disk) => Ok(disk),
                 None => tokio::select! {
                     biased;
-                    () = self.is_unwanted() => return None,
+                    () = self.until_unwanted() => return None,
                     disk = self.fence() => disk.map(Arc::new),
                 },
             };
@@ -75,10 +78,12 @@ impl Ownership {
                 Ok(disk) => match self.host.open(shard, Arc::<BucketDisk>::clone(&disk)).await {
                     Ok(()) => {
                         let (took, epoch) = (begun.elapsed(), disk.log().session());
-                        self.shared
-                            .opens
-                            .get(usize::from(self.is_handed_over))
-                            .inspect(|opens| opens.observe(took));
+                        let opens = if self.is_handed_over {
+                            &self.shared.hand_overs
+                        } else {
+                            &self.shared.takeovers
+                        };
+                        opens.observe(took);
                         tracing::info!(shard, epoch, seconds = took.as_secs_f64(), "serving a shard");
                         return Some(disk);
                     }
@@ -97,7 +102,7 @@ impl Ownership {
                 self.shared.fail(Error::Shard { shard, reason: reason.clone() });
             }
             self.say_failing(reason);
-            if timeout(self.shared.lease.beat() / 2, self.is_unwanted()).await.is_ok() {
+            if timeout(self.shared.lease.beat() / 2, self.until_unwanted()).await.is_ok() {
                 return None;
             }
         }
@@ -131,19 +136,19 @@ impl Ownership {
     }
 
     /// Serves the shard, and closes it in the end. Returns the wish to give it away, or `None` if it was lost.
-    async fn serve(&self, disk: Arc<BucketDisk>) -> Wish {
+    async fn serve(&self, disk: Arc<BucketDisk>) -> Option<GiveAway> {
         let (shared, shard) = (&self.shared, self.shard);
         shared.serving.lock().insert(shard, Serving { disk: Arc::clone(&disk), proved: None });
         let wish = tokio::select! {
             biased;
-            () = self.has_other_owner() => None,
+            () = self.until_other_owner() => None,
             () = disk.log().replaced() => None,
             wish = self.wished() => wish,
             () = self.keep_proving(&disk) => None,
         };
         let why = match &wish {
-            Some(Some(_)) => Leave::HandOver,
-            Some(None) => Leave::Stop,
+            Some(GiveAway { to: Some(_) }) => Leave::HandOver,
+            Some(GiveAway { to: None }) => Leave::Stop,
             None => {
                 tracing::warn!(shard, "another node has taken a shard over");
                 shared.serving.lock().remove(&shard);
@@ -203,7 +208,7 @@ impl Ownership {
         Err("the members keep changing".to_owned())
     }
 
-    async fn has_other_owner(&self) {
+    async fn until_other_owner(&self) {
         let is_other = |owner: &str| owner != self.shared.name();
         _ = self
             .shared
@@ -213,13 +218,13 @@ impl Ownership {
             .await;
     }
 
-    async fn wished(&self) -> Wish {
+    async fn wished(&self) -> Option<GiveAway> {
         self.wish.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }
 
-    async fn is_unwanted(&self) {
+    async fn until_unwanted(&self) {
         tokio::select! {
-            () = self.has_other_owner() => {}
+            () = self.until_other_owner() => {}
             _ = self.wished() => {}
         }
     }

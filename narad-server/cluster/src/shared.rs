@@ -97,9 +97,12 @@ pub(crate) struct Shared {
     /// Why shards that this node owns are not open.
     pub(crate) failing: Mutex<BTreeMap<u32, String>>,
     /// The first error that no retry can mend.
-    pub(crate) fatal: (Mutex<Option<Error>>, Notify),
-    /// How long shards took to open: after a takeover, and after a hand-over.
-    pub(crate) opens: [Histogram; 2],
+    pub(crate) fatal: Mutex<Option<Error>>,
+    pub(crate) has_failed: Notify,
+    /// How long shards took to open after a takeover.
+    pub(crate) takeovers: Histogram,
+    /// The same after a hand-over.
+    pub(crate) hand_overs: Histogram,
     view: watch::Sender<Arc<View>>,
 }
 
@@ -112,8 +115,10 @@ impl Shared {
             shards: options.shards.into(),
             serving: Mutex::default(),
             failing: Mutex::default(),
-            fatal: Default::default(),
-            opens: [const { Histogram::new(WAIT_BOUNDS) }; 2],
+            fatal: Mutex::default(),
+            has_failed: Notify::new(),
+            takeovers: Histogram::new(WAIT_BOUNDS),
+            hand_overs: Histogram::new(WAIT_BOUNDS),
             view: watch::Sender::default(),
             services,
             options,
@@ -165,8 +170,8 @@ impl Shared {
     }
 
     pub(crate) fn fail(&self, error: Error) {
-        self.fatal.0.lock().get_or_insert(error);
-        self.fatal.1.notify_one();
+        self.fatal.lock().get_or_insert(error);
+        self.has_failed.notify_one();
     }
 
     pub(crate) fn add_series(&self, out: &mut Families) {
@@ -184,7 +189,7 @@ impl Shared {
                 serving.disk.log().session(),
             );
         }
-        for (how, opens) in ["takeover", "hand_over"].into_iter().zip(&self.opens) {
+        for (how, opens) in [("takeover", &self.takeovers), ("hand_over", &self.hand_overs)] {
             out.add_known(metric_names::CLUSTER_OPENS, &Labels::new([("how", how)]), opens.snapshot());
         }
         out.add_known(metric_names::CLUSTER_ETCD, &none, self.lease.round_trips.snapshot());

@@ -15,7 +15,7 @@ use tokio::{
 
 use crate::{
     Write,
-    own::{Ownership, Wish, remove_copy},
+    own::{GiveAway, Ownership, remove_copy},
     plan,
     shared::Shared,
     state::{BUCKET, Phase, SHARDS, State, member_key, owner_key},
@@ -30,7 +30,7 @@ pub(crate) struct Supervisor {
     tasks: JoinSet<()>,
     /// The shard of each task. A shard has at most one: its ownership, or the removal of its copy.
     shard_of: HashMap<Id, u32>,
-    owned: BTreeMap<u32, watch::Sender<Wish>>,
+    owned: BTreeMap<u32, watch::Sender<Option<GiveAway>>>,
     /// The shards that this node has claimed, and not yet begun to open.
     claimed: BTreeSet<u32>,
     /// The shards of which this node is known to have no local copy.
@@ -58,7 +58,7 @@ impl Supervisor {
             let is_owner = |state: &State| state.owners.values().any(|owner| owner.value == shared.name());
             if is_leaving && round.is_err() {
                 // Without etcd, no next owner can be named.
-                self.owned.values().for_each(|wish| drop(wish.send_replace(Some(None))));
+                self.owned.values().for_each(|wish| drop(wish.send_replace(Some(GiveAway { to: None }))));
             }
             if is_leaving && self.owned.is_empty() && !round.as_deref().is_ok_and(is_owner) {
                 return;
@@ -96,7 +96,7 @@ impl Supervisor {
                 let Some(wish) = self.owned.get(&shard).filter(|wish| wish.borrow().is_none()) else {
                     continue;
                 };
-                wish.send_replace(Some(next.map(str::to_owned)));
+                wish.send_replace(Some(GiveAway { to: next.map(str::to_owned) }));
             }
         }
         Ok(state)

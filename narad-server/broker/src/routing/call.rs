@@ -89,7 +89,7 @@ impl At {
         Ok(hosted)
     }
 
-    /// Returns `error`, unless it says that something is missing which the caller may know better.
+    /// Turns `NoTopic` and `NoGroup` into `Away` if the metadata here are older than the caller's.
     pub(super) fn unless_behind(&self, error: BrokerError) -> BrokerError {
         let is_behind = *self.shard().metadata().version().borrow() < self.version;
         match error {
@@ -197,7 +197,8 @@ impl Shards {
         join_all(self.other_members().into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
-    /// Like [`call`](Self::call), but only returns the version of the metadata that another node has answered with.
+    /// Like [`call`](Self::call), but does not catch up with the metadata. Also returns their version at the other node
+    /// that has answered, or 0.
     pub(super) async fn route<C: Call>(
         self: &Arc<Self>,
         shard: u32,
@@ -272,8 +273,8 @@ impl Shards {
         let answered = tokio::select! {
             biased;
             answered = node.cluster.call(to, request.map_err(|error| CallError::NotSent(error.to_string()))?) => answered,
-            () = is_replaced(node, to, shard) => Err(CallError::Lost("it was replaced".to_owned())),
-            () = self.is_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
+            () = until_replaced(node, to, shard) => Err(CallError::Lost("it was replaced".to_owned())),
+            () = self.until_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
         };
         let reply = answered.and_then(|bytes| {
             wire::read::<Reply<C::Answer>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
@@ -295,7 +296,7 @@ impl Shards {
     }
 
     /// Waits until the node `to` does not answer a ping.
-    async fn is_silent(&self, node: &Node, to: &Arc<str>) {
+    async fn until_silent(&self, node: &Node, to: &Arc<str>) {
         loop {
             sleep(PING_PAUSE).await;
             // Without a version, the node has nothing to catch up with.
@@ -311,7 +312,7 @@ impl Shards {
 
 /// Waits until the node `to` has ended, or has not owned `shard` for a moment. The last answers of an owner may arrive
 /// after it has given the shard away.
-async fn is_replaced(node: &Node, to: &str, shard: Option<u32>) {
+async fn until_replaced(node: &Node, to: &str, shard: Option<u32>) {
     let is_gone = |view: &Arc<View>| match shard {
         Some(shard) => view.owner(shard).is_none_or(|owner| *owner.id != *to),
         None => view.member(to).is_none(),

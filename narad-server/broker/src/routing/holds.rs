@@ -31,11 +31,11 @@ pub(super) struct Locks {
 
 /// What can be held.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum What {
+pub(super) enum Lock {
     /// At the leader: nobody else creates a topic, or changes a route between topics.
     Routes,
     /// At the leader: no backup takes its snapshots.
-    Change,
+    NoBackup,
     /// At the leader: no user changes the metadata.
     NoChanges,
     /// No copy for a child or a dead-letter topic arrives.
@@ -67,7 +67,7 @@ impl Drop for Release {
 impl Shards {
     /// Keeps other nodes from creating topics and from changing the routes between them.
     pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
-        if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(What::Routes).await }
+        if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
     }
 
     /// See [`ShardApi::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
@@ -75,13 +75,13 @@ impl Shards {
         if self.is_direct(hosted) {
             return Held(vec![Box::new(self.home.hold_retention(hosted.topic.id).await)]);
         }
-        self.hold_each(&hosted.topic.shards(), What::Retention(TopicRef::of(&hosted.topic))).await.0
+        self.hold_each(&hosted.topic.shards(), Lock::Retention(TopicRef::of(&hosted.topic))).await.0
     }
 
     /// Takes a lock at the leader, and catches up with the changes of its last holder.
-    pub(super) async fn hold_at_leader(self: &Arc<Self>, what: What) -> Result<Held, BrokerError> {
+    pub(super) async fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> Result<Held, BrokerError> {
         let release = Release { shards: Arc::clone(self), shard: 0, id: rand::random() };
-        self.reach(self.call(0, Hold { id: release.id, what }, TAKEOVER).await?, TAKEOVER).await?;
+        self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
         Ok(Held(vec![Box::new(release)]))
     }
 
@@ -89,12 +89,12 @@ impl Shards {
     pub(super) async fn hold_each(
         self: &Arc<Self>,
         shards: &[u32],
-        what: What,
+        lock: Lock,
     ) -> (Held, Result<(), BrokerError>) {
         let hold = |&shard: &u32| {
-            let (release, what) =
-                (Release { shards: Arc::clone(self), shard, id: rand::random() }, what.clone());
-            async move { (self.call(shard, Hold { id: release.id, what }, HAND_OVER).await.map(drop), release) }
+            let (release, lock) =
+                (Release { shards: Arc::clone(self), shard, id: rand::random() }, lock.clone());
+            async move { (self.call(shard, Hold { id: release.id, lock }, HAND_OVER).await.map(drop), release) }
         };
         let holds: Vec<_> = shards.iter().map(hold).collect();
         let (outcomes, releases): (Vec<_>, Vec<_>) =
@@ -107,7 +107,7 @@ impl Shards {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Hold {
     id: u64,
-    what: What,
+    lock: Lock,
 }
 
 impl Call for Hold {
@@ -119,13 +119,13 @@ impl Call for Hold {
         let ending = at.ending(self.id);
         let busy = || BrokerError::Away("a backup or another change takes long".to_owned());
         let guard = tokio::select! {
-            guard = timeout(TAKEOVER, take(at, &self.what)) => guard.map_err(|_| busy())?,
+            guard = timeout(TAKEOVER, take(at, &self.lock)) => guard.map_err(|_| busy())?,
             () = at.served.leaves() => return Err(BrokerError::ShuttingDown),
         };
         let holder = at.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = keep(&holder, ending, self.what) => {}
+                () = keep(&holder, ending, self.lock) => {}
                 () = holder.served.leaves() => {}
             }
             drop(guard);
@@ -134,25 +134,25 @@ impl Call for Hold {
     }
 }
 
-async fn take(at: &At, what: &What) -> Box<dyn Any + Send> {
+async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
     let Locks { routes, changes, copies } = &at.served.locks;
-    match what {
-        What::Routes => Box::new(Arc::clone(routes).lock_owned().await),
-        What::Change => Box::new(Arc::clone(changes).read_owned().await),
-        // It must not stand in line. A change behind it may hold the routes, which a change before it waits for.
-        What::NoChanges => loop {
+    match lock {
+        Lock::Routes => Box::new(Arc::clone(routes).lock_owned().await),
+        Lock::NoBackup => Box::new(Arc::clone(changes).read_owned().await),
+        // A writer in line would block new changes. One of these may hold `Routes`, which a running change waits for.
+        Lock::NoChanges => loop {
             match Arc::clone(changes).try_write_owned() {
                 Ok(guard) => return Box::new(guard),
                 Err(_) => sleep(RETRY / 10).await,
             }
         },
-        What::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
-        What::Retention(topic) => Box::new(at.shard().hold_retention(topic.id).await),
+        Lock::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
+        Lock::Retention(topic) => Box::new(at.shard().hold_retention(topic.id).await),
     }
 }
 
 /// Waits until a hold may end.
-async fn keep(at: &At, ending: Ending, what: What) {
+async fn keep(at: &At, ending: Ending, lock: Lock) {
     let holder_died = async {
         match at.shards.node.as_ref().zip(at.from.as_ref()) {
             Some((node, from)) => drop(node.view.clone().wait_for(|view| view.member(from).is_none()).await),
@@ -164,9 +164,9 @@ async fn keep(at: &At, ending: Ending, what: What) {
         () = holder_died => {}
         () = sleep(LONGEST) => {}
     }
-    let What::Retention(topic) = what else { return };
+    let Lock::Retention(topic) = lock else { return };
     // The holder may have made its change without this shard hearing of it.
-    while at.shards.confirm_metadata().await.is_err()
+    while Arc::clone(&at.shards).confirm_metadata().await.is_err()
         || at.shard().catch_up_by_name(&topic.name, topic.id).await.is_err()
     {
         sleep(HAND_OVER).await;

@@ -64,7 +64,7 @@ impl ShardHost {
     pub async fn open(&self, shard: u32, disk: Arc<dyn Disk>) -> Result<(), BrokerError> {
         if shard != 0 {
             // The last owner may have stored messages of topics that the copy here does not know yet.
-            self.0.confirm_metadata().await?;
+            Arc::clone(&self.0).confirm_metadata().await?;
         }
         Box::pin(self.0.open_shard(shard, disk)).await
     }
@@ -82,7 +82,7 @@ impl ShardHost {
 
     /// Waits until this node has the metadata. Returns why it cannot serve some topics, if it cannot.
     pub async fn joined(&self) -> Vec<BrokerError> {
-        self.0.has_metadata().await;
+        self.0.until_loaded().await;
         let mut unserved = Vec::new();
         for topic in self.0.meta.all_topics().await.unwrap_or_default() {
             let hosted = self.0.home.topic(&topic.name).await.ok().flatten();

@@ -21,7 +21,7 @@ use tokio::{
 use super::{
     Shards,
     call::{At, Call, HAND_OVER, Ping, RETRY, TAKEOVER},
-    holds::What,
+    holds::Lock,
 };
 use crate::{
     BrokerError, ErrorKind,
@@ -96,16 +96,15 @@ impl Leader for ToLeader {
 
 #[async_trait]
 impl OtherShards for Shards {
-    async fn copy(&self, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError> {
-        self.this()?.copy_to_child(child, copies).await
+    async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError> {
+        self.copy_to_child(child, copies).await
     }
 
-    async fn confirm_metadata(&self) -> Result<(), BrokerError> {
+    async fn confirm_metadata(self: Arc<Self>) -> Result<(), BrokerError> {
         if self.node.is_none() {
             return Ok(());
         }
-        let shards = self.this()?;
-        shards.reach(shards.call(0, Confirm {}, TAKEOVER).await?, TAKEOVER).await
+        self.reach(self.call(0, Confirm {}, TAKEOVER).await?, TAKEOVER).await
     }
 }
 
@@ -121,7 +120,7 @@ impl Shards {
         }
         let (shards, work) = (Arc::clone(self), Box::pin(work));
         let change = async move {
-            let _held = shards.hold_at_leader(What::Change).await?;
+            let _held = shards.hold_at_leader(Lock::NoBackup).await?;
             let outcome = work.await;
             shards.call_members(Ping {}, SPREAD).await;
             outcome
@@ -135,7 +134,7 @@ impl Shards {
     }
 
     /// Waits until the copy was loaded for the first time.
-    pub(super) async fn has_metadata(&self) {
+    pub(super) async fn until_loaded(&self) {
         if let Some(node) = &self.node {
             _ = node.following.is_loaded.subscribe().wait_for(|&is_loaded| is_loaded).await;
         }

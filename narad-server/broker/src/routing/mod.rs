@@ -1,6 +1,6 @@
 //! Finds the shard of each partition, in this process or on another node, and makes all shards look like one.
 //!
-//! A broker with one shard passes each call straight on. Otherwise the request is split into [calls](call::Call), which
+//! With one shard, produce, consume and ack go straight to it. Other requests are split into [calls](call::Call), which
 //! run here or travel to the shard's owner (`call.rs`, `wire.rs`). Each file below has the calls for one subject, next
 //! to the code that splits a request and joins the answers.
 

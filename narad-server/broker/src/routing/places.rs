@@ -10,7 +10,7 @@ use crate::{BrokerError, cluster::View};
 impl Shards {
     /// Returns [`Topic::places`] for a new topic. Unless it `is_spread`, one shard gets all partitions.
     pub(crate) async fn places(&self, topic: &Topic, is_spread: bool) -> Result<Arc<[u32]>, BrokerError> {
-        let view = self.node.as_ref().map(|node| Arc::clone(&node.view.borrow()));
+        let view = self.view();
         let count = view.as_ref().map_or(self.common.settings.shards as usize, |view| view.owners.len());
         if count <= 1 || topic.settings.is_local() {
             return Ok(Arc::default());

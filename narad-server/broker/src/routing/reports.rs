@@ -34,7 +34,7 @@ pub(crate) struct TopicTotals {
     pub(crate) consumed: u64,
     /// The lag in the node's partitions, as far as it is known.
     pub(crate) lag: u64,
-    /// How many partitions that are.
+    /// The number of partitions that `lag` covers.
     pub(crate) partitions: u32,
 }
 

@@ -52,7 +52,6 @@ pub(crate) struct Shards {
     /// The shards that were told that the default group of a topic is in use.
     pub(super) told_of_default_group: DashSet<(Incarnation, u32)>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
-    this: Weak<Self>,
 }
 
 /// What only a node of a cluster has.
@@ -121,8 +120,7 @@ impl Shards {
         node: Option<Node>,
         is_alone: bool,
     ) -> Arc<Self> {
-        let shards = Arc::new_cyclic(|this| Self {
-            this: Weak::clone(this),
+        let shards = Arc::new(Self {
             meta: home.metadata().clone(),
             meta_version: home.metadata().version(),
             at_home: Served::new(Arc::clone(&home)),
@@ -146,10 +144,6 @@ impl Shards {
     pub(crate) fn start(&self, dead_letters: Arc<dyn DeadLetters>) {
         let dead_letters = self.dead_letters.get_or_init(|| dead_letters);
         self.here().iter().for_each(|shard| shard.start(Arc::clone(dead_letters)));
-    }
-
-    pub(super) fn this(&self) -> Result<Arc<Self>, BrokerError> {
-        self.this.upgrade().ok_or(BrokerError::ShuttingDown)
     }
 
     pub(super) fn dir_of(&self, shard: u32) -> PathBuf {

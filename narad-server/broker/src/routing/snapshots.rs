@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use super::{
     Shards,
     call::{At, Call, HAND_OVER},
-    holds::What,
+    holds::Lock,
 };
 use crate::{
     BrokerError,
@@ -94,8 +94,8 @@ impl Shards {
         reserve: u64,
     ) -> Result<(Vec<Part>, Duration), BrokerError> {
         let shards = self.numbers();
-        let no_changes = self.hold_at_leader(What::NoChanges).await?;
-        let (no_copies, held) = self.hold_each(&shards, What::NoCopies).await;
+        let no_changes = self.hold_at_leader(Lock::NoChanges).await?;
+        let (no_copies, held) = self.hold_each(&shards, Lock::NoCopies).await;
         held?;
         let ids: Vec<(u32, u64)> = shards.into_iter().map(|shard| (shard, rand::random())).collect();
         let begin = |(shard, id)| self.call(shard, BeginPart { id, to: to.to_owned(), reserve }, HAND_OVER);

@@ -194,9 +194,9 @@ impl Hosted {
         self.partitions.get(partition.0 as usize).map(|state| &**state)
     }
 
-    /// Returns false if it is time to try again to build the topic's plugins.
-    pub(super) fn is_settled_at(&self, now: Duration) -> bool {
-        self.served.as_ref().err().is_none_or(|unserved| now < unserved.since.saturating_add(TRY_AGAIN))
+    /// Returns true if it is time to try again to build the topic's plugins.
+    pub(super) fn is_retry_due(&self, now: Duration) -> bool {
+        self.served.as_ref().is_err_and(|unserved| now >= unserved.since.saturating_add(TRY_AGAIN))
     }
 }
 

@@ -1,8 +1,8 @@
 //! A shard owns one data directory: its store, produce logs, queues, fan-out and idempotency keys.
 //!
-//! The rest of the broker calls [`ShardApi`]. Nothing else of a [`Shard`] is visible outside this folder, except how
-//! to open and close it. A shard checks no rights and no quotas. It is never told what has changed in the metadata:
-//! it follows them (`follow.rs`).
+//! The rest of the broker calls [`ShardApi`]. Nothing else of a [`Shard`] is visible outside this folder, except its
+//! role, its metadata, and how to open and close it. A shard checks no rights and no quotas. It is never told
+//! what has changed in the metadata: it follows them (`follow.rs`).
 //!
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
 

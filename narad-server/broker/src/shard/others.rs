@@ -12,10 +12,10 @@ use crate::BrokerError;
 #[async_trait]
 pub(crate) trait OtherShards: Send + Sync {
     /// Appends copies to one partition of a child topic.
-    async fn copy(&self, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError>;
+    async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError>;
 
     /// Waits until the metadata here have every change that was made before this call.
-    async fn confirm_metadata(&self) -> Result<(), BrokerError>;
+    async fn confirm_metadata(self: Arc<Self>) -> Result<(), BrokerError>;
 }
 
 /// The way to the other shards. It is set after the first shard has opened.

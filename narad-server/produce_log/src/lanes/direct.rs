@@ -80,7 +80,7 @@ impl Direct {
     /// fsync.
     pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
         let rests = self.rests_until.lock().is_some_and(|until| Instant::now() < until);
-        if rests || size(message) > LARGE {
+        if rests || size_without_key(message) > LARGE {
             return Tried::No;
         }
         let (route, options) = (Route::of(message), &self.lanes.options);
@@ -117,7 +117,8 @@ impl Direct {
 
     /// Returns true if a request is for one partition, and of the size for [`commit_bulk`](Self::commit_bulk).
     pub(crate) fn is_bulk(messages: &[Staged]) -> bool {
-        (LARGE..=LARGEST).contains(&messages.iter().map(size).sum()) && route_of(messages).is_some()
+        (LARGE..=LARGEST).contains(&messages.iter().map(size_without_key).sum())
+            && route_of(messages).is_some()
     }
 
     /// Commits a large request of about `bytes` bytes. Returns true if its messages are durable and visible; otherwise, none was kept. A slow
@@ -186,7 +187,7 @@ impl Direct {
     }
 }
 
-fn size(message: &Staged) -> usize {
+fn size_without_key(message: &Staged) -> usize {
     message.payload.len() + message.headers.size()
 }
 
