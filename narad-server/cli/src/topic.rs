@@ -393,6 +393,15 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
     out.line("")?;
     out.line(table(names, [true, true, true, true, true, true, true, false], &rows))?;
     for stats in &topic.partition_stats {
+        if let Some((shard, node)) =
+            stats.rest.get("shard").zip(stats.rest.get("owner_node").and_then(Value::as_str))
+        {
+            out.line(format_args!(
+                "partition {}: in shard {shard} at {}",
+                stats.index,
+                escaped(if node.is_empty() { "no node" } else { node })
+            ))?;
+        }
         if let Some(reason) = stats.rest.get("reason").and_then(Value::as_str) {
             out.line(format_args!("partition {}: {}", stats.index, escaped(reason)))?;
         }

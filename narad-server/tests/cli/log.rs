@@ -118,6 +118,25 @@ fn verify_tells_damage_from_what_a_crash_leaves() {
     }
 }
 
+#[test]
+fn verify_looks_into_every_shard() {
+    let (name, _) = manifests().into_iter().find(|(_, manifest)| manifest["lost"] != json!([])).unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let partition = data.path().join("shards/3/topics/t/p00004");
+    fs::create_dir_all(&partition).unwrap();
+    for (path, bytes) in content(&golden(&name)) {
+        fs::write(partition.join(path.file_name().unwrap()), bytes).unwrap();
+    }
+
+    // A node has no `topics` of its own, and a single broker has.
+    for beside in ["shards/local", "topics"] {
+        fs::create_dir(data.path().join(beside)).unwrap();
+        let output = narad(&["--json", "log", "verify"], data.path());
+        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(objects(&output)[0]["partition"], "shards/3/topics/t/p00004");
+    }
+}
+
 /// Returns the lengths of the segments in a directory.
 fn lengths(dir: &Path) -> Vec<u64> {
     let segments = content(dir).into_iter().filter(|(path, _)| path.extension() == Some("log".as_ref()));

@@ -1,6 +1,6 @@
 //! The subcommands of `narad log`.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use clap::Subcommand;
 use narad_core::{
@@ -35,17 +35,42 @@ pub(crate) fn run(
     open_bucket: OpenBucket,
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
-    let examine = |disk, out| {
+    let (LogCommand::Dump(dump::DumpArgs { dir, .. }) | LogCommand::Verify(verify::VerifyArgs { dir })) =
+        &command;
+    let url = dir.to_str().filter(|dir| dir.contains("://"));
+    let mut examine = |disk| {
         let reader = Reader { registry, disk };
         match &command {
             LogCommand::Dump(args) => dump::run(args, &reader, out),
-            LogCommand::Verify(args) => verify::run(args, &reader, out),
+            LogCommand::Verify(args) => {
+                let mut parts = vec![(dir.clone(), reader)];
+                for (dir, disk) in
+                    url.map(|url| other_shards(url, open_bucket)).transpose()?.unwrap_or_default()
+                {
+                    parts.push((dir, Reader { registry, disk }));
+                }
+                verify::run(args, &parts, out)
+            }
         }
     };
-    let (LogCommand::Dump(dump::DumpArgs { dir, .. }) | LogCommand::Verify(verify::VerifyArgs { dir })) =
-        &command;
-    match dir.to_str().filter(|dir| dir.contains("://")) {
-        Some(url) => block_on(async { tokio::task::block_in_place(|| examine(open_bucket(url)?, out)) }),
-        None => examine(Arc::new(OsDisk), out),
+    match url {
+        Some(url) => block_on(async { tokio::task::block_in_place(|| examine(open_bucket(url)?)) }),
+        None => examine(Arc::new(OsDisk)),
+    }
+}
+
+/// A shard in a bucket: its URL, and its files.
+type Shard = (PathBuf, Arc<dyn Disk>);
+
+/// Opens the shards that a cluster keeps below `url`.
+fn other_shards(url: &str, open_bucket: OpenBucket) -> Result<Vec<Shard>, CliError> {
+    let mut shards = Vec::new();
+    loop {
+        let url = format!("{}/shards/{}", url.trim_end_matches('/'), shards.len() + 1);
+        let disk = open_bucket(&url)?;
+        if disk.metadata(url.as_ref()).is_err() {
+            return Ok(shards);
+        }
+        shards.push((url.into(), disk));
     }
 }

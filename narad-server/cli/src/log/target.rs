@@ -21,8 +21,9 @@ pub(super) struct Target {
     pub(super) bytes: u64,
 }
 
-/// Finds the partitions in `dir`, ordered by topic and number. Includes the produce log of a data directory.
-pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Vec<Target>, CliError> {
+/// Finds the partitions in `dir`, ordered by shard, topic and number. Includes the produce logs of a data directory. Their
+/// names are relative to `root`.
+pub(super) fn find(disk: &dyn Disk, dir: &Path, root: &Path) -> Result<Vec<Target>, CliError> {
     let cannot = |reason: String| CliError::CannotInspect { dir: dir.to_owned(), reason };
     let logs = log_dirs(disk, dir).map_err(|error| cannot(why(&error)))?.ok_or_else(|| {
         cannot(
@@ -31,7 +32,7 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Vec<Target>, CliError>
     })?;
     logs.into_iter()
         .map(|log| {
-            let name = match log.strip_prefix(dir) {
+            let name = match log.strip_prefix(root) {
                 Ok(below) if below != Path::new("") => below.display().to_string(),
                 _ => dir.display().to_string(),
             };
@@ -71,9 +72,21 @@ fn log_dirs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Vec<PathBuf>>> {
     if let Some(partitions) = partitions(dir, &entries) {
         return Ok(Some(partitions));
     }
-    if !entries.iter().any(|entry| entry.name == "topics" && entry.kind == FileKind::Directory) {
-        return Ok(None);
+    let has =
+        |name: &str| entries.iter().any(|entry| entry.name == name && entry.kind == FileKind::Directory);
+    let mut logs = has("topics").then(|| logs_of_shard(disk, dir)).transpose()?;
+    if has("shards") {
+        for shard in sorted(disk.list(&dir.join("shards"))?) {
+            let shard = dir.join("shards").join(shard.name);
+            if disk.metadata(&shard.join("topics")).is_ok() {
+                logs.get_or_insert_default().extend(logs_of_shard(disk, &shard)?);
+            }
+        }
     }
+    Ok(logs)
+}
+
+fn logs_of_shard(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut logs = Vec::new();
     for name in ["produce", "local"] {
         let produce_log = dir.join("ingress").join(name);
@@ -91,7 +104,7 @@ fn log_dirs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Vec<PathBuf>>> {
             logs.extend(partitions(&topic, &disk.list(&topic)?).unwrap_or_default());
         }
     }
-    Ok(Some(logs))
+    Ok(logs)
 }
 
 /// Returns true if the directory contains a file that only a log has.
@@ -167,7 +180,7 @@ mod tests {
     }
 
     fn names(dir: &Path) -> Vec<String> {
-        find(&OsDisk, dir).unwrap().into_iter().map(|target| target.name).collect()
+        find(&OsDisk, dir, dir).unwrap().into_iter().map(|target| target.name).collect()
     }
 
     #[test]
@@ -192,7 +205,7 @@ mod tests {
         assert_eq!(names(&root.path().join("topics/b")), ["p00002", "p00010"]);
         assert!(names(&root.path().join("topics/empty")).is_empty());
         let partition = root.path().join("topics/b/p00002");
-        let found = find(&OsDisk, &partition).unwrap();
+        let found = find(&OsDisk, &partition, &partition).unwrap();
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].bytes, 7, "only segments count");
         assert!(require_single(&OsDisk, &partition).is_ok());
@@ -208,7 +221,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         make(root.path(), &["notes.txt"]);
         for dir in [root.path().to_owned(), root.path().join("absent"), root.path().join("notes.txt")] {
-            assert!(matches!(find(&OsDisk, &dir), Err(CliError::CannotInspect { .. })), "{dir:?}");
+            assert!(matches!(find(&OsDisk, &dir, &dir), Err(CliError::CannotInspect { .. })), "{dir:?}");
         }
     }
 }

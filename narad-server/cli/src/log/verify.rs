@@ -141,15 +141,24 @@ impl Findings {
     }
 }
 
-/// Runs the command.
-pub(super) fn run(args: &VerifyArgs, reader: &Reader<'_>, out: &mut Output) -> Result<Outcome, CliError> {
-    let targets = target::find(&*reader.disk, &args.dir)?;
-    let bar = progress(targets.iter().map(|target| target.bytes).sum());
-    let findings: Vec<Findings> = targets.iter().map(|target| check(target, reader, &bar)).collect();
+/// Runs the command. `parts` are its directory, and the shards below it that are on other disks.
+pub(super) fn run(
+    args: &VerifyArgs,
+    parts: &[(PathBuf, Reader<'_>)],
+    out: &mut Output,
+) -> Result<Outcome, CliError> {
+    let mut targets = Vec::new();
+    for (dir, reader) in parts {
+        targets
+            .extend(target::find(&*reader.disk, dir, &args.dir)?.into_iter().map(|target| (target, reader)));
+    }
+    let bar = progress(targets.iter().map(|(target, _)| target.bytes).sum());
+    let findings: Vec<Findings> =
+        targets.iter().map(|(target, reader)| check(target, reader, &bar)).collect();
     bar.finish_and_clear();
     report(&findings, out)?;
     out.flush()?;
-    let failed = targets.iter().zip(&findings).find_map(|(target, findings)| {
+    let failed = targets.iter().zip(&findings).find_map(|((target, _), findings)| {
         let reason = findings.error.clone()?;
         Some(CliError::CannotInspect { dir: target.dir.clone(), reason })
     });
