@@ -223,6 +223,7 @@ def grow(cluster: Rig) -> None:
     refuses(single, "--take-over")
     strangers = {
         "secret": ({**tls, "NARAD_CLUSTER_SECRET": "that of another cluster"}, "another NARAD_CLUSTER_SECRET"),
+        "name": ({**tls, "NARAD_CLUSTER_NAME": "other"}, "is no member of this cluster"),
         "certificate": ({**certificates(cluster, "other"), "NARAD_CLUSTER_TLS_CA_FILE": tls["NARAD_CLUSTER_TLS_CA_FILE"]}, "let this node in"),
     }
     for name, (env, reason) in strangers.items():
@@ -285,6 +286,7 @@ def shrink(cluster: Rig, load: Load) -> None:
     for node in cluster.nodes:
         node.send(signal.SIGTERM)
     require(all(node.child and node.child.wait() == 0 for node in cluster.nodes), "all nodes end with 0")
+    require(cluster.run("log", "verify", BUCKET).count("topics/load/p") == 6, "all partitions in the bucket are checked")
     restored, downloaded = cluster.broker("restored"), cluster.broker("downloaded")
     cluster.run("restore", "s3://test/backup", "--data-dir", str(restored.dir / "data"))
     cluster.run("bucket", "download", BUCKET, str(downloaded.dir / "data"))

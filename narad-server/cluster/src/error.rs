@@ -24,6 +24,16 @@ pub enum Error {
         /// The URL of this node.
         ours: String,
     },
+    /// The bucket is in use by a cluster with another etcd or another name.
+    #[error(
+        "node {name} at {addr} uses this bucket, and is no member of this cluster: check --etcd and cluster.name"
+    )]
+    OtherCluster {
+        /// The leader of that cluster.
+        name: String,
+        /// Where its nodes reach it.
+        addr: String,
+    },
     /// A living node has this node's name.
     #[error("the node at {addr} has the name {name} already: give each node its own node.id")]
     NameInUse {

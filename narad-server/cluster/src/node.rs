@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use narad_broker::{Broker, BrokerError, ShardHost, cluster::Cluster};
-use narad_bucket::BucketDisk;
+use narad_bucket::{BucketDisk, last_owner, shards};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout, timeout_at},
@@ -16,7 +16,7 @@ use tokio::{
 use crate::{
     Error, NetworkError, Options, Services,
     shared::Shared,
-    state::{MAX_SHARDS, PROTOCOL, Phase},
+    state::{MAX_SHARDS, PROTOCOL, Phase, State},
     supervise::Supervisor,
 };
 
@@ -59,6 +59,7 @@ impl Node {
         }
         let shared = Arc::new(Shared::new(services, options));
         check(&shared, &mut on_wait).await?;
+        refuse_other_cluster(&shared).await?;
         let (broker, host) = open(Arc::<Shared>::clone(&shared)).await?;
         let counted = Arc::downgrade(&shared);
         broker.add_series(move |out| drop(counted.upgrade().inspect(|shared| shared.add_series(out))));
@@ -94,6 +95,14 @@ impl Node {
         };
         if let Some(error) = unserved.into_iter().next() {
             return Err(error.into());
+        }
+        if let Some(why) = host.why_unreachable().await
+            // Without its key in etcd, no node can be called.
+            && self.shared.state.borrow().members.contains_key(self.shared.name())
+        {
+            let reason =
+                format!("the leader cannot call this node: {why}. Check cluster.addr and the firewall too");
+            return Err(Error::Setting { key: "cluster.advertise", reason });
         }
         // An empty etcd does not know how many shards there were.
         self.shared.shards.fetch_max(host.shards_in_use().await, Relaxed);
@@ -198,4 +207,32 @@ async fn check(shared: &Shared, on_wait: &mut impl FnMut(String)) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Fails if the leader that the bucket names is alive, and stays unknown to etcd for longer than a lease. Two clusters on
+/// one bucket would keep taking the shards from each other.
+async fn refuse_other_cluster(shared: &Shared) -> Result<(), Error> {
+    let (Services { store, prefix, network, .. }, beat) = (&shared.services, shared.lease.beat());
+    let until = Instant::now() + shared.options.lease + beat * 2;
+    loop {
+        let owner = last_owner(&**store, prefix).await.ok().flatten().unwrap_or_default();
+        let leader = owner.strip_prefix(shards::NODE).and_then(|node| node.rsplit_once(" at "));
+        let Some((name, addr)) = leader.filter(|(_, addr)| *addr != shared.options.addr) else {
+            return Ok(());
+        };
+        let is_member = |state: Arc<State>| state.members.values().any(|member| member.value.addr == addr);
+        if shared.refresh().await.ok().is_none_or(is_member) {
+            return Ok(());
+        }
+        if !matches!(
+            timeout(beat, network.call(addr, Bytes::new())).await,
+            Ok(Ok(_) | Err(NetworkError::Refused(_)))
+        ) {
+            return Ok(());
+        }
+        if Instant::now() > until {
+            return Err(Error::OtherCluster { name: name.to_owned(), addr: addr.to_owned() });
+        }
+        sleep(beat / 2).await;
+    }
 }

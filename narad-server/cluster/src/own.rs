@@ -125,7 +125,8 @@ impl Ownership {
             wait_for_turn(&**store, &prefix, None, options.takeover_after, on_wait).await;
         }
         let mut bucket = options.bucket.clone();
-        (bucket.owner, bucket.sends_heartbeats) = (format!("{}{}", shards::NODE, options.name), false);
+        (bucket.owner, bucket.sends_heartbeats) =
+            (format!("{}{} at {}", shards::NODE, options.name, options.addr), false);
         let (all, members) = {
             let state = self.shared.state.borrow();
             (u64::from(state.shards.value), state.members.len() as u64)

@@ -239,7 +239,9 @@ impl Cluster for Shared {
         let addr = self.state.borrow().members.get(node).map(|member| member.value.addr.clone());
         let addr = addr.ok_or_else(|| CallError::NotSent("it is no member".to_owned()))?;
         self.services.network.call(&addr, request).await.map_err(|error| match error {
-            NetworkError::Refused(why) | NetworkError::NotSent(why) => CallError::NotSent(why),
+            NetworkError::Refused(why) | NetworkError::NotSent(why) => {
+                CallError::NotSent(format!("{why} at {addr}"))
+            }
             NetworkError::Lost(why) => CallError::Lost(why),
         })
     }

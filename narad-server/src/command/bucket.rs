@@ -117,8 +117,9 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
     let shards = other_shards(url)?;
     if let Some(topic) = topic {
         if shards.iter().any(|(_, url, shard)| shard.metadata(&url.join("topics").join(topic)).is_ok()) {
-            let reason =
-                format!("topic {topic} is spread over shards, so it can be downloaded only with all others");
+            let reason = format!(
+                "topic {topic} lies in the shards of a cluster, so it can be downloaded only with all others"
+            );
             return Err(CliError::CannotInspect { dir: url.into(), reason });
         }
         OsDisk.create_dir_all_durable(dir).map_err(cannot_write(dir))?;

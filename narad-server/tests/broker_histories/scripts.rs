@@ -6,8 +6,9 @@ use serde_json::json;
 
 use crate::{
     history::History,
+    machine::Shape,
     model::{DEFAULT, ORDERS},
-    run,
+    run, run_on,
 };
 
 const ON_A_DISK: u64 = 0;
@@ -109,4 +110,21 @@ fn a_loss_is_noticed_in_a_topic_that_was_restored_without_messages() {
 
         history.lose_partition().await;
     });
+}
+
+#[test]
+fn a_start_with_wrong_keys_leaves_no_trace_in_any_shard() {
+    for shape in [Shape::Shards, Shape::Nodes] {
+        run_on(shape, ON_A_DISK, async |history| {
+            while !history.model.topics[ORDERS].is_encrypted {
+                history.delete_topic(ORDERS).await;
+                history.create_topic(ORDERS).await;
+            }
+
+            history.try_wrong_keys().await;
+
+            history.produce().await;
+            history.try_wrong_keys().await;
+        });
+    }
 }

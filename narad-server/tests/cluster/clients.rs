@@ -146,7 +146,14 @@ async fn cl_06_an_idempotency_key_holds_through_any_node_and_over_a_takeover() {
         send(cluster.session("b"), key, "same").await.unwrap();
         assert!(matches!(send(cluster.session("c"), key, "other").await, Err(BrokerError::KeyReused(_))));
     }
-    assert_eq!(stored(&cluster).await, 6);
+    let batch = async |partitions: u32| {
+        let key = IdempotencyKey::new("batch", [&partitions.to_be_bytes()[..]]).unwrap();
+        let messages = (0..partitions).map(|partition| message("part", Some(PartitionId(partition))));
+        cluster.session("b").producer("t").unwrap().idempotent(key).produce_batch(messages.collect()).await
+    };
+    batch(1).await.unwrap();
+    assert!(matches!(batch(3).await, Err(BrokerError::KeyReused(_))));
+    assert_eq!(stored(&cluster).await, 7);
 }
 
 #[tokio::test(flavor = "multi_thread")]

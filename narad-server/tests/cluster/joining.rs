@@ -8,7 +8,7 @@ use narad_core::{
 use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
 use serde_json::{from_value, json};
 
-use crate::support::{create, empty, start};
+use crate::support::{create, empty, epochs, start};
 
 fn with_another_plugin() -> Registry {
     let mut registry = default_plugins().unwrap();
@@ -37,6 +37,24 @@ async fn cl_31_a_node_with_another_bucket_a_name_in_use_or_another_protocol_chan
     assert!(
         matches!(cluster.join("d", "d").await, Err(Error::OtherVersion { version, .. }) if version == "9.0.0")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_31_a_node_with_another_etcd_or_that_cannot_be_called_takes_no_shard() {
+    let mut cluster = empty();
+    cluster.etcd.keep_leases();
+    cluster.start(&["a"]).await;
+    cluster.settle().await;
+    let before = epochs(&cluster).await;
+
+    let etcd = std::mem::take(&mut cluster.etcd);
+    assert!(matches!(cluster.join("b", "b").await, Err(Error::OtherCluster { name, .. }) if name == "a"));
+    cluster.etcd = etcd;
+    cluster.advertises = |_| "a typo".to_owned();
+    let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+    assert!(refusal.contains("cannot call this node: connection refused at a typo"), "{refusal}");
+
+    assert_eq!(epochs(&cluster).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

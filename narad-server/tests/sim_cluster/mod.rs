@@ -40,6 +40,8 @@ pub(crate) struct SimCluster {
     pub(crate) options: Options,
     pub(crate) plugins: fn() -> Registry,
     pub(crate) adjust: fn(&mut StoreOptions),
+    /// Returns the address that a node names, given the one where it listens.
+    pub(crate) advertises: fn(&str) -> String,
     pub(crate) disks: BTreeMap<&'static str, SimDisk>,
     pub(crate) nodes: BTreeMap<&'static str, SimNode>,
     seed: u64,
@@ -66,7 +68,22 @@ impl SimCluster {
         let (etcd, network, disks, nodes) = Default::default();
         let (plugins, adjust, backups) =
             (|| default_plugins().unwrap(), |_: &mut StoreOptions| (), SimDisk::new(seed));
-        Self { etcd, network, bucket, backups, config, options, plugins, adjust, disks, nodes, seed, clock }
+        let advertises = str::to_owned;
+        Self {
+            etcd,
+            network,
+            bucket,
+            backups,
+            config,
+            options,
+            plugins,
+            adjust,
+            advertises,
+            disks,
+            nodes,
+            seed,
+            clock,
+        }
     }
 
     /// Starts nodes, all at once. Each has the disk that it had before.
@@ -87,7 +104,7 @@ impl SimCluster {
             (RuntimeOptions::default(), self.options.clone(), self.config.clone());
         (runtime.disk, runtime.clock) = (disk.clone(), Arc::clone(&self.clock));
         (options.name, options.addr, options.advertise) =
-            (name.to_owned(), addr.to_owned(), format!("http://{addr}"));
+            (name.to_owned(), (self.advertises)(addr), format!("http://{addr}"));
         config.node.id = name.to_owned();
         let (coordinator, network, store) =
             (Arc::new(etcd), Arc::new(network), Arc::new(self.bucket.clone()));

@@ -155,6 +155,30 @@ impl Call for Ping {
     }
 }
 
+/// Calls the caller. Returns why that fails, if it does.
+#[derive(Serialize, Deserialize)]
+pub(super) struct CallBack {}
+
+impl Call for CallBack {
+    const NAME: &'static str = "call_back";
+    type Answer = Option<String>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let Some((node, caller)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return Ok(None) };
+        // The caller may not be a member yet.
+        let until = Instant::now() + HAND_OVER;
+        loop {
+            match at.shards.send(node, caller, None, &Ping {}).await {
+                Ok(_) => return Ok(None),
+                Err(CallError::NotSent(why) | CallError::Lost(why)) if Instant::now() >= until => {
+                    return Ok(Some(why));
+                }
+                Err(_) => sleep(RETRY).await,
+            }
+        }
+    }
+}
+
 impl Shards {
     /// Runs `call` at a shard. Waits for up to `patience` until a node serves it.
     ///

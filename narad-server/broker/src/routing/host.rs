@@ -10,7 +10,7 @@ use tracing::Instrument;
 
 use super::{
     Shards,
-    call::{At, Call, End, Ping},
+    call::{At, Call, CallBack, End, HAND_OVER, Ping},
     changes, holds, leases, metadata, reads, reports,
     served::Served,
     shards::shards_in_use,
@@ -91,6 +91,11 @@ impl ShardHost {
         unserved
     }
 
+    /// Returns why the leader cannot call this node, if it says so.
+    pub async fn why_unreachable(&self) -> Option<String> {
+        self.0.call(0, CallBack {}, HAND_OVER).await.ok().flatten()
+    }
+
     /// Returns how many shards the topics need, as far as this node knows them.
     pub async fn shards_in_use(&self) -> u32 {
         shards_in_use(&self.0.meta).await
@@ -113,6 +118,7 @@ impl ShardHost {
         one_of!(
             End,
             Ping,
+            CallBack,
             writes::Store,
             writes::Append,
             writes::IsStored,

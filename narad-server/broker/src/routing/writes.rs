@@ -57,7 +57,13 @@ impl Shards {
         if parts.len() > 1 && !may_move {
             // Refuse the whole batch now, if a part is sure to fail.
             let shards: Vec<u32> = parts.keys().copied().collect();
-            self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().collect::<Result<(), _>>()?;
+            let refusal = match key.cloned().map(|key| IsStored { topic: TopicRef::of(topic), key }) {
+                Some(call) => {
+                    self.call_each(&shards, call, HAND_OVER).await.into_iter().find_map(Result::err)
+                }
+                None => self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err),
+            };
+            refusal.map_or(Ok(()), Err)?;
         }
         let store = |(shard, parcels)| async move {
             let call = Store { topic: TopicRef::of(topic), parcels, key: key.cloned(), origin };

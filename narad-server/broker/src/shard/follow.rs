@@ -84,10 +84,15 @@ pub(super) async fn topic(shard: &Shard, before: &Hosted) -> Result<(), BrokerEr
 
 /// Catches up with the settings and groups of a topic, unless the metadata have not changed since the last time.
 pub(super) async fn keep_up(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
-    if hosted.state.caught_up.load(Ordering::Acquire) < hosted.checked.load(Ordering::Acquire) {
+    if !has_kept_up(hosted) {
         Box::pin(settings_and_groups(shard, hosted)).await?;
     }
     Ok(())
+}
+
+/// Returns true if the settings and groups of a topic are as new as its last lookup.
+pub(super) fn has_kept_up(hosted: &Hosted) -> bool {
+    hosted.state.caught_up.load(Ordering::Acquire) >= hosted.checked.load(Ordering::Acquire)
 }
 
 /// Catches up with a topic and all links, whether or not the shard has looked the topic up since its last change.

@@ -24,7 +24,7 @@ use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
     FirstRun, Gauges, Hosted, IdempotencyKey, Parcel, PartitionGauges, PartitionReport, ReadRun, Readiness,
-    Replayed, Run, Shard, ShardApi, directories, durability, follow, health, idempotency, leases, loss,
+    Replayed, Role, Run, Shard, ShardApi, directories, durability, follow, health, idempotency, leases, loss,
     reads,
     stats::{self, Usage},
     waiting, writes,
@@ -37,7 +37,8 @@ impl ShardApi for Shard {
     }
 
     fn is_current(&self, hosted: &Hosted) -> bool {
-        self.catalog.is_current(hosted)
+        // Only a node has groups that others change.
+        self.catalog.is_current(hosted) && (self.role != Role::Local || follow::has_kept_up(hosted))
     }
 
     fn topics(&self) -> Vec<Arc<Hosted>> {

@@ -83,8 +83,9 @@ fn has_only_plain_frames(store: &Store, spec: &TopicSpec) -> bool {
 async fn keep_only(meta: &RedbMetaStore, name: &str) -> Result<TopicRecord, BrokerError> {
     let Some(topic) = meta.topic(name).await? else { return Err(BrokerError::NoTopic(name.to_owned())) };
     if !topic.places.is_empty() {
-        let reason =
-            format!("{name} is spread over shards, so it can be restored only with the whole backup");
+        let reason = format!(
+            "{name} lies in the shards of a cluster, so it can be restored only with the whole backup"
+        );
         return Err(BrokerError::invalid("topic", reason));
     }
     let schema = meta.schema(topic.id, topic.schema_version).await?;

@@ -33,6 +33,7 @@ fn saved() -> impl Strategy<Value = SavedQueue> {
             until,
             keys,
             dead,
+            leases: Vec::new(),
         })
 }
 
