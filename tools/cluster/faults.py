@@ -301,6 +301,7 @@ def main() -> None:
         trace(cluster, exports)
         load = Load(cluster, pause=0.05)
         time.sleep(WARM_UP)
+        require("are changing" in cluster.refusal("bucket", "download", BUCKET, str(cluster.root / "early")), "a download waits for a stop")
         for disturb in UNNOTICED + FAILURES:
             try_one(cluster, load, disturb)
         print(load.finish())

@@ -156,6 +156,10 @@ class Rig:
             raise Failure(f"narad {' '.join(arguments)}: {done.stderr}")
         return done.stdout
 
+    def refusal(self, *arguments: str) -> str:
+        """Runs a command of `narad`, and returns its errors."""
+        return subprocess.run([self.narad, *arguments], env=self.env, capture_output=True, text=True, check=False).stderr
+
     def start_services(self) -> None:
         for process in [self.store, *self.etcd]:
             process.start()

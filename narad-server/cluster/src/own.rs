@@ -1,6 +1,6 @@
 //! The life of one shard on this node: fence the last owner, serve, and then give it away or lose it.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use narad_broker::{BrokerError, Leave, ShardHost};
 use narad_bucket::{BucketDisk, Local, last_owner, shards, wait_for_turn};
@@ -20,7 +20,7 @@ use crate::{
 
 /// How long the bucket gets for the last changes and the checkpoint of a shard that is given away.
 const GIVING_UP: Duration = Duration::from_secs(4);
-/// How often the next owner is named if the members keep changing.
+/// How often a shard is opened before another node may try, and how often its next owner is named.
 const TRIES: usize = 5;
 
 /// The wish to give a shard away, with its next owner if there is one.
@@ -64,7 +64,7 @@ impl Ownership {
     /// Opens the shard, and tries again until that works. Returns `None` if it is no longer wanted here.
     async fn open(&self) -> Option<Arc<BucketDisk>> {
         let (begun, shard) = (Instant::now(), self.shard);
-        let mut fenced = None;
+        let (mut fenced, mut own_failures) = (None, 0);
         loop {
             let disk = match fenced.take() {
                 Some(disk) => Ok(disk),
@@ -90,16 +90,24 @@ impl Ownership {
                     Err(error) => {
                         // While only the leader is missing, the fence stands.
                         fenced = matches!(error, BrokerError::Away(_)).then_some(disk);
+                        own_failures += usize::from(fenced.is_none());
                         (error.to_string(), matches!(error, BrokerError::Invalid { .. }))
                     }
                 },
                 Err(narad_bucket::Error::Replaced) => return None,
                 Err(error) => {
+                    own_failures += usize::from(matches!(error, narad_bucket::Error::Directory { .. }));
                     (error.to_string(), error.is_lasting() && *self.shared.phase.borrow() == Phase::Joining)
                 }
             };
             if is_fatal {
                 self.shared.fail(Error::Shard { shard, reason: reason.clone() });
+            }
+            if own_failures >= TRIES
+                && plan::next_owner(&self.shared.state.borrow(), self.shared.name(), shard, None).is_some()
+            {
+                *self.shared.unfit.lock() = Some((Instant::now(), format!("shard {shard}: {reason}")));
+                self.wish.send_replace(Some(GiveAway { to: None }));
             }
             self.say_failing(reason);
             if timeout(self.shared.lease.beat() / 2, self.until_unwanted()).await.is_ok() {
@@ -156,7 +164,21 @@ impl Ownership {
                 Leave::Lost
             }
         };
-        let closed = self.host.close(shard, why).await.map_err(|error| error.to_string());
+        let mut close = pin!(self.host.close(shard, why));
+        // The close waits for the bucket. If only this node misses that, the next owner does better.
+        let bucket_is_away = async {
+            while disk.figures().away_for < GIVING_UP {
+                sleep(GIVING_UP / 10).await;
+            }
+        };
+        let closed = tokio::select! {
+            closed = &mut close => closed,
+            () = bucket_is_away => {
+                disk.abandon();
+                close.await
+            }
+        };
+        let closed = closed.map_err(|error| error.to_string());
         shared.serving.lock().remove(&shard);
         if why != Leave::Lost
             && let Err(error) =

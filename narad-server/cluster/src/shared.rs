@@ -23,13 +23,19 @@ use narad_core::{
 };
 use object_store::{ObjectStore, path::Path};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use crate::{
     Coordinator, Error, Network, NetworkError, Write,
     lease::{Lease, Stamp},
     state::{PROTOCOL, Phase, Record, State, drain_key, place_key},
 };
+
+/// For how long a node takes no shards after it could not open one.
+const UNFIT: Duration = Duration::from_secs(600);
 
 /// What a node works with. Tests simulate each of them.
 #[derive(Clone)]
@@ -96,6 +102,8 @@ pub(crate) struct Shared {
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
     /// Why shards that this node owns are not open.
     pub(crate) failing: Mutex<BTreeMap<u32, String>>,
+    /// When this node last gave a shard away because it could not open it, and why.
+    pub(crate) unfit: Mutex<Option<(Instant, String)>>,
     /// The first error that no retry can mend.
     pub(crate) fatal: Mutex<Option<Error>>,
     pub(crate) has_failed: Notify,
@@ -115,6 +123,7 @@ impl Shared {
             shards: options.shards.into(),
             serving: Mutex::default(),
             failing: Mutex::default(),
+            unfit: Mutex::default(),
             fatal: Mutex::default(),
             has_failed: Notify::new(),
             takeovers: Histogram::new(WAIT_BOUNDS),
@@ -132,7 +141,17 @@ impl Shared {
     pub(crate) fn record(&self) -> Record {
         let (advertise, addr) = (self.options.advertise.clone(), self.options.addr.clone());
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase: *self.phase.borrow() }
+        let phase = match *self.phase.borrow() {
+            // A node that is joining gets a shard only if no other can take it.
+            Phase::Ready if self.why_unfit().is_some() => Phase::Joining,
+            phase => phase,
+        };
+        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase }
+    }
+
+    fn why_unfit(&self) -> Option<String> {
+        let (since, why) = self.unfit.lock().clone()?;
+        (since.elapsed() < UNFIT).then(|| format!("{why}. So this node takes no more shards for now"))
     }
 
     /// Reads all keys again.
@@ -232,7 +251,10 @@ impl Cluster for Shared {
             };
             trouble.map(|trouble| format!("shard {shard}: {trouble}"))
         };
-        etcd.into_iter().chain((0..).take(view.owners.len()).filter_map(of_shard)).collect()
+        etcd.into_iter()
+            .chain(self.why_unfit())
+            .chain((0..).take(view.owners.len()).filter_map(of_shard))
+            .collect()
     }
 
     async fn call(&self, node: &str, request: Bytes) -> Result<Bytes, CallError> {

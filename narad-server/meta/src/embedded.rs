@@ -178,6 +178,16 @@ impl MetaStore for RedbMetaStore {
         if takes_room { self.writing(work).await } else { self.making_room(work).await }
     }
 
+    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
+        let name = name.to_owned();
+        self.making_room(move |transaction: &WriteTransaction, version| {
+            let mut topics = transaction.open_table(TOPICS)?;
+            let mut topic = Topic { has_default_group: true, ..expect_topic(&topics, &name, id)? };
+            put(&mut topics, &mut topic, version)
+        })
+        .await
+    }
+
     async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {
         self.writing(move |transaction, _| history::remember(transaction, &learned)).await
     }

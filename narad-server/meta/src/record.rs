@@ -46,6 +46,8 @@ struct Stored {
     adopted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     places: Vec<u32>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    default_group: bool,
     version: u64,
 }
 
@@ -106,6 +108,7 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         history: topic.history.as_deref().map(|known| known.iter().map(StoredHistory::of).collect()),
         adopted: topic.is_adopted,
         places: topic.places.to_vec(),
+        default_group: topic.has_default_group,
         version: topic.version,
     };
     serde_json::to_vec(&stored).map_err(|error| unreadable(&topic.name, error.to_string()))
@@ -143,6 +146,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         history: stored.history.map(|known| known.iter().map(|one| one.read(name)).collect()).transpose()?,
         is_adopted: stored.adopted,
         places: stored.places.into(),
+        has_default_group: stored.default_group,
         version: stored.version,
     })
 }
@@ -234,7 +238,7 @@ mod tests {
         let stored = encode(&with_plugins).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":3"));
         assert_eq!(decode("t", &stored).unwrap(), with_plugins);
-        let spread = Topic { places: [2, 0].into(), ..topic };
+        let spread = Topic { places: [2, 0].into(), has_default_group: true, ..topic };
         let stored = encode(&spread).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
         assert_eq!(decode("t", &stored).unwrap(), spread);

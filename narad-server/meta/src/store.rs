@@ -96,6 +96,15 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Sets [`Topic::has_default_group`]. By default nothing is stored, which is enough for topics in one shard.
+    ///
+    /// # Errors
+    /// `NotFound` if the topic does not exist or is another incarnation.
+    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
+        _ = (name, id);
+        Ok(())
+    }
+
     /// Deletes a topic and its links. Its children become independent topics.
     ///
     /// # Errors

@@ -45,6 +45,8 @@ pub struct Topic {
     pub is_adopted: bool,
     /// The shards that keep its partitions, in turn: see [`shard_of`](Self::shard_of). Empty if shard 0 keeps all.
     pub places: Arc<[u32]>,
+    /// True if the topic is spread over shards, and its default group has consumed from one of them.
+    pub has_default_group: bool,
     /// The metastore's version at the topic's last change. The store sets it.
     pub version: u64,
 }
@@ -67,6 +69,7 @@ impl Topic {
             history: Some([].into()),
             is_adopted: false,
             places: Arc::default(),
+            has_default_group: false,
             version: 0,
         }
     }

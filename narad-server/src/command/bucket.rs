@@ -87,6 +87,10 @@ pub(super) fn check_url(url: &str) -> Result<(), String> {
 /// Opens the data directory in a bucket, or a part of it, for reading. File paths begin with `url`. Must be called in a
 /// tokio context that allows blocking.
 pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
+    Ok(snapshot(url)?)
+}
+
+fn snapshot(url: &str) -> Result<Arc<BucketSnapshot>, CliError> {
     let cannot_inspect = |reason: String| CliError::CannotInspect { dir: url.into(), reason };
     let (store, path) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
     let opened = Handle::current().block_on(async {
@@ -103,7 +107,8 @@ pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
 }
 
 fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -> Result<Outcome, CliError> {
-    let mut copy = Download { bucket: open(url)?, files: 0, bytes: 0 };
+    let first = snapshot(url)?;
+    let mut copy = Download { bucket: Arc::<BucketSnapshot>::clone(&first), files: 0, bytes: 0 };
     let (from, to) = match topic {
         Some(topic) => (Path::new(url).join("topics").join(topic), dir.join(topic)),
         None => (PathBuf::from(url), dir.clone()),
@@ -115,6 +120,10 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
         return Err(CliError::CannotInspect { dir: url.into(), reason });
     }
     let shards = other_shards(url)?;
+    if !shards.is_empty() {
+        require_rest(url, &first)?;
+        shards.iter().try_for_each(|(_, url, shard)| require_rest(&url.to_string_lossy(), shard))?;
+    }
     if let Some(topic) = topic {
         if shards.iter().any(|(_, url, shard)| shard.metadata(&url.join("topics").join(topic)).is_ok()) {
             let reason = format!(
@@ -147,7 +156,16 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
 }
 
 /// A shard in a bucket: its place in the data directory, its URL, and its files.
-type Shard = (String, PathBuf, Arc<dyn Disk>);
+type Shard = (String, PathBuf, Arc<BucketSnapshot>);
+
+/// Fails if a shard has changed since it was `read`. Shards from different instants could lack the copies of messages.
+fn require_rest(url: &str, read: &BucketSnapshot) -> Result<(), CliError> {
+    if snapshot(url)?.changes() == read.changes() {
+        return Ok(());
+    }
+    let reason = "its shards are changing: stop all nodes first, or use `narad backup`".to_owned();
+    Err(CliError::CannotInspect { dir: url.into(), reason })
+}
 
 /// Opens the shards after the first, which a cluster has left.
 fn other_shards(url: &str) -> Result<Vec<Shard>, CliError> {
@@ -161,7 +179,7 @@ fn other_shards(url: &str) -> Result<Vec<Shard>, CliError> {
         }
         let place = format!("shards/{number}");
         let url = format!("{}/{place}", url.trim_end_matches('/'));
-        shards.push((place, PathBuf::from(&url), open(&url)?));
+        shards.push((place, PathBuf::from(&url), snapshot(&url)?));
     }
     Ok(shards)
 }

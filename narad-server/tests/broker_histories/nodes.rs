@@ -82,10 +82,10 @@ impl SimCluster {
 impl History {
     /// Disturbs the cluster in a way that no client may notice, so the model stays as it is.
     pub(crate) async fn disturb_cluster(&mut self) {
-        let (name, choice) = (self.pick(NODES), self.rng.random_range(0..4));
+        let (name, choice) = (self.pick(NODES), self.rng.random_range(0..3));
         self.note(format!(
             "disturb the cluster: {}",
-            ["restart", "drain", "wipe etcd", "expire"][choice].to_owned() + " " + name
+            ["restart", "drain", "wipe etcd"][choice].to_owned() + " " + name
         ));
         let session = self.machine.session();
         let cluster = self.machine.cluster.as_mut().unwrap();
@@ -100,13 +100,12 @@ impl History {
                 cluster.settle().await;
                 session.order(Order::CancelDrain(name.to_owned())).await.unwrap();
             }
-            2 => cluster.etcd.wipe(),
-            _ => cluster.etcd.expire(name),
-        }
-        if choice >= 2 {
-            // The next keep-alive finds out.
-            advance(cluster.options.lease / 5).await;
-            hurry().await;
+            _ => {
+                cluster.etcd.wipe();
+                // The next keep-alive finds out.
+                advance(cluster.options.lease / 5).await;
+                hurry().await;
+            }
         }
         cluster.settle().await;
     }

@@ -7,6 +7,7 @@ mod clients;
 mod joining;
 mod metadata;
 mod ownership;
+mod retention;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod support;

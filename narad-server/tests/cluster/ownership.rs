@@ -5,14 +5,16 @@ use std::{
     time::Duration,
 };
 
+use narad_bucket::testkit::Faults;
+use narad_core::{disk::DiskExt, testkit::SimDisk};
 use narad_server::broker::{Consume, ErrorKind, PartitionId, Settle, cluster::Order};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::sim_cluster::PATIENCE;
 use crate::support::{
-    LEASE, NODES, create, empty, epochs, is_degraded, partition_at, payload, produce, receive, request,
-    start, until,
+    LEASE, NODES, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
+    request, start, until,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +85,7 @@ async fn cl_11_a_node_without_etcd_and_without_the_bucket_gives_out_and_settles_
     produce(&session, "waits", None).await.unwrap();
 
     cluster.etcd.set_frozen(true);
-    cluster.bucket.set_faults(narad_bucket::testkit::Faults { refused: 1.0, ..Default::default() });
+    cluster.bucket.set_faults(Faults { refused: 1.0, ..Faults::default() });
     sleep(LEASE).await;
 
     let both = async {
@@ -157,6 +159,64 @@ async fn cl_17_a_hand_over_whose_answer_from_etcd_is_lost_ends_with_one_owner_an
     .await;
     until("it takes a message", async || produce(&session, "after", Some(partition)).await.is_ok()).await;
     receive(&session, ["before", "after"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_cannot_open_a_shard_gives_it_back() {
+    let mut cluster = empty();
+    cluster.etcd.keep_leases();
+    cluster.start(&["a"]).await;
+    cluster.settle().await;
+    let disk = SimDisk::new(0);
+    for shard in 0..3 {
+        disk.create_dir_all_durable(format!("/data/shards/{shard}/topics/stray").as_ref()).unwrap();
+    }
+    cluster.disks.insert("b", disk);
+
+    cluster.start(&["b"]).await;
+
+    until("b has given up", async || {
+        let readiness = format!("{:?}", cluster.nodes["b"].broker.readiness().await);
+        readiness.contains("takes no more shards")
+            && cluster.owners() == ["a"; 3]
+            && !is_degraded(&cluster, "a", "shard").await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_does_not_wait_for_a_bucket_that_is_away() {
+    let cluster = start(empty()).await;
+    cluster.etcd.keep_leases();
+    let session = cluster.session("a");
+    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
+    produce(&session, "before", partition).await.unwrap();
+
+    cluster.bucket.set_faults(Faults { refused: 1.0, ..Faults::default() });
+    session.order(Order::Drain("b".to_owned())).await.unwrap();
+
+    until("b owns nothing", async || !cluster.owners().contains(&"b")).await;
+    cluster.bucket.set_faults(Faults::default());
+    receive(&session, ["before"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_12_a_kill_around_the_first_message_leaves_no_partition_missing() {
+    let mut cluster = start(empty()).await;
+    let session = cluster.session("a");
+    // The bucket gets the changes of this node later than those of the leader.
+    cluster.stop("c").await;
+    cluster.options.bucket.write_interval = Duration::from_millis(500);
+    cluster.start(&["c"]).await;
+    cluster.settle().await;
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
+
+    let messages = vec![message("one", Some(partition)), message("two", Some(partition))];
+    session.producer("t").unwrap().produce_batch(messages).await.unwrap();
+    sleep(Duration::from_millis(200)).await;
+    cluster.kill("c");
+
+    receive(&session, ["one", "two"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

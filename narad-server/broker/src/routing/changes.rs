@@ -96,7 +96,6 @@ impl Shards {
 
     /// See [`ShardApi::remove_files`]. A shard that is away removes them when it is back.
     pub(crate) async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
-        self.told_of_default_group.retain(|(id, _)| *id != topic.id);
         unless_away(
             self.call_each(&topic.shards(), RemoveFiles { topic: TopicRef::of(topic) }, Duration::ZERO).await,
         )

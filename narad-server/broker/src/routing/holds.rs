@@ -29,6 +29,13 @@ pub(super) struct Locks {
     pub(super) copies: Arc<RwLock<()>>,
 }
 
+impl Locks {
+    /// Returns true while a backup holds `NoCopies`. A hold ends early if its shard leaves, or if it lasts too long.
+    pub(super) fn keeps_copies_out(&self) -> bool {
+        self.copies.try_read().is_err()
+    }
+}
+
 /// What can be held.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Lock {

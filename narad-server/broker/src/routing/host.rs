@@ -127,7 +127,6 @@ impl ShardHost {
             leases::Pick,
             leases::SettleAll,
             leases::Reject,
-            leases::UseDefaultGroup,
             reads::Read,
             reads::ReadMany,
             reads::FindTime,
@@ -150,6 +149,7 @@ impl ShardHost {
             reports::StoredBytes,
             reports::Totals,
             snapshots::BeginPart,
+            snapshots::IsHeld,
             snapshots::AwaitPart
         )
     }

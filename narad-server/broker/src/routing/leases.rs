@@ -7,17 +7,19 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
+use narad_meta::Topic;
 use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::Instrument;
 
 use super::{
     Shards,
     call::{At, Call, End, HAND_OVER, RETRY, TopicRef},
+    metadata::SPREAD,
 };
 use crate::{
     BrokerError,
@@ -83,8 +85,8 @@ impl Shards {
         if timeout_at(begun, self.home.consumes_stopped()).await.is_ok() {
             return Err(BrokerError::ShuttingDown);
         }
-        if queue.group.is_none() {
-            self.tell_of_default_group(hosted).await;
+        if queue.group.is_none() && hosted.topic.places.len() > 1 && !hosted.topic.has_default_group {
+            self.note_default_group(&hosted.topic).await;
         }
         let mut shards = match request.partition {
             Some(partition) => vec![hosted.topic.shard_of(partition)],
@@ -219,16 +221,12 @@ impl Shards {
         receiver.await.map_err(|_| BrokerError::Stopped)?
     }
 
-    /// Tells each shard of a topic once that the default group is in use, so that retention waits for it there too.
-    async fn tell_of_default_group(self: &Arc<Self>, hosted: &Hosted) {
-        let (topic, told) = (&hosted.topic, &self.told_of_default_group);
-        let mut shards = topic.shards();
-        shards.retain(|&shard| !told.contains(&(topic.id, shard)));
-        let answers =
-            self.call_each(&shards, UseDefaultGroup { topic: TopicRef::of(topic) }, Duration::ZERO).await;
-        for (shard, _) in shards.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok()) {
-            told.insert((topic.id, shard));
-        }
+    /// Stores that the default group is in use, so that retention waits for it in every shard, also in later ones.
+    async fn note_default_group(self: &Arc<Self>, topic: &Topic) {
+        let (meta, TopicRef { name, id }) = (self.meta.clone(), TopicRef::of(topic));
+        let note = self.change(async move { Ok(meta.note_default_group(&name, id).await?) });
+        // Consumers go on without a leader. The next consume tries again.
+        _ = timeout(SPREAD, note).await;
     }
 
     /// See [`ShardApi::settle`].
@@ -409,19 +407,5 @@ impl Call for Pick {
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         at.check_proof()?;
         at.shard().pick(&*at.topic(&self.topic).await?, self.partition, self.from, self.most).await
-    }
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct UseDefaultGroup {
-    topic: TopicRef,
-}
-
-impl Call for UseDefaultGroup {
-    const NAME: &'static str = "use_default_group";
-    type Answer = ();
-
-    async fn run(self, at: &At) -> Result<(), BrokerError> {
-        at.shard().note_default_group(&*at.topic(&self.topic).await?).await
     }
 }

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// How long the leader lets a node wait for a change. The node then asks again, so it notices a dead connection.
-const LONG_POLL: Duration = Duration::from_secs(30);
+const LONG_POLL: Duration = Duration::from_secs(5);
 /// How long a node that is behind waits for the answer that is under way, before it asks the leader itself.
 const UNDER_WAY: Duration = Duration::from_millis(200);
 /// How long a change waits for the other nodes to have it, and a call for this node to catch up.
@@ -98,6 +98,10 @@ impl Leader for ToLeader {
 impl OtherShards for Shards {
     async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError> {
         self.copy_to_child(child, copies).await
+    }
+
+    fn misses_leader(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.following.trouble().is_some())
     }
 
     async fn confirm_metadata(self: Arc<Self>) -> Result<(), BrokerError> {

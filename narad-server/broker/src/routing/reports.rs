@@ -55,6 +55,9 @@ impl CallCounts {
 }
 
 /// Reports on topics.
+/// Numbers of calls, by kind and outcome.
+type Calls = BTreeMap<(&'static str, &'static str), u64>;
+
 impl Shards {
     /// See [`ShardApi::stats`]. A partition whose shard is away is reported as unavailable.
     pub(crate) async fn stats(
@@ -207,7 +210,7 @@ impl Shards {
     }
 
     /// Returns the calls to other nodes by kind and outcome, and for how long the metadata may be out of date.
-    pub(crate) fn node_figures(&self) -> Option<(BTreeMap<(&'static str, &'static str), u64>, Duration)> {
+    pub(crate) fn node_figures(&self) -> Option<(Calls, Duration)> {
         let node = self.node.as_ref()?;
         Some((
             node.calls.0.lock().clone(),

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use dashmap::{DashMap, DashSet};
+use dashmap::DashMap;
 use futures_util::future::join_all;
-use narad_core::{disk::Disk, identity::Incarnation, runtime::Runtime};
+use narad_core::{disk::Disk, runtime::Runtime};
 use narad_queue::leases::DeadLetters;
 use parking_lot::Mutex;
 use tokio::{
@@ -49,8 +49,6 @@ pub(crate) struct Shards {
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
-    /// The shards that were told that the default group of a topic is in use.
-    pub(super) told_of_default_group: DashSet<(Incarnation, u32)>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
 }
 
@@ -133,7 +131,6 @@ impl Shards {
             counts: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),
-            told_of_default_group: DashSet::new(),
             dead_letters: OnceLock::new(),
         });
         shards.common.others.set(Arc::<Self>::downgrade(&shards));

@@ -97,9 +97,13 @@ impl Shards {
         let no_changes = self.hold_at_leader(Lock::NoChanges).await?;
         let (no_copies, held) = self.hold_each(&shards, Lock::NoCopies).await;
         held?;
-        let ids: Vec<(u32, u64)> = shards.into_iter().map(|shard| (shard, rand::random())).collect();
+        let ids: Vec<(u32, u64)> = shards.iter().map(|&shard| (shard, rand::random())).collect();
         let begin = |(shard, id)| self.call(shard, BeginPart { id, to: to.to_owned(), reserve }, HAND_OVER);
-        let pauses = try_join_all(ids.iter().copied().map(begin)).await?;
+        // Shard 0 comes first, so that the metadata know of no message that another snapshot lacks.
+        let mut begun = ids.iter().copied().map(begin);
+        let mut pauses = try_join_all(begun.next()).await?;
+        pauses.extend(try_join_all(begun).await?);
+        self.call_each(&shards, IsHeld {}, Duration::ZERO).await.into_iter().collect::<Result<(), _>>()?;
         drop((no_changes, no_copies));
         let parts = try_join_all(
             ids.into_iter().map(|(shard, id)| self.call(shard, AwaitPart { id }, Duration::ZERO)),
@@ -166,6 +170,23 @@ impl Call for BeginPart {
             shards.backup_parts.running.lock().remove(&self.id)
         });
         Ok(paused)
+    }
+}
+
+/// Fails if copies may have reached the shard since the first snapshot was taken.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct IsHeld {}
+
+impl Call for IsHeld {
+    const NAME: &'static str = "check_backup";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.served
+            .locks
+            .keeps_copies_out()
+            .then_some(())
+            .ok_or_else(|| failed(at, "it left its node during the backup"))
     }
 }
 

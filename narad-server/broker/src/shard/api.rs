@@ -159,9 +159,6 @@ pub(crate) trait ShardApi {
         partition: PartitionId,
     ) -> Result<(), BrokerError>;
 
-    /// Notes that the default group is in use, although it may have consumed only from other shards so far.
-    async fn note_default_group(&self, hosted: &Hosted) -> Result<(), BrokerError>;
-
     /// Waits until consumes are stopped.
     async fn consumes_stopped(&self);
 

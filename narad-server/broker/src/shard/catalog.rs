@@ -40,7 +40,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Catalog {
     runtime: Runtime,
-    role: Role,
+    pub(super) role: Role,
     common: Arc<Common>,
     meta: Metadata,
     version: watch::Receiver<u64>,
@@ -109,6 +109,12 @@ impl Catalog {
         } else {
             self.common.others.get()?.confirm_metadata().await
         }
+    }
+
+    /// Returns true while the metadata may lack groups, children or a longer retention.
+    pub(super) fn may_be_behind(&self) -> bool {
+        self.role.number() != Some(0)
+            && self.common.others.get().ok().is_none_or(|others| others.misses_leader())
     }
 
     /// Returns the topic called `name`.

@@ -66,14 +66,6 @@ pub(super) async fn resume_all(shard: &Shard, hosted: &Hosted) {
     }
 }
 
-pub(super) async fn note_default_group(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
-    let (store, spec) = (shard.store.clone(), Arc::clone(hosted.spec()?));
-    let Some(partition) = hosted.partitions_here().next() else { return Ok(()) };
-    // The note needs the directory of the partition.
-    store.log_async(&spec, partition).await?;
-    Ok(shard.runtime.run_blocking(&hosted.topic.name, move || store.note_consumers(&spec, partition)).await?)
-}
-
 /// Returns the queue of a group, or of the default group. The group counts as used while the guard lives.
 fn queue_of<'a>(
     shard: &'a Shard,

@@ -175,10 +175,6 @@ impl ShardApi for Shard {
         leases::resume(self, hosted, group, partition).await
     }
 
-    async fn note_default_group(&self, hosted: &Hosted) -> Result<(), BrokerError> {
-        leases::note_default_group(self, hosted).await
-    }
-
     async fn consumes_stopped(&self) {
         self.queues.closed().await;
     }

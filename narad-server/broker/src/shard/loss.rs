@@ -85,6 +85,13 @@ impl Catalog {
         }
         let (store, traced) = (self.store().clone(), Arc::clone(spec));
         self.runtime().run_blocking(&spec.name, move || store.leave_trace(&traced, partition)).await?;
+        // The metadata lie in another log of the bucket. If they were ahead of the trace, the partition would count as lost.
+        if let Some(replica) = self.runtime().disk().replica().filter(|_| self.role.number() != Some(0)) {
+            replica
+                .settled()
+                .await
+                .map_err(|error| Error::io("sync", self.store().topic_dir(&spec.name), error))?;
+        }
         let partitions = vec![(partition, known.reaching(next))];
         let (topic, id) = (Arc::clone(&spec.name), spec.incarnation);
         let learned = Learned { topic, id, partitions: partitions.clone(), is_complete: false };

@@ -14,6 +14,9 @@ pub(crate) trait OtherShards: Send + Sync {
     /// Appends copies to one partition of a child topic.
     async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError>;
 
+    /// Returns true if this is a node that does not reach its leader.
+    fn misses_leader(&self) -> bool;
+
     /// Waits until the metadata here have every change that was made before this call.
     async fn confirm_metadata(self: Arc<Self>) -> Result<(), BrokerError>;
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{Expired, Followed, Followers},
+    store::{Expired, Followed, Followers, TopicSpec},
     units::duration::millis,
 };
 use narad_queue::leases::KEPT_AFTER_DUE;
@@ -30,6 +30,21 @@ impl Needs {
             _ => Some(young.start),
         }
     }
+}
+
+/// Tells the store if the default group has so far consumed only from other shards. Returns true if the store has decided
+/// without knowing that.
+fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: PartitionId) -> bool {
+    let is_news = |spec: &&Arc<TopicSpec>| {
+        entry.topic.has_default_group && catalog.store().has_consumers(spec) != Some(true)
+    };
+    let Some(spec) = entry.spec().ok().filter(is_news).cloned() else { return false };
+    let store = catalog.store().clone();
+    // In another thread, because it takes a lock of the store. After a failure, the store knows it until it is closed.
+    drop(
+        catalog.runtime().run_blocking(&entry.topic.name, move || _ = store.note_consumers(&spec, partition)),
+    );
+    true
 }
 
 impl Followers for Needs {
@@ -57,6 +72,9 @@ impl Followers for Needs {
     fn hold(&self, expired: &Expired<'_>) -> Option<Offset> {
         let Some(catalog) = self.catalog.upgrade() else { return Some(Offset::ZERO) };
         let entry = catalog.cached(expired.topic, expired.incarnation)?;
+        if catalog.may_be_behind() || catch_up_with_default_group(&catalog, &entry, expired.partition) {
+            return Some(Offset::ZERO);
+        }
         let for_children = self.hold_for_children(&entry, expired, catalog.runtime().clock().unix_ms());
         // A message has its time in a header. The records of an adopted topic may not have been looked at yet.
         let may_have_headers = entry.topic.record_version > 0 || entry.topic.history.is_none();

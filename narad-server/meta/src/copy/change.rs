@@ -19,6 +19,7 @@ pub(super) enum Change {
     Detach(String, u64),
     UpdateTopic(String, Incarnation, TopicChange),
     Remember(Vec<Learned>),
+    NoteDefaultGroup(String, Incarnation),
     DeleteTopic(String, Incarnation),
     CreateGroup(String, Group),
     TouchGroups(Vec<Group>),
@@ -48,6 +49,7 @@ impl RedbMetaStore {
                 answer(self.update_topic(&name, id, change).await.map(Recorded))
             }
             Change::Remember(learned) => answer(self.remember(learned).await),
+            Change::NoteDefaultGroup(name, id) => answer(self.note_default_group(&name, id).await),
             Change::DeleteTopic(name, id) => answer(self.delete_topic(&name, id).await),
             Change::CreateGroup(topic, group) => answer(self.create_group(&topic, group).await),
             Change::TouchGroups(used) => answer(self.touch_groups(used).await),

@@ -141,6 +141,10 @@ impl MetaStore for MetaCopy {
         self.change(Change::Remember(learned)).await
     }
 
+    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
+        self.change(Change::NoteDefaultGroup(name.to_owned(), id)).await
+    }
+
     async fn delete_topic(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
         self.change(Change::DeleteTopic(name.to_owned(), id)).await
     }

@@ -79,7 +79,7 @@ impl fmt::Debug for BucketDisk {
 
 impl Drop for BucketDisk {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
+        self.abandon();
     }
 }
 
@@ -138,6 +138,11 @@ impl BucketDisk {
         self.shared.checkpoint().await?;
         let cleaned = self.shared.clean_up().await;
         self.shared.log.end().await.and(cleaned)
+    }
+
+    /// Sends no more changes, as after a crash. Calls that wait for the bucket fail, and so do later changes.
+    pub fn abandon(&self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
     }
 
     /// Like [`close`](Self::close), but takes at most `time`. The checkpoint gets half of it, and is otherwise left to the

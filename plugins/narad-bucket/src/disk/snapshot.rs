@@ -53,6 +53,7 @@ const TRIES: usize = 5;
 pub struct BucketSnapshot {
     log: Arc<SharedLog>,
     tree: Tree,
+    changes: u64,
     dir: PathBuf,
     runtime: Handle,
 }
@@ -71,13 +72,18 @@ impl BucketSnapshot {
         dir: impl Into<PathBuf>,
     ) -> Result<Self, Error> {
         let mut tries = 1;
-        let (log, Found { tree, .. }) = loop {
+        let (log, Found { tree, next, .. }) = loop {
             match read(Arc::clone(&store), prefix).await {
                 Err(Error::Damaged { .. } | Error::Replaced) if tries < TRIES => tries += 1,
                 read => break read?,
             }
         };
-        Ok(Self { log: Arc::new(log), tree, dir: dir.into(), runtime: Handle::current() })
+        Ok(Self { log: Arc::new(log), tree, changes: next, dir: dir.into(), runtime: Handle::current() })
+    }
+
+    /// Returns how many changes the directory had got when it was read.
+    pub fn changes(&self) -> u64 {
+        self.changes
     }
 
     /// Returns the prefix of the directory that contains `path`: `path` itself or a folder above it. Returns `None` if

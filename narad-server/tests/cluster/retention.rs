@@ -1,0 +1,76 @@
+//! What retention keeps for readers that a shard has not met.
+
+use std::time::Duration;
+
+use narad_server::broker::{Consume, GroupStart, NewTopic, PartitionId, Session, Settle, TopicEdit};
+use serde_json::{from_value, json};
+use tokio::time::sleep;
+
+use crate::{
+    sim_cluster::{PATIENCE, SimCluster},
+    support::{LEASE, create, empty, is_degraded, partition_at, produce, receive, request, start, until},
+};
+
+/// Far more time than a sweep needs to delete what it may.
+const SWEEPS: Duration = Duration::from_secs(3);
+
+async fn start_sweeping() -> SimCluster {
+    let mut cluster = empty();
+    cluster.etcd.keep_leases();
+    cluster.options.lease = LEASE * 2;
+    cluster.adjust = |store| store.sweep_interval = Duration::from_millis(50);
+    start(cluster).await
+}
+
+/// Acks the next message of a partition for the group `early`.
+async fn ack_early(session: &Session, partition: Option<PartitionId>) {
+    let consumer = session.consumer("t").unwrap().in_group("early", GroupStart::Earliest);
+    let deliveries = consumer.consume(Consume { partition, ..request(PATIENCE) }).await.unwrap();
+    consumer.settle(deliveries[0].receipt, Settle::Ack).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_07_a_new_partition_keeps_its_messages_for_the_default_group() {
+    let cluster = start_sweeping().await;
+    let session = cluster.session("b");
+    let settings = from_value(json!({"partitions": 1, "retention": "consumed"})).unwrap();
+    let topic = session
+        .create_topic(NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() })
+        .await
+        .unwrap();
+    produce(&session, "first", None).await.unwrap();
+    receive(&session, ["first"]).await;
+    let settings = from_value(json!({"partitions": 3})).unwrap();
+    session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
+
+    for number in 1..3 {
+        produce(&session, number, Some(PartitionId(number))).await.unwrap();
+        ack_early(&session, Some(PartitionId(number))).await;
+    }
+    sleep(SWEEPS).await;
+
+    receive(&session, 1..3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_21_a_node_without_its_leader_keeps_the_messages_of_a_group_that_it_does_not_know() {
+    let cluster = start_sweeping().await;
+    let (session, cut_off) = (cluster.session("a"), cluster.session("c"));
+    let topic = create(&session, "t", json!({"retention": "consumed"})).await;
+    let partition = Some(partition_at(&cluster, &topic, "c"));
+    produce(&cut_off, "first", partition).await.unwrap();
+    ack_early(&cut_off, partition).await;
+    let oldest = async |session: &Session| {
+        session.describe("t", partition, None).await.unwrap().partitions[0].oldest().get()
+    };
+    until("retention deletes it", async || oldest(&cut_off).await == 1).await;
+
+    cluster.nodes["c"].to_nodes.set_cut(true);
+    session.consumer("t").unwrap().create_group("late", GroupStart::Earliest).await.unwrap();
+    until("c misses the leader", async || is_degraded(&cluster, "c", "metadata").await).await;
+    produce(&cut_off, "second", partition).await.unwrap();
+    ack_early(&cut_off, partition).await;
+    sleep(SWEEPS).await;
+
+    assert_eq!(oldest(&cut_off).await, 1);
+}
