@@ -221,6 +221,8 @@ impl Machine {
 
     async fn start_after_crash(&mut self) {
         let killed = self.running.take().unwrap();
+        // Its threads go on without their disk. A dead process would send nothing of what they do.
+        killed.bucket.iter().for_each(|bucket| bucket.abandon());
         self.start().await;
         // This only ends its threads: it can reach neither the disk nor the bucket any more.
         tokio::spawn(async move { killed.broker.close(Duration::ZERO).await });

@@ -133,6 +133,7 @@ impl SimCluster {
     pub(crate) fn kill(&mut self, name: &str) {
         let SimNode { broker, to_etcd, to_nodes, node } = self.nodes.remove(name).unwrap();
         self.disks[name].crash_process();
+        node.disks()().iter().for_each(|disk| disk.abandon());
         to_etcd.set_cut(true);
         to_nodes.set_cut(true);
         drop(node);
