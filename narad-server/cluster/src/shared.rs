@@ -260,7 +260,14 @@ impl Cluster for Shared {
     async fn call(&self, node: &str, request: Bytes) -> Result<Bytes, CallError> {
         let addr = self.state.borrow().members.get(node).map(|member| member.value.addr.clone());
         let addr = addr.ok_or_else(|| CallError::NotSent("it is no member".to_owned()))?;
-        self.services.network.call(&addr, request).await.map_err(|error| match error {
+        let answer = self.services.network.call(&addr, request).await;
+        // The check before the join misses a refused certificate if the connection ends before its reason is read.
+        if let Err(NetworkError::Refused(reason)) = &answer
+            && *self.phase.borrow() == Phase::Joining
+        {
+            self.fail(Error::Refused { name: node.to_owned(), reason: reason.clone() });
+        }
+        answer.map_err(|error| match error {
             NetworkError::Refused(why) | NetworkError::NotSent(why) => {
                 CallError::NotSent(format!("{why} at {addr}"))
             }
