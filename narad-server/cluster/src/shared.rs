@@ -109,7 +109,7 @@ pub(crate) struct Shared {
     pub(crate) has_failed: Notify,
     /// How long shards took to open after a takeover.
     pub(crate) takeovers: Histogram,
-    /// The same after a hand-over.
+    /// How long shards took to open after a hand-over.
     pub(crate) hand_overs: Histogram,
     view: watch::Sender<Arc<View>>,
 }
