@@ -8,7 +8,7 @@ use narad_core::{
     identity::Incarnation,
     store::PartitionHistory,
 };
-use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSettings, UpTo};
+use narad_meta::{Durability, GivenSettings, Group, GroupStart, Table, Topic, TopicSettings, UpTo};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -31,6 +31,9 @@ pub struct TopicRecord {
     /// When it was created, in Unix milliseconds.
     #[serde(default)]
     pub created_at_ms: i64,
+    /// What front ends keep of their own about it.
+    #[serde(default)]
+    pub table: Table,
     groups: Vec<GroupRecord>,
     /// Where the log of each partition begins: above 0 after an accepted loss.
     #[serde(default)]
@@ -68,6 +71,7 @@ impl TopicRecord {
             schema,
             owner: topic.owner.clone(),
             created_at_ms: topic.created_at_ms,
+            table: Table::clone(&topic.table),
             groups: groups.collect(),
             starts: history.iter().map(|one| one.start.get()).collect(),
             limits: history.iter().map(|one| one.limit.map(Offset::get)).collect(),

@@ -9,12 +9,13 @@ use narad_core::{
     store::StoreOptions,
     units::secret::Secret,
 };
-use narad_security::{Access, Caller};
+use narad_security::{Access, AccessKey, Caller};
 
 use crate::{
     BrokerError,
     backup::BackupDir,
     cluster::{Cluster, View},
+    memory::Memory,
     parts::Parts,
     routing::{OpenDisk, ShardHost, Shards},
     session::Session,
@@ -120,6 +121,16 @@ impl Broker {
         &self.0.node_id
     }
 
+    /// Returns the time by the broker's clock, in Unix milliseconds.
+    pub fn unix_ms(&self) -> i64 {
+        self.0.runtime.clock().unix_ms()
+    }
+
+    /// Returns the budget for the memory of requests, which all front ends share.
+    pub fn memory(&self) -> &Memory {
+        &self.0.memory
+    }
+
     /// Closes the files of idle logs. Call it when the process has run out of file descriptors.
     pub async fn spare_descriptors(&self) {
         let runtime = self.0.runtime.clone();
@@ -168,6 +179,15 @@ impl Broker {
     /// A failure of the metastore.
     pub async fn authenticate_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
         Ok(self.0.users.authenticator.verify_token(token).await?)
+    }
+
+    /// Returns the access key with this id, for a protocol whose clients sign their requests. `None` if there is no such
+    /// key, or if it has expired.
+    ///
+    /// # Errors
+    /// A failure of the metastore.
+    pub async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, BrokerError> {
+        self.0.users.access_key(id).await
     }
 
     /// Returns the caller with its current rights, or `None` if its login is no longer valid.

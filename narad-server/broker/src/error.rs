@@ -7,7 +7,7 @@ use narad_core::{
     plugin::RegistryError,
     units::{count::counted, time},
 };
-use narad_meta::{LinkRefusal, MetaError, OutOfBounds, Topic};
+use narad_meta::{LinkRefusal, MetaError, OutOfBounds, TableRefusal, Topic};
 use narad_produce_log::ProduceLogError;
 use narad_queue::leases::QueueError;
 
@@ -56,6 +56,17 @@ pub enum BrokerError {
         /// The id of the token.
         id: String,
     },
+    /// The user has no such access key.
+    #[error("user {user} has no access key {id}")]
+    NoAccessKey {
+        /// The user.
+        user: String,
+        /// The id of the key.
+        id: String,
+    },
+    /// The topic's table cannot be changed like this.
+    #[error(transparent)]
+    Table(#[from] TableRefusal),
     /// The user already has the maximum number of API tokens.
     #[error("user {user} has {count} tokens: delete one first")]
     TooManyTokens {
@@ -350,6 +361,7 @@ impl BrokerError {
             | Self::NoDirectory(_)
             | Self::NoUser(_)
             | Self::NoToken { .. }
+            | Self::NoAccessKey { .. }
             | Self::NoBackup(_)
             | Self::NoCluster
             | Self::NotInCluster(_)
@@ -367,6 +379,7 @@ impl BrokerError {
             | Self::UserExists(_)
             | Self::TooManyTokens { .. }
             | Self::UserChanged(_)
+            | Self::Table(_)
             | Self::Link(_)
             | Self::DelayedChild { .. }
             | Self::BackupRuns(_)

@@ -25,6 +25,7 @@ pub mod cluster;
 mod compat;
 mod error;
 pub mod front_end;
+mod memory;
 mod messages;
 mod observe;
 mod parts;
@@ -51,23 +52,23 @@ pub use narad_core::{
     units::secret::Secret,
 };
 pub use narad_meta::{
-    Action, GivenSettings, GivenUserLimits, Grant, GroupStart, MAX_DELAY_MS, SchemaVersion, Token, Topic,
-    TopicSettings, UpTo, User, UserLimits,
+    Action, GivenSettings, GivenUserLimits, Grant, GroupStart, MAX_DELAY_MS, SchemaVersion, Table,
+    TableChange, TableRefusal, Token, Topic, TopicSettings, UpTo, User, UserLimits,
 };
-pub use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
+pub use narad_queue::leases::{Amend, Amended, Backlog, Consume, Delivery, Proof, Receipt, Runs, Settle};
 
 pub use self::{
     broker::Broker,
     error::{BrokerError, ErrorKind},
     messages::{
-        DeliverTime, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_HEADER_BYTES, MAX_HEADERS, MAX_KEY_BYTES,
-        MAX_PAYLOAD_BYTES, Message, SHORTEST_LEASE, check_headers,
+        DeliverTime, Envelope, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_HEADER_BYTES, MAX_HEADERS,
+        MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message, SHORTEST_LEASE, check_headers,
     },
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
     routing::{Leave, ShardHost},
-    session::{Consumer, Producer, Session},
+    session::{Consumer, Producer, Received, Session},
     shard::{
-        Gauges, IdempotencyKey, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,
+        Gauges, IdempotencyKey, Once, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,
         check_plugins,
     },
     topics::{Child, ChildOf, ConsumerGroup, Description, MAX_SCHEMA_VERSIONS, NewTopic, Page, TopicEdit},

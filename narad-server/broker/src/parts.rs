@@ -7,6 +7,7 @@ use narad_core::runtime::Runtime;
 use crate::{
     BrokerError,
     backup::Backups,
+    memory::Memory,
     messages::{Copies, Messages},
     observe::{AuditLog, Observer},
     routing::Shards,
@@ -26,6 +27,7 @@ pub(crate) struct Parts {
     pub(crate) backups: Arc<Backups>,
     pub(crate) observer: Arc<Observer>,
     pub(crate) audit_log: AuditLog,
+    pub(crate) memory: Memory,
 }
 
 impl std::fmt::Debug for Parts {
@@ -58,6 +60,7 @@ impl Parts {
             backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
             observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
             audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
+            memory: Memory::new(settings.max_request_memory_bytes.unwrap_or(256 << 20)),
             runtime,
             shards,
             users,

@@ -34,6 +34,10 @@ pub struct BrokerSettings {
     pub max_waiting_messages: Option<u64>,
     /// Over how many shards a single broker spreads new topics; 0 counts as 1. A cluster has its own number.
     pub shards: u32,
+    /// The secrets of access keys are made from this. Without it, the metadata alone give them away.
+    pub access_key_secret: Option<narad_core::units::secret::Secret>,
+    /// The memory budget that all front ends share, in bytes; `None` means 256 MiB.
+    pub max_request_memory_bytes: Option<u64>,
 }
 
 /// The data directory and the plugins of its logs. A plugin is a name, or an object with `name` and the plugin's keys.

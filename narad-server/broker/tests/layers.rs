@@ -10,7 +10,7 @@ use std::{
 const LAYERS: &[&[&str]] = &[
     &["security"],
     &["error", "BrokerError", "ErrorKind", "settings", "cluster"],
-    &["tasks", "retry_after"],
+    &["tasks", "retry_after", "memory"],
     &["shard"],
     &["routing"],
     &["topics", "users"],

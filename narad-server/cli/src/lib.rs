@@ -3,6 +3,7 @@
 //! Start with [`Command`], which lists the commands; each has its own module. They use the HTTP API `/v1`, or
 //! narad-core to read files. This crate does not depend on the broker's code.
 
+mod access_key;
 mod backup;
 mod bench;
 mod client;

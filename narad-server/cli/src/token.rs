@@ -75,13 +75,20 @@ fn list(tokens: &[Token], out: &mut Output) -> Result<(), CliError> {
     if out.is_json() {
         return Ok(tokens.iter().try_for_each(|token| out.object(token))?);
     }
+    let rows =
+        tokens.iter().map(|token| (&token.id, token.created_at_ms, token.expires_at_ms, &token.description));
+    Ok(out.line(list_table(rows))?)
+}
+
+/// Returns a table of credentials from their ids, times of creation and expiry, and descriptions.
+pub(super) fn list_table<'a>(
+    rows: impl Iterator<Item = (&'a String, i64, Option<i64>, &'a String)>,
+) -> String {
     let time = |ms: i64| time_text(&Number::from(ms / 1000));
-    let rows: Vec<[String; 4]> = tokens
-        .iter()
-        .map(|token| {
-            let expires = token.expires_at_ms.map_or_else(|| "never".to_owned(), time);
-            [token.id.clone(), time(token.created_at_ms), expires, token.description.clone()]
+    let rows: Vec<[String; 4]> = rows
+        .map(|(id, created, expires, description)| {
+            [id.clone(), time(created), expires.map_or_else(|| "never".to_owned(), time), description.clone()]
         })
         .collect();
-    Ok(out.line(table(["ID", "CREATED", "EXPIRES", "DESCRIPTION"], [false; 4], &rows))?)
+    table(["ID", "CREATED", "EXPIRES", "DESCRIPTION"], [false; 4], &rows)
 }

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::{
+    access_key::{self, KeyCommand},
     client::{
         Client,
         model::{Grant, User},
@@ -35,6 +36,9 @@ pub enum UserCommand {
     /// Manage API tokens, with which programs log in as a user
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Manage access keys, with which clients of SQS sign as a user
+    #[command(subcommand)]
+    Key(KeyCommand),
     /// Change how much a user may produce, consume and store
     Limit(LimitArgs),
     /// Change a user's password: it is in --password-file or NARAD_NEW_PASSWORD, or typed
@@ -114,6 +118,7 @@ pub(super) async fn run(
         UserCommand::Grant(args) => {
             show(&client.set_grants(&args.name, &args.grants).await?, "changed", out)?;
         }
+        UserCommand::Key(command) => return access_key::run(command, client, out).await,
         UserCommand::Token(command) => return token::run(command, client, out).await,
         UserCommand::Limit(args) => {
             show(&client.set_limits(&args.name, &args.limits).await?, "changed", out)?;

@@ -6,16 +6,13 @@ use axum::{Router, extract::DefaultBodyLimit, middleware::from_fn, routing::get}
 use bytes::Bytes;
 use narad_broker::{
     Broker,
-    front_end::{Stop, Stopper},
+    front_end::{Memory, Stop, Stopper},
     security::Access,
 };
 
 use crate::{
     error,
-    gate::{
-        counting::{self, RequestCounts},
-        memory::BodyMemory,
-    },
+    gate::counting::{self, RequestCounts},
     handlers::{console, health},
     openapi,
     requests::encoding::Decoders,
@@ -44,7 +41,7 @@ pub(crate) struct AppInner {
     /// Begins `stop`, if no server does.
     pub(crate) stopper: OnceLock<Stopper>,
     pub(crate) requests: Arc<RequestCounts>,
-    pub(crate) body_memory: BodyMemory,
+    pub(crate) body_memory: Memory,
     pub(crate) decoders: Decoders,
     pub(crate) openapi: OnceLock<Bytes>,
 }
@@ -68,7 +65,9 @@ impl App {
 
     /// Creates an API that records request metrics in `requests`. Once `stop` begins, `/healthz` answers 503.
     pub(crate) fn counting(broker: Broker, settings: Http, requests: Arc<RequestCounts>, stop: Stop) -> Self {
-        let body_memory = BodyMemory::new(settings.max_body_memory_bytes);
+        // A program can give the API other settings than it gave the broker.
+        let shared = Some(broker.memory()).filter(|shared| shared.bytes() == settings.max_body_memory_bytes);
+        let body_memory = shared.cloned().unwrap_or_else(|| Memory::new(settings.max_body_memory_bytes));
         let (decoders, openapi) = (Decoders::new(body_memory.clone()), OnceLock::new());
         Self(Arc::new(AppInner {
             broker,

@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use narad_broker::{BrokerError, ErrorKind};
+use narad_broker::{BrokerError, ErrorKind, front_end::NoMemory};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -29,6 +29,16 @@ pub struct ApiError {
 }
 
 impl ApiError {
+    /// Returns the status of the response.
+    pub fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    /// Returns what went wrong.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into(), retry_after: None, close: false }
     }
@@ -58,6 +68,12 @@ impl From<BrokerError> for ApiError {
         }
         let retry_after = error.retry_after().map(|after| u32::try_from(after.as_secs()).unwrap_or(u32::MAX));
         Self { status: status_of(kind), message: error.to_string(), retry_after, close: false }
+    }
+}
+
+impl From<NoMemory> for ApiError {
+    fn from(error: NoMemory) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).retry_after(1)
     }
 }
 

@@ -8,7 +8,7 @@ use narad_broker::{
     front_end::{Address, FrontEnd, Listener, Stop},
 };
 
-use crate::{App, Routes, Tls, TlsError, gate::counting::RequestCounts, listen, settings::Http};
+use crate::{App, Tls, TlsError, gate::counting::RequestCounts, protocol::serve, settings::Http};
 
 /// The connection limit of [`Metrics`].
 const METRICS_CONNECTIONS: u32 = 64;
@@ -114,29 +114,4 @@ impl FrontEnd for Metrics {
         let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
         serve(listener, app.metrics_routes(), self.settings, self.tls, stop).await;
     }
-}
-
-async fn serve(listener: Listener, routes: Routes, settings: Http, tls: Option<Arc<Tls>>, stop: Stop) {
-    let (routes, settings) = (Arc::new(routes), Arc::new(settings));
-    let serve = |stream, peer| {
-        let (routes, settings, stop) = (Arc::clone(&routes), Arc::clone(&settings), stop.clone());
-        let tls = tls.clone();
-        async move {
-            let Some(tls) = tls else { return listen::serve(stream, peer, routes, settings, stop).await };
-            // Boxed, so that connections without TLS do not pay for the memory.
-            let secured = Box::pin(async move {
-                let late = stop.has_begun();
-                let accepted = tokio::select! {
-                    accepted = tls.accept(stream, settings.read_header_timeout.0) => accepted,
-                    _ = stop.begun(), if !late => return,
-                };
-                match accepted {
-                    Ok(stream) => listen::serve(stream, peer, routes, settings, stop).await,
-                    Err(error) => tracing::debug!(%peer, %error, "a TLS handshake failed"),
-                }
-            });
-            secured.await;
-        }
-    };
-    listener.serve(&stop, serve).await;
 }

@@ -8,6 +8,7 @@ mod gate;
 mod handlers;
 mod listen;
 mod openapi;
+pub mod protocol;
 mod requests;
 mod router;
 pub mod settings;

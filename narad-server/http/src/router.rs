@@ -15,12 +15,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{Session, security::Access};
+use narad_broker::{Session, front_end::Held, security::Access};
 use tower_service::Service;
 
 use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
-    gate::{admit, body, counting, head, memory::Held, query},
+    gate::{admit, body, counting, head, query},
     handlers::{messages, settle},
     requests::params::{NamePath, Query},
 };

@@ -25,6 +25,9 @@ use crate::settings::Http;
 /// A connection with TLS.
 pub type TlsStream = tokio_rustls::server::TlsStream<TcpStream>;
 
+/// The name of a setting, and the file that it names.
+type Setting<'a> = (&'static str, Option<&'a Path>);
+
 /// The minimum interval between checks for changed files.
 const LOOK: Duration = Duration::from_secs(1);
 
@@ -51,7 +54,9 @@ pub struct Tls {
 #[derive(Debug)]
 struct Files {
     cert: PathBuf,
+    cert_setting: &'static str,
     key: PathBuf,
+    key_setting: &'static str,
     client_ca: Option<PathBuf>,
 }
 
@@ -89,17 +94,33 @@ impl Tls {
     /// # Errors
     /// A file is missing, or its content is invalid.
     pub fn load(http: &Http) -> Result<Option<Arc<Self>>, TlsError> {
-        let (cert, key) = match (&http.tls_cert_file, &http.tls_key_file) {
+        let cert = ("http.tls_cert_file", http.tls_cert_file.as_deref());
+        let key = ("http.tls_key_file", http.tls_key_file.as_deref());
+        Self::with_client_ca(cert, key, http.tls_client_ca_file.clone())
+    }
+
+    /// Like [`load`](Self::load), for another front end. `cert` and `key` are the name and the value of its settings.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub fn from_settings(cert: Setting<'_>, key: Setting<'_>) -> Result<Option<Arc<Self>>, TlsError> {
+        Self::with_client_ca(cert, key, None)
+    }
+
+    fn with_client_ca(
+        (cert_setting, cert): Setting<'_>,
+        (key_setting, key): Setting<'_>,
+        client_ca: Option<PathBuf>,
+    ) -> Result<Option<Arc<Self>>, TlsError> {
+        let (cert, key) = match (cert, key) {
             (None, None) => return Ok(None),
-            (Some(cert), Some(key)) => (cert.clone(), key.clone()),
-            (Some(given), None) => {
-                return Err(refuse("http.tls_key_file", given, "has no key: set this too"));
-            }
+            (Some(cert), Some(key)) => (cert.to_owned(), key.to_owned()),
+            (Some(given), None) => return Err(refuse(key_setting, given, "has no key: set this too")),
             (None, Some(given)) => {
-                return Err(refuse("http.tls_cert_file", given, "has no certificate: set this too"));
+                return Err(refuse(cert_setting, given, "has no certificate: set this too"));
             }
         };
-        let files = Files { cert, key, client_ca: http.tls_client_ca_file.clone() };
+        let files = Files { cert, cert_setting, key, key_setting, client_ca };
         let current = files.prepare(files.read()?)?;
         if let Err(reason) = current.check_dates() {
             tracing::warn!(file = %files.cert.display(), reason, "clients will refuse the TLS certificate");
@@ -165,7 +186,8 @@ impl Tls {
             }
             let new = self.files.prepare(contents)?;
             if self.current.read().check_dates().is_ok() {
-                new.check_dates().map_err(|reason| refuse("http.tls_cert_file", &self.files.cert, reason))?;
+                new.check_dates()
+                    .map_err(|reason| refuse(self.files.cert_setting, &self.files.cert, reason))?;
             }
             *self.current.write() = new;
             Ok(true)
@@ -183,8 +205,8 @@ impl Files {
         let read =
             |setting, path: &Path| narad_tls::read_pem(path).map_err(|error| refuse(setting, path, error));
         Ok(Contents {
-            cert: read("http.tls_cert_file", &self.cert)?,
-            key: read("http.tls_key_file", &self.key)?.into(),
+            cert: read(self.cert_setting, &self.cert)?,
+            key: read(self.key_setting, &self.key)?.into(),
             client_ca: self
                 .client_ca
                 .as_ref()
@@ -194,11 +216,11 @@ impl Files {
     }
 
     fn prepare(&self, contents: Contents) -> Result<Current, TlsError> {
-        let of_cert = |error: String| refuse("http.tls_cert_file", &self.cert, error);
+        let of_cert = |error: String| refuse(self.cert_setting, &self.cert, error);
         let chain = certificates(&contents.cert).map_err(of_cert)?;
         let validity = chain.first().and_then(|own| Validity::of(own));
-        let key = private_key(contents.key.expose())
-            .map_err(|error| refuse("http.tls_key_file", &self.key, error))?;
+        let key =
+            private_key(contents.key.expose()).map_err(|error| refuse(self.key_setting, &self.key, error))?;
         let provider = Arc::new(ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()

@@ -11,8 +11,8 @@ use redb::{ReadableTable, WriteTransaction};
 use tokio::sync::watch;
 
 use crate::{
-    Group, Learned, Link, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, SchemaVersion, Topic,
-    TopicChange, User, UserChange,
+    Group, Learned, Link, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, SchemaVersion, TableChange,
+    TableRefusal, Topic, TopicChange, User, UserChange,
     failure::Failure,
     group, history,
     link::check_retention,
@@ -52,6 +52,32 @@ fn first_schema(
         schemas::put(transaction, topic.id, 1, text)?;
     }
     Ok(())
+}
+
+/// Stores `topic` with `change`, and passes on what its children share.
+fn update(
+    transaction: &WriteTransaction,
+    topics: &mut redb::Table<'_, &'static str, &'static [u8]>,
+    mut topic: Topic,
+    change: &TopicChange,
+    version: u64,
+) -> Result<Topic, Failure> {
+    if let Some(schema) = &change.schema {
+        if schema.after != topic.schema_version {
+            let current = topic.schema_version;
+            return Err(Failure::Refused(MetaError::SchemaMoved { name: topic.name.to_string(), current }));
+        }
+        // The children come first, because their schemas are compared with the current one.
+        linking::pass_schema_on(transaction, topics, &topic, schema, version)?;
+        schemas::apply(transaction, topic.id, schema)?;
+    }
+    change.apply(&mut topic);
+    check_retention(&topic).map_err(MetaError::Link)?;
+    put(topics, &mut topic, version)?;
+    if let Some(record_version) = change.record_version {
+        linking::pass_record_version_on(topics, &topic, record_version, version)?;
+    }
+    Ok(topic)
 }
 
 #[async_trait]
@@ -157,25 +183,32 @@ impl MetaStore for RedbMetaStore {
         let takes_room = change.schema.as_ref().is_some_and(|schema| !schema.is_removal());
         let work = move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;
-            let mut topic = expect_topic(&topics, &name, id)?;
-            if let Some(schema) = &change.schema {
-                if schema.after != topic.schema_version {
-                    let current = topic.schema_version;
-                    return Err(Failure::Refused(MetaError::SchemaMoved { name: name.clone(), current }));
-                }
-                // The children come first, because their schemas are compared with the current one.
-                linking::pass_schema_on(transaction, &mut topics, &topic, schema, version)?;
-                schemas::apply(transaction, id, schema)?;
-            }
-            change.apply(&mut topic);
-            check_retention(&topic).map_err(MetaError::Link)?;
-            put(&mut topics, &mut topic, version)?;
-            if let Some(record_version) = change.record_version {
-                linking::pass_record_version_on(&mut topics, &topic, record_version, version)?;
-            }
-            Ok(topic)
+            let topic = expect_topic(&topics, &name, id)?;
+            update(transaction, &mut topics, topic, &change, version)
         };
         if takes_room { self.writing(work).await } else { self.making_room(work).await }
+    }
+
+    async fn update_table(
+        &self,
+        name: &str,
+        id: Incarnation,
+        table: TableChange,
+        change: TopicChange,
+    ) -> Result<Result<Topic, TableRefusal>, MetaError> {
+        let name = name.to_owned();
+        // A purge changes the table, and must work on a full disk.
+        self.making_room(move |transaction: &WriteTransaction, version| {
+            let mut topics = transaction.open_table(TOPICS)?;
+            let topic = expect_topic(&topics, &name, id)?;
+            match table.applied_to(&topic.table) {
+                Ok(table) => {
+                    update(transaction, &mut topics, Topic { table, ..topic }, &change, version).map(Ok)
+                }
+                Err(refusal) => Ok(Err(refusal)),
+            }
+        })
+        .await
     }
 
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {

@@ -24,6 +24,7 @@ mod record;
 mod reserve;
 mod schemas;
 mod store;
+mod table;
 mod tables;
 mod token;
 mod topic;
@@ -43,6 +44,7 @@ pub use link::{
     RETENTION_MARGIN_MS,
 };
 pub use store::MetaStore;
+pub use table::{Table, TableChange, TableRefusal};
 pub use token::{Token, TokenChange};
 pub use topic::{
     NameError, SchemaChange, SchemaVersion, Topic, TopicChange, TopicName, UnusedCodecs, plugin_name,

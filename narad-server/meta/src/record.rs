@@ -4,7 +4,7 @@ use narad_core::{format::Offset, identity::Incarnation, store::PartitionHistory}
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{ChildLink, MetaError, ParentLink, Topic, TopicSettings};
+use crate::{ChildLink, MetaError, ParentLink, Table, Topic, TopicSettings};
 
 /// The newest layout that this program reads: a topic with partitions in other shards than the first. Programs that do
 /// not know shards would take these partitions for empty.
@@ -48,6 +48,8 @@ struct Stored {
     places: Vec<u32>,
     #[serde(default, skip_serializing_if = "is_zero")]
     default_group: bool,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    table: Table,
     version: u64,
 }
 
@@ -109,6 +111,7 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         adopted: topic.is_adopted,
         places: topic.places.to_vec(),
         default_group: topic.has_default_group,
+        table: Table::clone(&topic.table),
         version: topic.version,
     };
     serde_json::to_vec(&stored).map_err(|error| unreadable(&topic.name, error.to_string()))
@@ -147,6 +150,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         is_adopted: stored.adopted,
         places: stored.places.into(),
         has_default_group: stored.default_group,
+        table: stored.table,
         version: stored.version,
     })
 }

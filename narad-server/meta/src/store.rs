@@ -7,7 +7,8 @@ use narad_core::identity::Incarnation;
 use tokio::sync::watch;
 
 use crate::{
-    Group, Learned, Link, Linked, MetaError, NewLink, SchemaVersion, Topic, TopicChange, User, UserChange,
+    Group, Learned, Link, Linked, MetaError, NewLink, SchemaVersion, TableChange, TableRefusal, Topic,
+    TopicChange, User, UserChange,
 };
 
 /// Keeps a broker's metadata.
@@ -103,6 +104,22 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
         _ = (name, id);
         Ok(())
+    }
+
+    /// Changes [`Topic::table`] and, in the same step, the topic. Returns the whole topic, or why nothing was changed.
+    ///
+    /// # Errors
+    /// As [`update_topic`](Self::update_topic). By default a store has no tables, and this returns `Failed`.
+    async fn update_table(
+        &self,
+        name: &str,
+        id: Incarnation,
+        table: TableChange,
+        change: TopicChange,
+    ) -> Result<Result<Topic, TableRefusal>, MetaError> {
+        _ = (name, id, table, change);
+        let source = io::Error::new(io::ErrorKind::Unsupported, "it keeps no tables");
+        Err(MetaError::Failed { source: Arc::new(source) })
     }
 
     /// Deletes a topic and its links. Its children become independent topics.

@@ -16,12 +16,16 @@ pub struct Token {
     /// When the token expires, in Unix milliseconds; `None` if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<i64>,
+    /// Set if this is an access key, which signs requests and cannot be used as a token. Its secret is made from this
+    /// random text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seed: Option<String>,
 }
 
 impl Token {
     /// Creates a token that never expires.
     pub fn new(hash: String, description: String, created_at_ms: i64) -> Self {
-        Self { hash, description, created_at_ms, expires_at_ms: None }
+        Self { hash, description, created_at_ms, expires_at_ms: None, seed: None }
     }
 
     /// Returns the id of the token among its user's tokens: the first 12 digits of its hash.

@@ -8,7 +8,7 @@ use narad_core::{
 };
 use serde_json::Value;
 
-use crate::{ChildLink, GivenSettings, ParentLink, TopicSettings, names::is_name};
+use crate::{ChildLink, GivenSettings, ParentLink, Table, TopicSettings, names::is_name};
 
 /// A topic's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +47,8 @@ pub struct Topic {
     pub places: Arc<[u32]>,
     /// True if the topic is spread over shards, and its default group has consumed from one of them.
     pub has_default_group: bool,
+    /// What front ends keep of their own about this topic.
+    pub table: Table,
     /// The metastore's version at the topic's last change. The store sets it.
     pub version: u64,
 }
@@ -70,6 +72,7 @@ impl Topic {
             is_adopted: false,
             places: Arc::default(),
             has_default_group: false,
+            table: Table::default(),
             version: 0,
         }
     }

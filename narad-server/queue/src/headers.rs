@@ -11,6 +11,8 @@ pub const DELIVER_AT: &str = "narad-deliver-at";
 pub const DUE: &str = "narad-due";
 /// The only consumer group that gets the message; empty for the default group.
 pub const GROUP: &str = "narad-group";
+/// The prefix of the headers in which a front end keeps its own data. They stay with each copy of a message.
+pub const OF_FRONT_END: &str = "narad-x-";
 
 /// Returns the value of one of the broker's headers.
 pub fn own<'h>(headers: &'h Headers, name: &str) -> Option<&'h [u8]> {

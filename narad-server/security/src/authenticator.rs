@@ -12,7 +12,9 @@ use narad_meta::{MetaError, MetaStore, PasswordHash, User, UserName};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use crate::{Caller, hasher::Hasher, quotas::whole_seconds, throttle::Throttle, token};
+use crate::{
+    AccessKey, Caller, access_key, hasher::Hasher, quotas::whole_seconds, throttle::Throttle, token,
+};
 
 /// How long correct credentials are accepted without a new hash, counted from their last use.
 const REMEMBERED: Duration = Duration::from_secs(5 * 60);
@@ -137,12 +139,45 @@ impl Authenticator {
         let Some((name, hash)) = token::parse(token) else { return Ok(None) };
         let Some(user) = self.find(name).await? else { return Ok(None) };
         let now = self.0.clock.unix_ms();
-        if user.tokens.iter().any(|token| token.hash == hash && !token.has_expired(now)) {
+        if user
+            .tokens
+            .iter()
+            .any(|token| token.hash == hash && token.seed.is_none() && !token.has_expired(now))
+        {
             return Ok(Some(Caller::with_token(user, hash.into())));
         }
         // For an unknown user, `find` has read the metastore. Both refusals must take equally long.
         self.0.meta.user(name).await?;
         Ok(None)
+    }
+
+    /// Returns the access key with this id, if it exists and has not expired. `master` is the broker's master secret.
+    ///
+    /// # Errors
+    /// A failure of the metastore.
+    pub async fn access_key(
+        &self,
+        id: &str,
+        master: Option<&Secret>,
+    ) -> Result<Option<AccessKey>, AuthError> {
+        let Some(name) = access_key::user_of(id) else { return Ok(None) };
+        let Some(user) = self.find(name).await? else { return Ok(None) };
+        let now = self.0.clock.unix_ms();
+        let mut keys = user.tokens.iter().filter(|key| key.seed.is_some() && !key.has_expired(now));
+        let Some(record) = keys.find(|key| access_key::access_key_id(name, key) == id) else {
+            return Ok(None);
+        };
+        let Some(secret) = access_key::secret_of(record, master) else {
+            tracing::warn!(
+                id,
+                "this access key was made with another NARAD_ACCESS_KEY_SECRET, and is refused"
+            );
+            return Ok(None);
+        };
+        Ok(Some(AccessKey {
+            secret,
+            caller: Caller::with_token(Arc::clone(&user), record.hash.as_str().into()),
+        }))
     }
 
     /// Returns the caller with its current rights. `None` if it could not log in any more: its user was deleted, or the

@@ -4,6 +4,7 @@
 //! none is hashed on an async thread. Only the generated password of the first user is stored, in its own file.
 
 mod access;
+mod access_key;
 pub mod audit;
 mod authenticator;
 mod caller;
@@ -16,6 +17,7 @@ mod throttle;
 mod token;
 
 pub use access::Access;
+pub use access_key::{AccessKey, access_key_id, generate_access_key};
 pub use authenticator::{AuthError, Authenticator};
 pub use caller::Caller;
 pub use grants::{GrantError, check as check_grants};

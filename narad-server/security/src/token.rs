@@ -31,8 +31,9 @@ pub fn token_id(given: &str) -> String {
     Token::id_of(&hash(secret)).to_owned()
 }
 
-fn hash(secret: &str) -> String {
-    Sha256::digest(secret).iter().map(|byte| format!("{byte:02x}")).collect()
+pub(crate) fn hash(secret: &str) -> String {
+    let digits = Sha256::digest(secret).into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A front end implements the trait [`FrontEnd`]: it has a name, an address and a function that serves connections. The
 //! crate needs only narad-broker and tokio. `examples/line-protocol` in the repository is one to copy.
 //!
-//! Hand the front end to the `Builder` of narad-server. The server then starts and stops it together with the others:
+//! Hand the front end, or its [`Section`] of the configuration, to the `Builder` of narad-server. The server then starts and stops it together with the others:
 //!
 //! 1. It binds the address of each front end. If one is taken, the start fails before the data directory is touched.
 //! 2. It opens the data directory, listens, calls [`FrontEnd::serve`], and creates the first user if there is none.
@@ -18,8 +18,13 @@
 //! | --- | --- |
 //! | a client without a password | [`Broker::guest`](crate::Broker::guest), which is `None` while security is on |
 //! | a client with a password | [`Broker::authenticate`](crate::Broker::authenticate) |
+//! | a client that signs its requests | [`Broker::access_key`](crate::Broker::access_key) |
+//! | the memory of large requests | [`Broker::memory`](crate::Broker::memory) |
 //! | everything that a client asks for | [`Broker::session`](crate::Broker::session), which checks the caller's rights |
 //! | a produce whose answer has the offsets | [`Producer::append`](crate::Producer::append) |
+//! | headers of your own, or no duplicates | [`Producer::publish`](crate::Producer::publish) |
+//! | what queue protocols need | [`Consumer::receive`](crate::Consumer::receive), `amend`, `purge`; [`Session::backlog`](crate::Session::backlog) |
+//! | data of your own about a topic | [`Session::update_table`](crate::Session::update_table) |
 //! | the code of an error in your protocol | [`BrokerError::kind`](crate::BrokerError::kind) and `retry_after` |
 //! | your own metrics | [`Broker::add_series`](crate::Broker::add_series) |
 //! | a health check | [`Broker::readiness`](crate::Broker::readiness) |
@@ -28,6 +33,7 @@ mod address;
 mod contract;
 mod error;
 mod listener;
+mod section;
 mod socket;
 mod stop;
 
@@ -35,5 +41,8 @@ pub use address::{Address, AddressError};
 pub use contract::FrontEnd;
 pub use error::ListenError;
 pub use listener::Listener;
+pub use section::{Section, SectionError};
 pub use socket::Socket;
 pub use stop::{Stop, Stopper};
+
+pub use crate::memory::{Held, Memory, NoMemory};

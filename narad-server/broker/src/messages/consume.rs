@@ -9,7 +9,7 @@ use std::{
 use narad_core::clock::Clock;
 use narad_meta::GroupStart;
 use narad_produce_log::spans::{self, Operation};
-use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
+use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
 use tracing::Instrument;
 
 use super::{
@@ -61,10 +61,11 @@ impl Messages {
         topic: &str,
         group: Option<(&str, GroupStart)>,
         request: Consume,
+        runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let entry = self.topics.get(topic).await?;
         let span = spans::messaging(Operation::Receive, &entry.topic.name);
-        let deliveries = pin!(self.consume_of(&entry, group, request)).instrument(span.clone()).await?;
+        let deliveries = pin!(self.consume_of(&entry, group, request, runs)).instrument(span.clone()).await?;
         let sizes = deliveries.iter().map(|one| (one.partition.0, one.record.payload.len()));
         spans::messages(&span, sizes);
         if !span.is_disabled() {
@@ -86,6 +87,7 @@ impl Messages {
         entry: &Arc<TopicEntry>,
         group: Option<(&str, GroupStart)>,
         request: Consume,
+        runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         if let Some(partition) = request.partition {
             entry.hosted.check_partition(partition)?;
@@ -93,7 +95,10 @@ impl Messages {
         entry.hosted.check_served()?;
         let mut deliveries = loop {
             let mut wait = Waiting::begin(&entry.life, &*self.clock);
-            match (self.shards.consume(&entry.hosted, group.map(|(name, _)| name), request).await, group) {
+            match (
+                self.shards.consume(&entry.hosted, group.map(|(name, _)| name), request, runs).await,
+                group,
+            ) {
                 (Ok(deliveries), _) => {
                     wait.outcome = Some(match (deliveries.is_empty(), request.wait.is_zero()) {
                         (false, _) => Outcome::Hit,

@@ -7,7 +7,7 @@ use narad_core::format::{Header, Headers, Record};
 use narad_meta::Topic;
 use narad_produce_log::{Staged, partitioner};
 use narad_queue::{
-    headers::PREFIX,
+    headers::{OF_FRONT_END, PREFIX},
     leases::{DeadLetter, DeadLetters, Receipt},
 };
 
@@ -129,13 +129,14 @@ fn renamed(headers: &Headers, from: &str, to: &str) -> Headers {
 }
 
 /// Prepares a copy of a record for the topic `target`. Replaces the broker's headers with `own` and keeps the
-/// producer's.
+/// producer's and the front end's.
 pub(super) fn restage<'h>(
     target: &TopicEntry,
     record: Record,
     own: impl IntoIterator<Item = Header<'h>>,
 ) -> Result<Staged, BrokerError> {
-    let kept = record.headers.iter().filter(|(name, _)| !name.starts_with(PREFIX));
+    let kept =
+        record.headers.iter().filter(|(name, _)| !name.starts_with(PREFIX) || name.starts_with(OF_FRONT_END));
     #[expect(clippy::map_identity, reason = "it lets the two parts have different lifetimes")]
     let headers = Headers::new(kept.chain(own.into_iter().map(|(name, value)| (name, value))))?;
     let partitions = target.topic.settings.partitions;

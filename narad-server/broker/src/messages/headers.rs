@@ -29,10 +29,19 @@ pub fn check_headers<'h>(headers: impl IntoIterator<Item = Header<'h>>) -> Resul
         if bytes > MAX_HEADER_BYTES {
             return refused(format!("names and values have at most {MAX_HEADER_BYTES} bytes"));
         }
-        let prefix = name.as_bytes().get(..PREFIX.len());
-        if prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(PREFIX.as_bytes())) {
-            return refused(format!("{name}: names that begin with narad- belong to the broker"));
-        }
+        check_name(name)?;
+    }
+    Ok(())
+}
+
+/// Refuses a name that belongs to the broker.
+pub(super) fn check_name(name: &str) -> Result<(), BrokerError> {
+    let prefix = name.as_bytes().get(..PREFIX.len());
+    if prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(PREFIX.as_bytes())) {
+        return Err(BrokerError::invalid(
+            "headers",
+            format!("{name}: names that begin with narad- belong to the broker"),
+        ));
     }
     Ok(())
 }

@@ -7,6 +7,8 @@ mod consume;
 mod dead_letters;
 mod headers;
 mod produce;
+mod publish;
+mod queues;
 mod quotas;
 mod redrive;
 mod replay;
@@ -16,6 +18,7 @@ mod state;
 pub use self::{
     consume::{LONGEST_LEASE, SHORTEST_LEASE},
     headers::{MAX_HEADER_BYTES, MAX_HEADERS, check_headers},
+    publish::Envelope,
     staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
 };
 pub(crate) use self::{dead_letters::Copies, quotas::Payer, state::Messages};

@@ -168,7 +168,7 @@ impl Messages {
 
 /// Passes messages to `call`, a call of the shard. Traces it, and counts the messages as refused, or as produced if
 /// its answer `is_new`.
-async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
+pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
     entry: &TopicEntry,
     staged: Vec<Staged>,
     call: impl FnOnce(Vec<Staged>) -> F,

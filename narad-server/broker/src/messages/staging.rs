@@ -74,6 +74,17 @@ impl Messages {
         messages: impl ExactSizeIterator<Item = Message>,
         turn: Option<PartitionId>,
     ) -> Result<Vec<Staged>, BrokerError> {
+        self.stage_with(entry, messages, turn, |headers| headers::check_headers(headers.iter()))
+    }
+
+    /// Like [`stage`](Self::stage), with another check of the headers.
+    pub(super) fn stage_with(
+        &self,
+        entry: &TopicEntry,
+        messages: impl ExactSizeIterator<Item = Message>,
+        turn: Option<PartitionId>,
+        check: fn(&Headers) -> Result<(), BrokerError>,
+    ) -> Result<Vec<Staged>, BrokerError> {
         let count = messages.len();
         check_takes_produce(entry, count)?;
         if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
@@ -87,6 +98,9 @@ impl Messages {
         });
         let mut staged = Vec::with_capacity(count);
         for (index, message) in messages.enumerate() {
+            if !message.headers.is_empty() {
+                check(&message.headers).map_err(|refusal| refusal.at(index))?;
+            }
             staged.push(self.stage_one(entry, message, &turn).map_err(|refusal| refusal.at(index))?);
         }
         Ok(staged)
@@ -104,9 +118,6 @@ impl Messages {
         let (pinned, partition) =
             (message.partition.is_some() || ordered, message.partition(partitions, || **turn));
         let Message { key, payload, deliver, headers, trace, .. } = message;
-        if !headers.is_empty() {
-            headers::check_headers(headers.iter())?;
-        }
         let deliver_at = match deliver {
             Some(time) => deliver_at(entry, time, self.clock.unix_ms())?,
             None => None,

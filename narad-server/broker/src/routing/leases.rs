@@ -8,7 +8,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
-use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
+use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::oneshot,
@@ -31,14 +31,17 @@ const FAILED_PAUSE: Duration = Duration::from_secs(1);
 
 /// The queue of one group of a topic.
 #[derive(Clone, Serialize, Deserialize)]
-struct Queue {
-    topic: TopicRef,
-    group: Option<String>,
+pub(super) struct Queue {
+    pub(super) topic: TopicRef,
+    pub(super) group: Option<String>,
+    /// Set if a consume takes runs.
+    #[serde(default)]
+    runs: Option<Runs>,
 }
 
 impl Queue {
-    fn of(hosted: &Hosted, group: Option<&str>) -> Self {
-        Self { topic: TopicRef::of(&hosted.topic), group: group.map(str::to_owned) }
+    pub(super) fn of(hosted: &Hosted, group: Option<&str>) -> Self {
+        Self { topic: TopicRef::of(&hosted.topic), group: group.map(str::to_owned), runs: None }
     }
 }
 
@@ -68,11 +71,16 @@ impl Shards {
         hosted: &Hosted,
         group: Option<&str>,
         request: Consume,
+        runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
-        if self.is_direct(hosted) {
-            return self.home.consume(hosted, group, request).await;
+        match (self.is_direct(hosted), runs.copied().filter(|_| hosted.topic.settings.ordered)) {
+            (true, None) => self.home.consume(hosted, group, request).await,
+            (true, Some(runs)) => Box::pin(self.home.consume_runs(hosted, group, request, runs)).await,
+            (false, runs) => {
+                Box::pin(self.consume_across(hosted, Queue { runs, ..Queue::of(hosted, group) }, request))
+                    .await
+            }
         }
-        Box::pin(self.consume_across(hosted, Queue::of(hosted, group), request)).await
     }
 
     async fn consume_across(
@@ -290,7 +298,7 @@ fn is_gone(error: &BrokerError) -> bool {
 impl At {
     /// Fails unless this node is known to own the shard. A node that was paused must not give out or settle messages
     /// that another node has by now.
-    fn check_proof(&self) -> Result<(), BrokerError> {
+    pub(super) fn check_proof(&self) -> Result<(), BrokerError> {
         match self.shards.node.as_ref().zip(self.shard().role().number()) {
             Some((node, shard)) if !node.cluster.has_proof(shard) => Err(BrokerError::Away(format!(
                 "node {} cannot tell whether it still owns shard {shard}",
@@ -336,9 +344,15 @@ impl Call for Lease {
         let (ending, group) = (at.ending(self.id), self.queue.group.as_deref());
         at.check_proof()?;
         let hosted = at.topic(&self.queue.topic).await?;
+        let consume = async {
+            match self.queue.runs {
+                Some(runs) => at.shard().consume_runs(&hosted, group, self.request, runs).await,
+                None => at.shard().consume(&hosted, group, self.request).await,
+            }
+        };
         let deliveries = tokio::select! {
             biased;
-            consumed = at.shard().consume(&hosted, group, self.request) => consumed.map_err(|error| at.unless_behind(error))?,
+            consumed = consume => consumed.map_err(|error| at.unless_behind(error))?,
             () = ending.asked() => Vec::new(),
         };
         // The proof may have run out during the wait.

@@ -11,6 +11,7 @@ mod host;
 mod leases;
 mod metadata;
 mod places;
+mod queues;
 mod reads;
 mod reports;
 mod served;

@@ -192,7 +192,7 @@ fn joined(parts: Vec<Result<bool, BrokerError>>) -> Result<bool, BrokerError> {
 }
 
 /// Stages the messages of a call, and lets them in. The guard keeps a backup from beginning.
-async fn admit<'a>(
+pub(super) async fn admit<'a>(
     at: &'a At,
     hosted: &Hosted,
     parcels: Vec<Parcel>,

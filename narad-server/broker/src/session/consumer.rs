@@ -25,10 +25,10 @@ use crate::{
 /// [`read_run`](Self::read_run) until it is dropped.
 #[derive(Debug)]
 pub struct Consumer<'a> {
-    session: &'a Session,
-    topic: &'a str,
+    pub(super) session: &'a Session,
+    pub(super) topic: &'a str,
     /// The group, and its start position in case it must be created. `None` for the default group.
-    group: Option<(&'a str, GroupStart)>,
+    pub(super) group: Option<(&'a str, GroupStart)>,
     slot: OnceLock<Slot>,
 }
 
@@ -131,7 +131,7 @@ impl<'a> Consumer<'a> {
         self.session.audited(change, redrive).await
     }
 
-    fn group_name(&self) -> Option<&'a str> {
+    pub(super) fn group_name(&self) -> Option<&'a str> {
         self.group.map(|(name, _)| name)
     }
 
@@ -143,7 +143,7 @@ impl<'a> Consumer<'a> {
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
-        let consume = self.session.parts.messages.consume(self.topic, self.group, request);
+        let consume = self.session.parts.messages.consume(self.topic, self.group, request, None);
         self.metered(consume, |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size()))).await
     }
 
@@ -199,7 +199,7 @@ impl<'a> Consumer<'a> {
 
     /// Runs `read` unless the caller has used up a quota, and counts the result against the quotas. The size is known
     /// only afterwards, so a large response is allowed and the next request waits until the quota has recovered.
-    async fn metered<T>(
+    pub(super) async fn metered<T>(
         &self,
         read: impl Future<Output = Result<T, BrokerError>>,
         amount: impl FnOnce(&T) -> Amount,
@@ -215,7 +215,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Counts this as a consume in flight, unless it is counted already.
-    fn take_slot(&self) -> Result<(), BrokerError> {
+    pub(super) fn take_slot(&self) -> Result<(), BrokerError> {
         if self.slot.get().is_none() {
             let slot = self.session.parts.users.consumes.take(self.session.identity())?;
             // Another call may have set a slot meanwhile; this one is then released.

@@ -8,8 +8,10 @@ mod caller;
 mod cluster;
 mod consumer;
 mod producer;
+mod queues;
+mod table;
 mod tokens;
 mod topics;
 mod users;
 
-pub use self::{caller::Session, consumer::Consumer, producer::Producer};
+pub use self::{caller::Session, consumer::Consumer, producer::Producer, queues::Received};

@@ -16,10 +16,10 @@ use crate::{
 /// Produces to one topic. Counts as one produce in flight until it is dropped.
 #[derive(Debug)]
 pub struct Producer<'a> {
-    session: &'a Session,
-    topic: &'a str,
-    request: Option<IdempotencyKey>,
-    payer: Payer,
+    pub(super) session: &'a Session,
+    pub(super) topic: &'a str,
+    pub(super) request: Option<IdempotencyKey>,
+    pub(super) payer: Payer,
     _slot: Slot,
 }
 

@@ -1,4 +1,4 @@
-//! The session's calls to create, list and delete API tokens.
+//! The session's calls to create, list and delete API tokens and access keys.
 
 use narad_core::units::secret::Secret;
 use narad_meta::{Token, User};
@@ -33,7 +33,7 @@ impl Session {
     /// # Errors
     /// `Forbidden` for another user unless the caller is an admin, and for root unless the caller is root; `NoUser`.
     pub async fn tokens(&self, name: &str) -> Result<Vec<Token>, BrokerError> {
-        Ok(self.token_owner(name).await?.tokens)
+        Ok(self.token_owner(name).await?.tokens.into_iter().filter(|token| token.seed.is_none()).collect())
     }
 
     /// Deletes an API token, given by its id or as the full token. The next request that uses it is refused.
@@ -44,6 +44,45 @@ impl Session {
         let (user, id) = (name.to_owned(), token_id(id));
         self.audited(Change::new("user.delete_token", name).with("id", &id), |session| async move {
             session.parts.users.delete_token(session.token_owner(&user).await?, &id).await
+        })
+        .await
+    }
+
+    /// Creates an access key for the user `name`, with which a client signs its requests. Returns its secret, which is
+    /// not shown again, and its record. [`access_key_id`](narad_security::access_key_id) gives its id.
+    ///
+    /// # Errors
+    /// As [`create_token`](Self::create_token). Keys and tokens count together.
+    pub async fn create_access_key(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
+        let user = name.to_owned();
+        let change = Change::new("user.create_key", name).with("description", &new.description);
+        let describe = |change: Change, (_, key): &(Secret, Token)| {
+            change.with("id", key.id().to_ascii_uppercase()).with("expires_at_ms", key.expires_at_ms)
+        };
+        self.audited_with(change, describe, |session| async move {
+            let user = session.token_owner(&user).await?;
+            session.check_may_let_in(&user)?;
+            session.parts.users.create_access_key(user, new).await
+        })
+        .await
+    }
+
+    /// The access keys of the user `name`, oldest first.
+    ///
+    /// # Errors
+    /// As [`tokens`](Self::tokens).
+    pub async fn access_keys(&self, name: &str) -> Result<Vec<Token>, BrokerError> {
+        Ok(self.token_owner(name).await?.tokens.into_iter().filter(|key| key.seed.is_some()).collect())
+    }
+
+    /// Deletes an access key. The next request that it signs is refused.
+    ///
+    /// # Errors
+    /// As [`tokens`](Self::tokens); `NoAccessKey`.
+    pub async fn delete_access_key(&self, name: &str, id: &str) -> Result<(), BrokerError> {
+        let (user, id) = (name.to_owned(), id.to_owned());
+        self.audited(Change::new("user.delete_key", name).with("id", &id), |session| async move {
+            session.parts.users.delete_access_key(session.token_owner(&user).await?, &id).await
         })
         .await
     }

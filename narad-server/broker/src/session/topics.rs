@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
-use narad_meta::{Action, SchemaVersion, Topic};
+use narad_meta::{Action, SchemaVersion, TableChange, Topic};
 use narad_security::audit::Change;
 
 use super::Session;
@@ -96,7 +96,7 @@ impl Session {
     /// `TopicExistsInOtherCase`; `Storage` if something other than a topic's directory is in its place and cannot be
     /// moved. With a parent also the errors of [`attach`](Self::attach); no topic is created then.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, true).await
+        self.create(new, true, TableChange::default()).await
     }
 
     /// Like [`create_topic`](Self::create_topic), but in a cluster all partitions lie in one shard. So each batch is stored
@@ -105,10 +105,15 @@ impl Session {
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
     pub async fn create_topic_in_one_shard(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, false).await
+        self.create(new, false, TableChange::default()).await
     }
 
-    async fn create(&self, new: NewTopic, is_spread: bool) -> Result<Topic, BrokerError> {
+    pub(super) async fn create(
+        &self,
+        new: NewTopic,
+        is_spread: bool,
+        table: TableChange,
+    ) -> Result<Topic, BrokerError> {
         let change = Change::new("topic.create", &new.name)
             .with_settings(&new.settings)
             .with("schema", new.schema.is_some().then_some(true))
@@ -119,7 +124,7 @@ impl Session {
             if let Some(of) = &new.parent {
                 session.still_owned(&of.parent).await?;
             }
-            session.parts.topics.create(&session.caller, new, is_spread).await
+            session.parts.topics.create(&session.caller, new, is_spread, &table).await
         })
         .await
     }
@@ -228,7 +233,7 @@ impl Session {
     }
 
     /// Returns the topic called `name`, if the caller may see it.
-    async fn visible(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
+    pub(super) async fn visible(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         let entry = self.parts.topics.get(name).await?;
         if self.caller.may_see(&entry.topic) {
             return Ok(entry);
@@ -242,7 +247,7 @@ impl Session {
     }
 
     /// Returns the current state of `topic`, if the caller owns it. `topic` itself may be stale or forged.
-    async fn still_owned(&self, topic: &Topic) -> Result<Arc<TopicEntry>, BrokerError> {
+    pub(super) async fn still_owned(&self, topic: &Topic) -> Result<Arc<TopicEntry>, BrokerError> {
         self.if_owned(self.parts.topics.same(topic).await?)
     }
 

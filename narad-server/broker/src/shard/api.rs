@@ -14,15 +14,15 @@ use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSetti
 use narad_produce_log::Staged;
 use narad_queue::{
     fanout::{Lag, Linking},
-    leases::{Consume, Delivery, Receipt, Settle},
+    leases::{Amend, Amended, Backlog, Consume, Delivery, Proof, Receipt, Runs, Settle},
 };
 use narad_security::quotas::Exceeded;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
-    FirstRun, Gauges, Hosted, IdempotencyKey, Parcel, PartitionGauges, PartitionReport, ReadRun, Readiness,
-    Replayed, Run, stats::Usage,
+    FirstRun, Gauges, Hosted, IdempotencyKey, Once, Parcel, PartitionGauges, PartitionReport, ReadRun,
+    Readiness, Replayed, Run, stats::Usage,
 };
 use crate::BrokerError;
 
@@ -105,6 +105,13 @@ pub(crate) trait ShardApi {
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError>;
 
+    /// Like [`store`](Self::store), but leaves out repeats. Returns the mark of the first message for each of them.
+    async fn store_once(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        messages: Vec<(Staged, Option<Once>)>,
+    ) -> Result<Vec<Option<u128>>, BrokerError>;
+
     /// Like [`store`](Self::store) for messages of one partition, but returns only when they are in that partition,
     /// behind every message that was stored before. Returns the offset of the first.
     async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError>;
@@ -123,6 +130,36 @@ pub(crate) trait ShardApi {
         group: Option<&str>,
         request: Consume,
     ) -> Result<Vec<Delivery>, BrokerError>;
+
+    /// Like [`consume`](Self::consume), but an ordered topic gives several messages of a key at once.
+    async fn consume_runs(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+        runs: Runs,
+    ) -> Result<Vec<Delivery>, BrokerError>;
+
+    /// Acks a message, or gives its lease a new length.
+    async fn amend(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        change: (Receipt, Amend),
+        proof: Proof,
+    ) -> Result<Amended, BrokerError>;
+
+    /// Settles all messages that the partitions have now.
+    async fn purge(&self, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError>;
+
+    /// Counts the unsettled messages of the default group, without those committed before `since_ms`.
+    async fn backlog(&self, hosted: &Hosted, since_ms: Option<i64>) -> Result<Backlog, BrokerError>;
+
+    /// Returns true if a partition has as many leases as it may have.
+    fn is_at_limit(&self, hosted: &Hosted, group: Option<&str>) -> bool;
+
+    /// Waits briefly until the messages whose last lease has ended are stored for the dead-letter topic.
+    async fn dead_moved(&self, hosted: &Hosted);
 
     /// Leases up to `most` waiting messages of the default group, from the offset `from` on. Never waits for one.
     async fn pick(

@@ -84,7 +84,7 @@ impl IdempotencyKey {
     }
 }
 
-fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
+pub(super) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
     let mut digest = Sha256::new();
     for part in parts {
         digest.update((part.len() as u64).to_be_bytes());
@@ -231,36 +231,58 @@ pub(super) async fn first_run(
     entry: &Hosted,
     request: &IdempotencyKey,
 ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+    match claim(shard, entry, request.name(&entry.topic), request.content, KEPT).await? {
+        Claim::First(first_run) => Ok(Some(first_run)),
+        Claim::Before(content) if content != request.content => {
+            Err(BrokerError::KeyReused(request.key.clone()))
+        }
+        // The first answer may have failed because the bucket did not confirm the messages.
+        Claim::Before(_) => shard.bucket.settled().await.map(|()| None),
+    }
+}
+
+/// What is known of a name.
+pub(super) enum Claim {
+    /// It is new, and the caller has it now.
+    First(Box<FirstRun>),
+    /// Messages were stored under it, with this content.
+    Before(u128),
+}
+
+/// Claims `name`, unless messages were stored under it within the last `window`. Waits while another request has it.
+pub(super) async fn claim(
+    shard: &Shard,
+    entry: &Hosted,
+    name: u128,
+    content: u128,
+    window: Duration,
+) -> Result<Claim, BrokerError> {
     shard.requests.loaded.get_or_try_init(|| load(shard)).await?;
-    let (name, content) = (request.name(&entry.topic), request.content);
     loop {
         let mut running = {
             let mut known = shard.requests.known.lock();
             let clock = shard.runtime.clock();
-            known.forget_old(millis(clock.monotonic()));
-            let is_lost =
-                |known: &&Request| matches!(known, Request::Accepted { place, .. } if place.is_lost(entry));
-            match known.by_name.get(&name).filter(|known| !is_lost(known)) {
-                Some(Request::Accepted { content: before, .. }) if *before == content => break,
-                Some(Request::Accepted { .. }) => {
-                    return Err(BrokerError::KeyReused(request.key.clone()));
+            let now_ms = millis(clock.monotonic());
+            known.forget_old(now_ms);
+            match known.by_name.get(&name) {
+                Some(&Request::Accepted { content, at_ms, place })
+                    if !place.is_lost(entry) && now_ms.saturating_sub(at_ms) < millis(window) =>
+                {
+                    return Ok(Claim::Before(content));
                 }
                 Some(Request::Running(ended)) => ended.clone(),
-                None => {
+                Some(Request::Accepted { .. }) | None => {
                     let (ending, ended) = watch::channel(());
                     known.by_name.insert(name, Request::Running(ended));
                     let note = Note { name, content, at_ms: clock.unix_ms(), place: Place::default() };
                     let requests = Arc::clone(&shard.requests);
-                    return Ok(Some(Box::new(FirstRun { requests, note, _ended: ending })));
+                    return Ok(Claim::First(Box::new(FirstRun { requests, note, _ended: ending })));
                 }
             }
         };
         // This fails once the request has an answer.
         _ = running.changed().await;
     }
-    // The first answer may have failed because the bucket did not confirm the messages.
-    shard.bucket.settled().await?;
-    Ok(None)
 }
 
 /// Reads the notes of an earlier process.

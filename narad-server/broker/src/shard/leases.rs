@@ -2,8 +2,10 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use narad_core::identity::PartitionId;
-use narad_queue::leases::{Consume, Delivery, QueueError, QueueTopic, Receipt, Settle};
+use narad_core::{format::Offset, identity::PartitionId};
+use narad_queue::leases::{
+    Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
+};
 
 use super::{Hosted, Shard, groups::InUse, reads};
 use crate::BrokerError;
@@ -17,8 +19,69 @@ pub(super) async fn consume(
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
     match shard.queues.consume(&queue, request).await {
         Ok(deliveries) => Ok(deliveries),
-        Err(QueueError::Storage(error)) => Err(reads::failed(shard, hosted, error).await),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(Box::pin(failed(shard, hosted, error)).await),
+    }
+}
+
+pub(super) async fn consume_runs(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    request: Consume,
+    runs: Runs,
+) -> Result<Vec<Delivery>, BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    match shard.queues.consume_runs(&queue, request, runs).await {
+        Ok(deliveries) => Ok(deliveries),
+        Err(error) => Err(failed(shard, hosted, error).await),
+    }
+}
+
+pub(super) async fn amend(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    receipt: Receipt,
+    how: Amend,
+    proof: Proof,
+) -> Result<Amended, BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    hosted.check_here(receipt.partition)?;
+    Ok(shard.queues.amend(&queue, receipt, how, proof).await?)
+}
+
+pub(super) async fn purge(shard: &Shard, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    for partition in hosted.partitions_here() {
+        shard.queues.purge(&queue, partition).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn backlog(
+    shard: &Shard,
+    hosted: &Hosted,
+    since_ms: Option<i64>,
+) -> Result<Backlog, BrokerError> {
+    let mut sum = Backlog::default();
+    for partition in hosted.partitions_here() {
+        let from = match since_ms {
+            Some(since_ms) => reads::offset_at(shard, hosted, partition, since_ms).await?.offset,
+            None => Offset::ZERO,
+        };
+        sum = sum + shard.queues.backlog(hosted.queue()?, partition, from).await?;
+    }
+    Ok(sum)
+}
+
+pub(super) fn is_at_limit(shard: &Shard, hosted: &Hosted, group: Option<&str>) -> bool {
+    queue_of(shard, hosted, group).is_ok_and(|(queue, _)| shard.queues.is_at_limit(&queue))
+}
+
+async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
+    match error {
+        QueueError::Storage(error) => reads::failed(shard, hosted, error).await,
+        error => error.into(),
     }
 }
 

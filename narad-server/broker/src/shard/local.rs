@@ -16,16 +16,16 @@ use narad_meta::{Durability, GivenSettings, Group, GroupStart, Topic, TopicSetti
 use narad_produce_log::Staged;
 use narad_queue::{
     fanout::{Lag, Linking},
-    leases::{Consume, Delivery, Receipt, Settle},
+    leases::{Amend, Amended, Backlog, Consume, Delivery, Proof, Receipt, Runs, Settle},
 };
 use narad_security::quotas::Exceeded;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
-    FirstRun, Gauges, Hosted, IdempotencyKey, Parcel, PartitionGauges, PartitionReport, ReadRun, Readiness,
-    Replayed, Role, Run, Shard, ShardApi, directories, durability, follow, health, idempotency, leases, loss,
-    reads,
+    FirstRun, Gauges, Hosted, IdempotencyKey, Once, Parcel, PartitionGauges, PartitionReport, ReadRun,
+    Readiness, Replayed, Role, Run, Shard, ShardApi, directories, durability, follow, health, idempotency,
+    leases, loss, once, reads,
     stats::{self, Usage},
     waiting, writes,
 };
@@ -112,7 +112,15 @@ impl ShardApi for Shard {
         staged: Vec<Staged>,
         first_run: Option<Box<FirstRun>>,
     ) -> impl Future<Output = Result<(), BrokerError>> {
-        writes::store(self, hosted, staged, first_run)
+        writes::store(self, hosted, staged, first_run.map_or_else(Vec::new, |first_run| vec![*first_run]))
+    }
+
+    async fn store_once(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        messages: Vec<(Staged, Option<Once>)>,
+    ) -> Result<Vec<Option<u128>>, BrokerError> {
+        once::store(self, hosted, messages).await
     }
 
     fn append(
@@ -134,6 +142,42 @@ impl ShardApi for Shard {
         request: Consume,
     ) -> impl Future<Output = Result<Vec<Delivery>, BrokerError>> {
         leases::consume(self, hosted, group, request)
+    }
+
+    async fn consume_runs(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+        runs: Runs,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        leases::consume_runs(self, hosted, group, request, runs).await
+    }
+
+    async fn amend(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        (receipt, how): (Receipt, Amend),
+        proof: Proof,
+    ) -> Result<Amended, BrokerError> {
+        leases::amend(self, hosted, group, receipt, how, proof).await
+    }
+
+    async fn purge(&self, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
+        leases::purge(self, hosted, group).await
+    }
+
+    async fn backlog(&self, hosted: &Hosted, since_ms: Option<i64>) -> Result<Backlog, BrokerError> {
+        leases::backlog(self, hosted, since_ms).await
+    }
+
+    fn is_at_limit(&self, hosted: &Hosted, group: Option<&str>) -> bool {
+        leases::is_at_limit(self, hosted, group)
+    }
+
+    async fn dead_moved(&self, hosted: &Hosted) {
+        self.queues.dead_moved(hosted.topic.id).await;
     }
 
     async fn pick(

@@ -24,6 +24,7 @@ mod leases;
 mod local;
 mod loss;
 mod metadata;
+mod once;
 mod open;
 mod others;
 mod parcel;
@@ -47,6 +48,7 @@ pub(crate) use self::{
     hosted::Hosted,
     idempotency::FirstRun,
     metadata::Metadata,
+    once::PURGE,
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
@@ -57,6 +59,7 @@ pub(crate) use self::{
 pub use self::{
     health::Readiness,
     idempotency::IdempotencyKey,
+    once::Once,
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
     separate::separate_topic,

@@ -16,21 +16,22 @@ use crate::{BrokerError, tasks::within};
 /// The record version that supports headers and the other newer fields.
 const NEWEST_VERSION: u32 = FULL_RECORD_VERSION as u32;
 
-/// Stores messages, and with `first_run` a note of their request.
+/// Stores messages, and a note for each of `first_runs`.
 pub(super) async fn store(
     shard: &Shard,
     hosted: &Hosted,
     mut staged: Vec<Staged>,
-    mut first_run: Option<Box<FirstRun>>,
+    mut first_runs: Vec<FirstRun>,
 ) -> Result<(), BrokerError> {
     let write = Write::begin(shard, hosted, &staged).await?;
-    if let Some(first_run) = &mut first_run {
-        staged.push(first_run.note(hosted, &staged, write.is_local)?);
+    let messages = staged.len();
+    for first_run in &mut first_runs {
+        staged.push(first_run.note(hosted, staged.get(..messages).unwrap_or_default(), write.is_local)?);
     }
     // A request with a key runs to its end, or a repeat could be stored too. Its caller has a bound of its own.
-    let patience = write.patience().filter(|_| first_run.is_none());
+    let patience = write.patience().filter(|_| first_runs.is_empty());
     let stored = within(patience, pin!(write.log.produce(staged))).await?;
-    if let (Ok(()), Some(first_run)) = (&stored, first_run) {
+    for first_run in first_runs.into_iter().filter(|_| stored.is_ok()) {
         first_run.accepted(&**shard.runtime.clock());
     }
     write.end(stored).await

@@ -82,6 +82,7 @@ impl Topics {
         topic.history = record.history();
         topic.former_codecs = record.former_codecs.clone();
         topic.record_version = record.record_version;
+        topic.table = Arc::clone(&record.table);
         // A user created after the topic is not its owner, even if the name matches.
         if let Some(owner) = &record.owner
             && let Some(user) = self.meta.user(owner).await?

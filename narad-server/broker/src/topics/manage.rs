@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use narad_core::identity::{Incarnation, PartitionId};
-use narad_meta::{Durability, GivenSettings, MetaError, SchemaChange, Topic, TopicChange, TopicSettings};
+use narad_meta::{
+    Durability, GivenSettings, MetaError, SchemaChange, TableChange, Topic, TopicChange, TopicSettings,
+};
 use narad_security::{Caller, quotas::Exceeded};
 
 use super::{TopicEntry, Topics};
@@ -79,7 +81,9 @@ impl Topics {
         caller: &Caller,
         new: NewTopic,
         is_spread: bool,
+        table: &TableChange,
     ) -> Result<Topic, BrokerError> {
+        super::table::check_keys(table)?;
         let NewTopic { name, settings, schema, parent } = new;
         let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
         let _route = self.lock_routes().await?;
@@ -87,6 +91,7 @@ impl Topics {
         let above = parent.as_ref().map(|of| &*of.parent.name);
         self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
         let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
+        topic.table = table.applied_to(&topic.table)?;
         topic.places = self.shards.places(&topic, is_spread).await?;
         self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
         if let Some(parent) = parent {

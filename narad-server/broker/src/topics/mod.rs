@@ -12,6 +12,7 @@ mod routes;
 mod schemas;
 mod settings;
 mod state;
+mod table;
 mod turns;
 
 pub(crate) use self::{

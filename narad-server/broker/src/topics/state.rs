@@ -8,7 +8,7 @@ use narad_core::{identity::PartitionId, runtime::Runtime};
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{TopicLife, counters::PartitionCounters, schemas::Schemas, settings::Defaults};
+use super::{TopicLife, counters::PartitionCounters, schemas::Schemas, settings::Defaults, table::Senders};
 use crate::{
     BrokerError,
     routing::Shards,
@@ -25,6 +25,8 @@ pub(crate) struct Topics {
     pub(super) defaults: Defaults,
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: tokio::sync::Mutex<()>,
+    pub(super) version: tokio::sync::watch::Receiver<u64>,
+    pub(super) senders: tokio::sync::Mutex<Senders>,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
 }
 
@@ -71,6 +73,8 @@ impl Topics {
         Self {
             schemas: Schemas::new(runtime.clone(), meta.clone()),
             runtime: runtime.clone(),
+            version: meta.version(),
+            senders: tokio::sync::Mutex::default(),
             meta,
             shards,
             defaults: Defaults::of(settings),

@@ -23,6 +23,7 @@ pub(crate) struct Users {
     pub(super) shards: Arc<Shards>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) password_file: PasswordFile,
+    pub(super) access_key_secret: Option<narad_core::units::secret::Secret>,
     /// Held while tokens are counted and changed.
     pub(super) token_changes: Mutex<()>,
     /// The users that `quotas` knows. Locked while they are read, so that stale limits never replace newer ones.
@@ -47,6 +48,7 @@ impl Users {
             shards,
             clock: Arc::clone(runtime.clock()),
             password_file: PasswordFile::new(runtime.disk(), &settings.storage.data_dir),
+            access_key_secret: settings.access_key_secret.clone(),
             token_changes: Mutex::default(),
             followed: Mutex::default(),
         });

@@ -1,10 +1,10 @@
-//! Creates and deletes API tokens.
+//! Creates and deletes API tokens and access keys.
 
 use std::{sync::Arc, time::Duration};
 
 use narad_core::units::{duration, secret::Secret};
 use narad_meta::{Token, TokenChange, User, UserChange};
-use narad_security::generate_token;
+use narad_security::{AccessKey, access_key_id, generate_access_key, generate_token};
 
 use super::Users;
 use crate::BrokerError;
@@ -36,6 +36,32 @@ impl Users {
         user: User,
         new: NewToken,
     ) -> Result<(Secret, Token), BrokerError> {
+        let (token, hash) = generate_token(&user.name);
+        let record = Token::new(hash, new.description.clone(), self.clock.unix_ms());
+        Ok((token, self.add_token(user, record, new).await?))
+    }
+
+    /// Like [`create_token`](Self::create_token), for an access key. Returns its secret.
+    pub(crate) async fn create_access_key(
+        self: &Arc<Self>,
+        user: User,
+        new: NewToken,
+    ) -> Result<(Secret, Token), BrokerError> {
+        let master = self.access_key_secret.as_ref();
+        let (secret, record) = generate_access_key(master, new.description.clone(), self.clock.unix_ms());
+        Ok((secret, self.add_token(user, record, new).await?))
+    }
+
+    pub(crate) async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, BrokerError> {
+        Ok(self.authenticator.access_key(id, self.access_key_secret.as_ref()).await?)
+    }
+
+    async fn add_token(
+        self: &Arc<Self>,
+        user: User,
+        mut record: Token,
+        new: NewToken,
+    ) -> Result<Token, BrokerError> {
         if new.description.len() > MAX_DESCRIPTION {
             let reason = format!("at most {MAX_DESCRIPTION} bytes, not {}", new.description.len());
             return Err(BrokerError::invalid("description", reason));
@@ -43,12 +69,10 @@ impl Users {
         if new.expires_in.is_some_and(|after| after < SHORTEST) {
             return Err(BrokerError::invalid("expires_in_ms", "a token is valid for at least a second"));
         }
-        let now = self.clock.unix_ms();
-        let (token, hash) = generate_token(&user.name);
-        let mut record = Token::new(hash, new.description, now);
+        let now = record.created_at_ms;
         record.expires_at_ms = new.expires_in.map(|after| now.saturating_add(duration::millis(after)));
         self.change_tokens(user, TokenChange::Add(record.clone())).await?;
-        Ok((token, record))
+        Ok(record)
     }
 
     /// Deletes an API token. The next request that uses it is refused.
@@ -56,10 +80,22 @@ impl Users {
     /// # Errors
     /// `NoUser`; `NoToken`.
     pub(crate) async fn delete_token(self: &Arc<Self>, user: User, id: &str) -> Result<(), BrokerError> {
-        if !user.tokens.iter().any(|token| token.id() == id) {
+        if !user.tokens.iter().any(|token| token.id() == id && token.seed.is_none()) {
             return Err(BrokerError::NoToken { user: user.name.to_string(), id: id.to_owned() });
         }
         self.change_tokens(user, TokenChange::Remove(id.to_owned())).await
+    }
+
+    /// Deletes an access key, given by the id that clients send.
+    ///
+    /// # Errors
+    /// `NoUser`; `NoAccessKey`.
+    pub(crate) async fn delete_access_key(self: &Arc<Self>, user: User, id: &str) -> Result<(), BrokerError> {
+        let key = user.tokens.iter().find(|key| key.seed.is_some() && access_key_id(&user.name, key) == id);
+        let Some(removal) = key.map(|key| TokenChange::Remove(key.id().to_owned())) else {
+            return Err(BrokerError::NoAccessKey { user: user.name.to_string(), id: id.to_owned() });
+        };
+        self.change_tokens(user, removal).await
     }
 
     async fn change_tokens(self: &Arc<Self>, user: User, token: TokenChange) -> Result<(), BrokerError> {

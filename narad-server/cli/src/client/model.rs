@@ -283,3 +283,17 @@ pub(crate) struct Member {
     #[serde(default)]
     pub(crate) version: Option<String>,
 }
+
+/// An access key.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AccessKey {
+    pub(crate) access_key_id: String,
+    /// Only when the key is created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) secret_access_key: Option<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) description: String,
+    pub(crate) created_at_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at_ms: Option<i64>,
+}

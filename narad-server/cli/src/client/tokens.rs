@@ -1,9 +1,12 @@
-//! Requests about API tokens.
+//! Requests about API tokens and access keys.
 
 use hyper::Method;
 use serde_json::json;
 
-use super::{Client, Result, model::Token};
+use super::{
+    Client, Result,
+    model::{AccessKey, Token},
+};
 
 impl Client {
     /// Creates an API token for a user.
@@ -25,5 +28,26 @@ impl Client {
     /// Deletes an API token.
     pub(crate) async fn delete_token(&self, user: &str, id: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["users", user, "tokens", id])?).await.map(drop)
+    }
+
+    /// Creates an access key for a user.
+    pub(crate) async fn create_access_key(
+        &self,
+        user: &str,
+        description: &str,
+        expires_in_ms: Option<u64>,
+    ) -> Result<AccessKey> {
+        let body = json!({ "description": description, "expires_in_ms": expires_in_ms });
+        self.json(self.request(Method::POST, &["users", user, "keys"])?.json(&body)).await
+    }
+
+    /// Returns the access keys of a user, oldest first.
+    pub(crate) async fn access_keys(&self, user: &str) -> Result<Vec<AccessKey>> {
+        self.json(self.request(Method::GET, &["users", user, "keys"])?).await
+    }
+
+    /// Deletes an access key.
+    pub(crate) async fn delete_access_key(&self, user: &str, id: &str) -> Result<()> {
+        self.send(self.request(Method::DELETE, &["users", user, "keys", id])?).await.map(drop)
     }
 }

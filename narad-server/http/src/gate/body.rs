@@ -3,17 +3,20 @@
 //! If a body is refused, the rest is read and thrown away, up to a bound. Otherwise the client, which is still
 //! sending, would get a reset instead of the answer.
 
-use std::{future::poll_fn, pin::Pin, task::Poll};
+use std::{future::poll_fn, pin::Pin, task::Poll, time::Duration};
 
 use axum::http::{Request, StatusCode, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use narad_broker::Session;
+use narad_broker::{
+    Session,
+    front_end::{Held, Memory},
+};
 
-use super::memory::{BodyMemory, FREE, Held};
 use crate::{ACK, ApiError, App, PRODUCE_BATCH, gate::admit::is_open};
 
+const FREE: usize = Memory::FREE;
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// The largest batch of messages, both as it is sent and after it is decoded.
@@ -51,11 +54,22 @@ pub(crate) async fn collect<B: Body<Data = Bytes> + Unpin>(
         // away.
         return Err(too_large(limit));
     }
-    if request.body().is_end_stream() {
+    let (memory, time) = (&app.0.body_memory, app.0.settings.read_timeout.0);
+    whole(request.body_mut(), (announced.unwrap_or(0), limit), time, memory, session).await
+}
+
+/// Reads a body that has announced a size, within a limit and within `time`.
+pub(crate) async fn whole<B: Body<Data = Bytes> + Unpin>(
+    body: &mut B,
+    (announced, limit): (usize, usize),
+    time: Duration,
+    memory: &Memory,
+    session: &Session,
+) -> Result<(Bytes, Held), ApiError> {
+    if body.is_end_stream() {
         return Ok((Bytes::new(), Held::default()));
     }
     // A small body usually arrives with its head. It then needs no copy and no timer.
-    let body = request.body_mut();
     let first = match poll_fn(|cx| Poll::Ready(Pin::new(&mut *body).poll_frame(cx))).await {
         Poll::Ready(Some(frame)) => frame.map_err(|_| ended_early())?.into_data().unwrap_or_default(),
         Poll::Ready(None) => return Ok((Bytes::new(), Held::default())),
@@ -64,9 +78,9 @@ pub(crate) async fn collect<B: Body<Data = Bytes> + Unpin>(
     if body.is_end_stream() && first.len() <= FREE.min(limit) {
         return Ok((first, Held::default()));
     }
-    let reading = read(first, body, limit, announced.unwrap_or(0), &app.0.body_memory, session);
+    let reading = read(first, body, limit, announced, memory, session);
     let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time").closing();
-    Box::pin(tokio::time::timeout(app.0.settings.read_timeout.0, reading)).await.map_err(late)?
+    Box::pin(tokio::time::timeout(time, reading)).await.map_err(late)?
 }
 
 /// Returns `error` for a request whose body was not read. First reads the body and throws it away, within a bound and
@@ -103,7 +117,7 @@ async fn read(
     mut body: impl Body<Data = Bytes> + Unpin,
     limit: usize,
     announced: usize,
-    memory: &BodyMemory,
+    memory: &Memory,
     session: &Session,
 ) -> Result<(Bytes, Held), ApiError> {
     let (mut kept, mut held) = (BytesMut::new(), Held::default());
@@ -127,7 +141,7 @@ async fn read(
         let room = match seen {
             ..=FREE => Ok(()),
             _ if seen > limit => Err(too_large(limit)),
-            _ => memory.grow(&mut held, seen, &session.identity()).await,
+            _ => memory.grow(&mut held, seen, &session.identity()).await.map_err(ApiError::from),
         };
         if let Err(error) = room {
             // What follows is read and thrown away.
@@ -162,7 +176,7 @@ fn ended_early() -> ApiError {
     ApiError::bad_request("the body ended early").closing()
 }
 
-fn too_large(limit: usize) -> ApiError {
+pub(crate) fn too_large(limit: usize) -> ApiError {
     ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {limit} bytes")).closing()
 }
 

@@ -5,5 +5,4 @@ pub(crate) mod body;
 pub(crate) mod counting;
 pub(crate) mod guard;
 pub(crate) mod head;
-pub(crate) mod memory;
 pub(crate) mod query;

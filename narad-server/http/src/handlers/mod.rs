@@ -1,5 +1,6 @@
 //! The request handlers, one file per group of routes.
 
+pub(crate) mod access_keys;
 pub(crate) mod activity;
 pub(crate) mod backups;
 pub(crate) mod batch;

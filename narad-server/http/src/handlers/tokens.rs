@@ -20,7 +20,7 @@ use crate::{
 /// 100 years, in milliseconds.
 const LONGEST: u64 = 100 * 365 * 24 * 3_600_000;
 
-/// A token to create.
+/// A token or an access key to create.
 #[derive(Deserialize, Default, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CreateBody {
@@ -30,6 +30,12 @@ pub(crate) struct CreateBody {
     description: String,
     /// How long the token is valid. If absent, it never expires.
     expires_in_ms: Option<UpTo<LONGEST>>,
+}
+
+impl From<CreateBody> for NewToken {
+    fn from(CreateBody { description, expires_in_ms }: CreateBody) -> Self {
+        Self { description, expires_in: expires_in_ms.map(|ms| Duration::from_millis(ms.into())) }
+    }
 }
 
 /// A token, as clients see it.
@@ -67,9 +73,7 @@ pub(crate) async fn create(
     body: Bytes,
 ) -> Result<Response, ApiError> {
     let body: CreateBody = optional_json_body(&body)?;
-    let expires_in = body.expires_in_ms.map(|ms| Duration::from_millis(ms.into()));
-    let (token, record) =
-        session.create_token(&user, NewToken { description: body.description, expires_in }).await?;
+    let (token, record) = session.create_token(&user, body.into()).await?;
     Ok((StatusCode::CREATED, Json(TokenObject::new(&record, token.expose_text()))).into_response())
 }
 

@@ -19,7 +19,7 @@ use narad_broker::front_end::Stop;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::timed_io::{Activity, Broken, TimedIo, Times};
-use crate::{Link, Peer, Routes, settings::Http};
+use crate::{Link, Peer, protocol::Protocol, settings::Http};
 
 /// Room for all headers of a message, beside those of clients and proxies. hyper's default is 100.
 const MAX_HEADER_LINES: usize = 200;
@@ -28,7 +28,7 @@ const MAX_HEADER_LINES: usize = 200;
 pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     stream: S,
     peer: SocketAddr,
-    routes: Arc<Routes>,
+    protocol: Arc<impl Protocol>,
     http: Arc<Http>,
     stop: Stop,
 ) {
@@ -44,9 +44,9 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     let service = service_fn(move |request: Request<Incoming>| {
         activity.request_began();
         let request = request.map(|body| Tracked { body, _end: BodyEnd(Arc::clone(&activity)) });
-        let (routes, link, activity) = (Arc::clone(&routes), link.clone(), Arc::clone(&activity));
+        let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
         async move {
-            let response = routes.answer(request, client, link).await;
+            let response = protocol.answer(request, client, link).await;
             Ok::<_, Infallible>(response.map(|body| Tracked { body, _end: RequestEnd(activity) }))
         }
     });

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     METRICS, OPENAPI,
-    handlers::{activity, backups, cluster, directories, health, tokens, topics, users},
+    handlers::{access_keys, activity, backups, cluster, directories, health, tokens, topics, users},
 };
 
 const NEW_USER: &[(&str, &str)] = &[("user", "$response.body#/username")];
@@ -135,6 +135,41 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "deleteToken",
             summary: "Delete an API token",
+            errors: &[404],
+            ..DELETE
+        }],
+    },
+    Route {
+        path: "/v1/users/{user}/keys",
+        handlers: || get(access_keys::list).post(access_keys::create),
+        operations: &[
+            Operation {
+                id: "listAccessKeys",
+                summary: "List the access keys of a user, oldest first",
+                answers: &[Answer::json(200, "The keys", |answers| {
+                    answers.subschema_for::<Vec<access_keys::KeyObject<'_>>>()
+                })],
+                errors: &[404],
+                ..GET
+            },
+            Operation {
+                id: "createAccessKey",
+                summary: "Create an access key for a user",
+                body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
+                answers: &[Answer::json(201, "The key", |answers| {
+                    answers.subschema_for::<access_keys::KeyObject<'_>>()
+                })],
+                errors: &[404, 409],
+                ..POST
+            },
+        ],
+    },
+    Route {
+        path: "/v1/users/{user}/keys/{key}",
+        handlers: || delete(access_keys::delete),
+        operations: &[Operation {
+            id: "deleteAccessKey",
+            summary: "Delete an access key",
             errors: &[404],
             ..DELETE
         }],

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
-use narad_broker::Identity;
+use narad_broker::{
+    Identity,
+    front_end::{Held, Memory},
+};
 use tokio::sync::Semaphore;
 
 use super::decompress;
-use crate::{
-    ApiError,
-    gate::memory::{BodyMemory, Held},
-};
+use crate::ApiError;
 
 /// The maximum number of bodies that are processed off the async threads at a time.
 const AT_ONCE: usize = 4;
@@ -71,12 +71,12 @@ fn unsupported() -> ApiError {
 #[derive(Debug, Clone)]
 pub(crate) struct Decoders {
     turns: Arc<Semaphore>,
-    memory: BodyMemory,
+    memory: Memory,
 }
 
 impl Decoders {
     /// Creates decoders that take the memory of decoded bodies from `memory`.
-    pub(crate) fn new(memory: BodyMemory) -> Self {
+    pub(crate) fn new(memory: Memory) -> Self {
         Self { turns: Arc::new(Semaphore::new(AT_ONCE)), memory }
     }
 

@@ -45,13 +45,13 @@ impl Link {
     }
 
     /// Waits until the client stops sending.
-    pub(crate) async fn left(&self) {
+    pub async fn left(&self) {
         // The sender lives as long as `self`.
         let _ = self.0.left.subscribe().wait_for(|&left| left).await;
     }
 
     /// Registers `undo`, which takes back what the current response hands over if the response is lost.
-    pub(crate) fn hand_over(&self, undo: impl FnOnce() + Send + 'static) {
+    pub fn hand_over(&self, undo: impl FnOnce() + Send + 'static) {
         *self.0.handed.lock() = Some(Handed { undo: Box::new(undo), until: None });
     }
 

@@ -6,8 +6,8 @@ use narad_core::identity::Incarnation;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::DeserializeOwned, ser};
 
 use crate::{
-    Group, Learned, LinkRefusal, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, Topic, TopicChange,
-    User, UserChange, record, user_record,
+    Group, Learned, LinkRefusal, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, TableChange, Topic,
+    TopicChange, User, UserChange, record, user_record,
 };
 
 /// A call of [`MetaStore`] that changes something, with its arguments.
@@ -18,6 +18,7 @@ pub(super) enum Change {
     Attach(String, Incarnation, NewLink),
     Detach(String, u64),
     UpdateTopic(String, Incarnation, TopicChange),
+    UpdateTable(String, Incarnation, TableChange, TopicChange),
     Remember(Vec<Learned>),
     NoteDefaultGroup(String, Incarnation),
     DeleteTopic(String, Incarnation),
@@ -47,6 +48,9 @@ impl RedbMetaStore {
             Change::Detach(child, epoch) => answer(self.detach(&child, epoch).await),
             Change::UpdateTopic(name, id, change) => {
                 answer(self.update_topic(&name, id, change).await.map(Recorded))
+            }
+            Change::UpdateTable(name, id, table, change) => {
+                answer(self.update_table(&name, id, table, change).await.map(|changed| changed.map(Recorded)))
             }
             Change::Remember(learned) => answer(self.remember(learned).await),
             Change::NoteDefaultGroup(name, id) => answer(self.note_default_group(&name, id).await),

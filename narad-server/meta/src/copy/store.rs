@@ -17,8 +17,8 @@ use super::{
     image::Image,
 };
 use crate::{
-    Group, Learned, Link, Linked, MetaError, MetaStore, NewLink, SchemaVersion, Topic, TopicChange, User,
-    UserChange,
+    Group, Learned, Link, Linked, MetaError, MetaStore, NewLink, SchemaVersion, TableChange, TableRefusal,
+    Topic, TopicChange, User, UserChange,
 };
 
 /// The way to the node that has the metastore.
@@ -135,6 +135,18 @@ impl MetaStore for MetaCopy {
         change: TopicChange,
     ) -> Result<Topic, MetaError> {
         self.change(Change::UpdateTopic(name.to_owned(), id, change)).await.map(|Recorded(topic)| topic)
+    }
+
+    async fn update_table(
+        &self,
+        name: &str,
+        id: Incarnation,
+        table: TableChange,
+        change: TopicChange,
+    ) -> Result<Result<Topic, TableRefusal>, MetaError> {
+        let changed: Result<_, _> =
+            self.change(Change::UpdateTable(name.to_owned(), id, table, change)).await?;
+        Ok(changed.map(|Recorded(topic)| topic))
     }
 
     async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {

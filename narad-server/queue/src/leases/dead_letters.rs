@@ -11,12 +11,12 @@ use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::{Offset, Record},
-    identity::PartitionId,
+    identity::{Incarnation, PartitionId},
     store::TopicSpec,
 };
 use narad_produce_log::partitions::with_open_log;
 
-use super::{Group, QueueError, Receipt, shared::Shared, topic::TopicQueue};
+use super::{Group, QueueError, Queues, Receipt, shared::Shared, topic::TopicQueue};
 
 /// How many messages of one queue are copied at a time.
 const BATCH: usize = 64;
@@ -55,6 +55,27 @@ pub(super) struct Dead {
     pub(super) offset: Offset,
     pub(super) deliveries: u32,
     pub(super) reason: Arc<str>,
+    /// The hash of its key, on an ordered topic.
+    pub(super) key: Option<u64>,
+}
+
+impl Queues {
+    /// Waits until the messages of a topic whose last lease has ended are in its dead-letter topic. Waits for at most
+    /// two rounds of moves and a second, and not at all while these fail.
+    pub async fn dead_moved(&self, topic: Incarnation) {
+        let wait = async {
+            for queue in self.shared.queues_of(topic) {
+                self.shared.assign(&queue);
+                for _ in 0..2 {
+                    let moved = queue.moved.notified();
+                    if queue.with(|state| state.is_moving && !state.move_fails) {
+                        moved.await;
+                    }
+                }
+            }
+        };
+        _ = tokio::time::timeout(RETRY, wait).await;
+    }
 }
 
 impl Shared {
@@ -65,21 +86,42 @@ impl Shared {
             loop {
                 let Some(shared) = shared.upgrade() else { return };
                 let dead = queue.with(|state| state.take_dead(BATCH, shared.is_closed()));
-                if dead.is_empty() {
+                let is_done = dead.is_empty();
+                let fails = !shared.move_all(&queue, dead).await;
+                drop(shared);
+                queue.with(|state| state.move_fails = fails);
+                queue.moved.notify_waiters();
+                if is_done {
                     return;
                 }
-                let moved = join_all(dead.into_iter().map(|dead| shared.move_one(&queue, dead))).await;
-                drop(shared);
-                if moved.contains(&false) {
+                if fails {
                     tokio::time::sleep(RETRY).await;
                 }
             }
         });
     }
 
+    /// Moves messages. Returns false if one remains in its queue.
+    async fn move_all(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Vec<Dead>) -> bool {
+        // A run of one key can die at once. It must keep its order.
+        let lines = dead.chunk_by(|one, next| one.key.is_some() && one.key == next.key);
+        let moves = lines.map(|line| async move {
+            let mut is_moved = true;
+            for dead in line {
+                if is_moved {
+                    is_moved = self.move_one(queue, dead.clone()).await;
+                } else {
+                    queue.with(|state| state.moved(dead.partition, dead.offset, false, &self.store));
+                }
+            }
+            is_moved
+        });
+        !join_all(moves.collect::<Vec<_>>()).await.contains(&false)
+    }
+
     /// Moves one message. Returns false if it remains in its queue.
     async fn move_one(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Dead) -> bool {
-        let Dead { partition, offset, deliveries, reason } = dead;
+        let Dead { partition, offset, deliveries, reason, .. } = dead;
         let find = |reopen| self.log(queue, partition, reopen);
         let copied = match with_open_log(find, |log| log.read_async(offset)).await {
             Ok(Ok(record)) => {
@@ -127,7 +169,7 @@ impl Shared {
             .ok_or(QueueError::Gone)?;
         // The lease has ended, so another one may begin while the copy is made.
         self.assign(queue);
-        let dead = Dead { partition, offset, deliveries, reason };
+        let dead = Dead { partition, offset, deliveries, reason, key: None };
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
         // Spawn a task, so that the move finishes even if the caller disconnects.
         let moved = tokio::spawn(async move { shared.move_one(&queue, dead).await });

@@ -8,7 +8,9 @@
 //! Each consumer group has a queue of its own. Nothing here waits for a disk under a lock, speaks HTTP, or keeps a
 //! lease across a restart.
 
+mod amend;
 mod assign;
+mod backlog;
 mod consume;
 mod dead_letters;
 mod deliver;
@@ -28,12 +30,15 @@ mod pump;
 mod queues;
 mod receipt;
 mod requests;
+mod runs;
 mod shared;
 mod signals;
 mod topic;
 mod waiter;
 mod waiters;
 
+pub use amend::{Amend, Amended, Proof};
+pub use backlog::Backlog;
 pub use dead_letters::{DeadLetter, DeadLetters};
 pub use error::QueueError;
 pub use group::Group;
@@ -41,3 +46,4 @@ pub use hold::KEPT_AFTER_DUE;
 pub use queues::{Blocked, QueueStats, Queues};
 pub use receipt::{Receipt, ReceiptError};
 pub use requests::{Consume, Delivery, QueueTopic, Settle};
+pub use runs::Runs;

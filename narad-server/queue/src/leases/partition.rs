@@ -7,6 +7,7 @@
 
 mod aside;
 mod bits;
+mod by_offset;
 mod facts;
 mod handed_over;
 mod parked;
@@ -134,7 +135,7 @@ impl PartitionQueue {
         self.first_unsettled().get().checked_sub(1).and_then(Offset::new)
     }
 
-    fn first_unsettled(&self) -> Offset {
+    pub(super) fn first_unsettled(&self) -> Offset {
         let first = self.unsettled.first().map_or(self.base, |first| first.min(self.base));
         if self.parked.is_empty() {
             return first;
@@ -142,18 +143,22 @@ impl PartitionQueue {
         self.parked.first(0).map_or(first, |parked| first.min(parking::at(parked)))
     }
 
-    /// Returns the position to store. While messages are set aside, it gets no new acks above the frontier: there can
-    /// be very many, and the saved details include them. It keeps those that it has, because a crash can keep a new
+    /// Returns the position to store. While messages are set aside, or too many are acked out of order, it gets no new
+    /// acks above the frontier: the saved details include them. It keeps those that it has, because a crash can keep a new
     /// position and lose the details that were written with it.
     pub(super) fn position(&mut self) -> ConsumerPosition {
         let frontier = self.frontier();
-        if self.unsettled.aside() > 0 || !self.parked.is_empty() {
+        if self.unsettled.aside() > 0 || !self.parked.is_empty() || self.has_many_acks() {
             self.acked_in_position.retain(|&offset| Some(offset) > frontier);
         } else {
             self.acked_in_position.clear();
             self.acked_in_position.extend(self.passed.iter().take(MAX_ACKED_SAVED));
         }
         ConsumerPosition { frontier, acked: self.acked_in_position.clone() }
+    }
+
+    fn has_many_acks(&self) -> bool {
+        self.passed.len() > MAX_ACKED_SAVED as u64
     }
 
     /// Makes the queue save its details after every change. Used for groups whose position is stored nowhere else.
@@ -438,7 +443,6 @@ impl PartitionQueue {
     }
 
     fn settle(&mut self, offset: Offset) {
-        self.has_changed |= self.has_details;
         if !self.unsettled.is_empty() {
             self.recalled.remove(&offset);
             self.forget(offset);
@@ -447,6 +451,8 @@ impl PartitionQueue {
             self.passed.insert(offset..offset.saturating_add(1));
             self.advance();
         }
+        self.has_details |= self.has_many_acks();
+        self.has_changed |= self.has_details;
     }
 
     /// Forgets a settled record. The next record with the same key can now be delivered.

@@ -6,15 +6,18 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::{
     Blocked, QueueStats, QueueTopic, Receipt, Settle,
+    backlog::Delays,
     dead_letters::Dead,
     details::PartitionDetails,
     due::Due,
     group::QueueId,
     opening::Opening,
     partition::{LeaseGone, PartitionQueue, SavedQueue},
+    runs::Attempts,
     shared::Shared,
     waiters::{Ticket, Waiters},
 };
@@ -24,6 +27,8 @@ use super::{
 pub(super) struct TopicQueue {
     pub(super) id: QueueId,
     state: Mutex<State>,
+    /// Tells that a round of moves to the dead-letter topic has ended.
+    pub(super) moved: Notify,
 }
 
 /// The state under the topic's lock.
@@ -41,7 +46,10 @@ pub(super) struct State {
     /// When the pump will look at this queue: a lease ends, a message is due, or a partition is opened again.
     pub(super) alarm: Option<Duration>,
     /// True while a task moves messages to the dead-letter topic.
-    is_moving: bool,
+    pub(super) is_moving: bool,
+    /// True if the dead-letter topic did not take all messages of the last round.
+    pub(super) move_fails: bool,
+    pub(super) attempts: Attempts,
 }
 
 /// One partition.
@@ -60,6 +68,8 @@ pub(super) struct Cell {
     /// On an ordered topic, the consumer that is currently reading records. Other consumers wait, because the keys of
     /// these records decide what can be delivered next.
     pub(super) reader: Option<Ticket>,
+    /// The delayed messages that a count has found.
+    pub(super) delays: Arc<tokio::sync::Mutex<Delays>>,
     /// True if the partition is in another store. It is never opened.
     is_elsewhere: bool,
     /// True if the partition is in [`State::watched`].
@@ -88,9 +98,11 @@ impl TopicQueue {
             deleted: false,
             alarm: None,
             is_moving: false,
+            move_fails: false,
+            attempts: Attempts::default(),
         };
         state.grow();
-        Self { id: topic.id(), state: Mutex::new(state) }
+        Self { id: topic.id(), state: Mutex::new(state), moved: Notify::new() }
     }
 
     /// Runs `work` under the topic's lock. It must not do I/O.
@@ -401,9 +413,10 @@ impl State {
             while dead.len() < most
                 && let Some((offset, deliveries, reason)) = queue.take_dead()
             {
-                dead.push(Dead { partition, offset, deliveries, reason });
+                dead.push(Dead { partition, offset, deliveries, reason, key: queue.key_of(offset) });
             }
         }
+        dead.sort_by_key(|dead| dead.key);
         self.is_moving = !dead.is_empty();
         dead
     }

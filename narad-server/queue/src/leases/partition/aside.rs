@@ -84,6 +84,11 @@ impl PartitionQueue {
         self.unsettled.first_of_key(key)
     }
 
+    /// Returns the key of an unsettled record that was read and is not parked.
+    pub(in crate::leases) fn key_of(&self, offset: Offset) -> Option<u64> {
+        self.unsettled.get(offset)?.key
+    }
+
     /// Ends a lease because the record goes to the dead-letter topic now. The caller must call
     /// [`moved`](Self::moved) or [`not_moved`](Self::not_moved). Returns how often it was delivered.
     pub(in crate::leases) fn reject(

@@ -37,6 +37,8 @@ impl PartitionQueue {
         for &SavedLease { offset, nonce, left, length } in &saved.leases {
             // The next save has no leases.
             (self.has_details, self.has_changed) = (true, true);
+            // It was leased in a run, behind earlier messages of its key.
+            self.end_wait_for_key(offset);
             let is_recalled = self.recalled.contains(&offset);
             if self.deliveries(offset) == 0 || !is_recalled && self.passed.contains(offset) {
                 continue;
@@ -52,7 +54,7 @@ impl PartitionQueue {
     }
 
     /// Counts the unsettled messages below `end` as given out and returned.
-    fn return_below(&mut self, end: Offset) {
+    pub(super) fn return_below(&mut self, end: Offset) {
         while let Some(fresh) = Some(self.passed.first_absent(self.next)).filter(|&fresh| fresh < end) {
             self.returned.insert(fresh);
             self.next = fresh.saturating_add(1);

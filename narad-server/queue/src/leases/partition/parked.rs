@@ -53,6 +53,10 @@ impl Parked {
         self.len() == 0
     }
 
+    pub(super) fn contains(&self, offset: u64) -> bool {
+        self.sets().iter().any(|set| set.contains(offset))
+    }
+
     /// Returns the first message from `from` on.
     pub(super) fn first(&self, from: u64) -> Option<u64> {
         self.sets().into_iter().filter(|set| !set.is_empty()).filter_map(|set| set.onwards(from).next()).min()
@@ -116,7 +120,7 @@ impl Parked {
     pub(super) fn next_of_key(&self, key: u64, Range { mut start, end }: Range<u64>) -> Option<u64> {
         while !self.for_key.is_empty() {
             let next = self.facts.first_from(key, start).filter(|&next| next < end.min(self.end))?;
-            if self.sets().iter().any(|set| set.contains(next)) {
+            if self.contains(next) {
                 return self.for_key.contains(next).then_some(next);
             }
             start = next + 1;

@@ -99,7 +99,7 @@ impl PartitionQueue {
         }
     }
 
-    fn unpark(&mut self, offset: Offset) {
+    pub(super) fn unpark(&mut self, offset: Offset) {
         let key = self.parked.remove(offset.get());
         self.unsettled.change(offset, |message| message.is_aside = true);
         if let Some(key) = key {
@@ -118,9 +118,16 @@ impl PartitionQueue {
         };
         if parked.is_some() {
             self.unpark(first);
-        } else if self.unsettled.get(first).is_some_and(|message| message.wait == Wait::ForKey) {
-            self.unsettled.change(first, |message| message.wait = Wait::Nothing);
-            self.offer(first);
+        } else {
+            self.end_wait_for_key(first);
+        }
+    }
+
+    /// Makes a message available if it waits for its key.
+    pub(super) fn end_wait_for_key(&mut self, offset: Offset) {
+        if self.unsettled.get(offset).is_some_and(|message| message.wait == Wait::ForKey) {
+            self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
+            self.offer(offset);
         }
     }
 

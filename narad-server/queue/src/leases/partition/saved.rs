@@ -204,7 +204,10 @@ impl PartitionQueue {
         // Offsets beyond the end will belong to other messages. They must not stay settled on disk.
         queue.has_changed =
             saved.base > end.get() || saved.settled.last().is_some_and(|run| run.1 > end.get());
-        queue.has_details = queue.has_changed || !queue.unsettled.is_empty() || !queue.parked.is_empty();
+        queue.has_details = queue.has_changed
+            || !queue.unsettled.is_empty()
+            || !queue.parked.is_empty()
+            || queue.has_many_acks();
         let lost = queue.jump_to(oldest);
         (queue, Recovery { clamped, lost })
     }

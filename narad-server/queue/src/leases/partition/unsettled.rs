@@ -46,7 +46,7 @@ pub(super) struct Unsettled {
     due: BTreeSet<(Due, Offset)>,
     /// Those that wait for a dead-letter topic, except those being copied.
     dead: BTreeSet<Offset>,
-    /// The messages of each key. Only the first one can be leased.
+    /// The messages of each key. Only the first one can be leased, or a run that begins with it.
     keys: HashMap<u64, BTreeSet<Offset>>,
     aside: usize,
     waiting: usize,
@@ -111,6 +111,10 @@ impl Unsettled {
 
     pub(super) fn first_of_key(&self, key: u64) -> Option<Offset> {
         self.keys.get(&key)?.first().copied()
+    }
+
+    pub(super) fn next_of_key(&self, key: u64, after: Offset) -> Option<Offset> {
+        self.keys.get(&key)?.range(after.saturating_add(1)..).next().copied()
     }
 
     pub(super) fn last_of_key(&self, key: u64) -> Option<Offset> {

@@ -6,18 +6,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use axum::http::StatusCode;
 use dashmap::DashMap;
-use narad_broker::Identity;
+use narad_security::quotas::Identity;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 
-use crate::ApiError;
-
 /// The part of each body that is not counted, in bytes.
-pub(crate) const FREE: usize = 64 << 10;
+const FREE: usize = 64 << 10;
 /// How long a body waits for memory. Reading pauses meanwhile.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The unit in which memory is counted.
@@ -27,10 +24,11 @@ const MANY: usize = 1024;
 
 /// The memory budget for all request bodies. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct BodyMemory(Arc<Inner>);
+pub struct Memory(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
+    bytes: u64,
     all: Arc<Semaphore>,
     /// What one caller may hold.
     share: usize,
@@ -38,9 +36,14 @@ struct Inner {
     callers: DashMap<Identity, Arc<Semaphore>>,
 }
 
+/// The budget is used up. The client should try again in a second.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("too many large bodies at once: their memory (http.max_body_memory_bytes) is used up")]
+pub struct NoMemory;
+
 /// Memory that a request holds until this is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Held(Option<Permits>);
+pub struct Held(Option<Permits>);
 
 #[derive(Debug)]
 struct Permits {
@@ -48,25 +51,28 @@ struct Permits {
     of_all: OwnedSemaphorePermit,
 }
 
-impl BodyMemory {
+impl Memory {
+    /// The part of each body that is not counted, in bytes.
+    pub const FREE: usize = FREE;
+
     /// Creates a budget of `bytes`.
-    pub(crate) fn new(bytes: u64) -> Self {
+    pub fn new(bytes: u64) -> Self {
         let units = usize::try_from(bytes).unwrap_or(usize::MAX) / KIB;
         let all = Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS)));
         let share = (units / 2).min(Semaphore::MAX_PERMITS);
-        Self(Arc::new(Inner { all, share, callers: DashMap::new() }))
+        Self(Arc::new(Inner { bytes, all, share, callers: DashMap::new() }))
+    }
+
+    /// Returns the size of the budget in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes
     }
 
     /// Grows `held` to cover a body of `bytes`. Waits briefly if there is not enough memory.
     ///
     /// # Errors
-    /// 503 if the wait times out.
-    pub(crate) async fn grow(
-        &self,
-        held: &mut Held,
-        bytes: usize,
-        caller: &Identity,
-    ) -> Result<(), ApiError> {
+    /// The wait times out.
+    pub async fn grow(&self, held: &mut Held, bytes: usize, caller: &Identity) -> Result<(), NoMemory> {
         let more = units(bytes).saturating_sub(held.units());
         if more == 0 {
             return Ok(());
@@ -79,7 +85,7 @@ impl BodyMemory {
             let of_all = all.acquire_many_owned(more).await.ok()?;
             Some(Permits { of_caller, of_all })
         };
-        let permits = timeout(PATIENCE, waiting).await.ok().flatten().ok_or_else(full)?;
+        let permits = timeout(PATIENCE, waiting).await.ok().flatten().ok_or(NoMemory)?;
         held.add(permits);
         Ok(())
     }
@@ -87,14 +93,14 @@ impl BodyMemory {
     /// Reserves memory for a body of `bytes` that is already in memory. Never waits.
     ///
     /// # Errors
-    /// 503 if there is not enough.
-    pub(crate) fn hold(&self, bytes: usize, caller: &Identity) -> Result<Held, ApiError> {
+    /// There is not enough.
+    pub fn hold(&self, bytes: usize, caller: &Identity) -> Result<Held, NoMemory> {
         let units = units(bytes);
         if units == 0 {
             return Ok(Held::default());
         }
-        let of_caller = self.caller(caller).try_acquire_many_owned(units).map_err(|_| full())?;
-        let of_all = Arc::clone(&self.0.all).try_acquire_many_owned(units).map_err(|_| full())?;
+        let of_caller = self.caller(caller).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
+        let of_all = Arc::clone(&self.0.all).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
         Ok(Held(Some(Permits { of_caller, of_all })))
     }
 
@@ -131,11 +137,6 @@ fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.saturating_sub(FREE).div_ceil(KIB)).unwrap_or(u32::MAX)
 }
 
-fn full() -> ApiError {
-    let message = "too many large bodies at once: their memory (http.max_body_memory_bytes) is used up";
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message).retry_after(1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,8 +151,8 @@ mod tests {
         Identity::User("bob".into())
     }
 
-    fn memory(mib: usize) -> BodyMemory {
-        BodyMemory::new((mib * MIB) as u64)
+    fn memory(mib: usize) -> Memory {
+        Memory::new((mib * MIB) as u64)
     }
 
     #[tokio::test(start_paused = true)]
@@ -160,8 +161,7 @@ mod tests {
         let (mut first, mut second) = (Held::default(), Held::default());
         memory.grow(&mut first, 2 * MIB, &ann).await.unwrap();
 
-        let refused = memory.grow(&mut second, 2 * MIB, &ann).await.unwrap_err();
-        assert_eq!((refused.status.as_u16(), refused.retry_after), (503, Some(1)));
+        assert_eq!(memory.grow(&mut second, 2 * MIB, &ann).await, Err(NoMemory));
 
         let soon = async {
             tokio::time::sleep(PATIENCE / 2).await;

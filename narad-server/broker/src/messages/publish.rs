@@ -1,0 +1,108 @@
+//! Produces messages for a front end that has headers of its own, or that must not store a message twice.
+
+use std::collections::BTreeMap;
+
+use narad_core::format::Headers;
+use narad_produce_log::Staged;
+use narad_queue::headers::OF_FRONT_END;
+
+use super::{
+    MAX_HEADER_BYTES, MAX_PAYLOAD_BYTES, Message, Messages, Payer, headers::check_name, produce::write,
+};
+use crate::{BrokerError, shard::Once, topics::TopicEntry};
+
+/// The most bytes of a payload and all headers together.
+const MAX_BYTES: usize = MAX_PAYLOAD_BYTES + MAX_HEADER_BYTES;
+
+/// A message, with what its front end adds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Envelope {
+    /// The message. Its headers may also take the room that its payload leaves of 1 MiB, and be any number.
+    pub message: Message,
+    /// The front end's own headers. Their names begin with `narad-x-`, its name and a dash. Clients cannot send such
+    /// headers, and they stay with the message in dead-letter topics and on the way back.
+    pub own: Headers,
+    /// Keeps repeats of the message out.
+    pub once: Option<Once>,
+}
+
+impl From<Message> for Envelope {
+    fn from(message: Message) -> Self {
+        Self { message, ..Self::default() }
+    }
+}
+
+impl Envelope {
+    /// Returns the message with all its headers.
+    fn open(self) -> Result<Message, BrokerError> {
+        let Self { mut message, own, .. } = self;
+        message.headers.iter().try_for_each(|(name, _)| check_name(name))?;
+        if let Some((name, _)) = own.iter().find(|(name, _)| !name.starts_with(OF_FRONT_END)) {
+            return Err(BrokerError::invalid(
+                "headers",
+                format!("{name} does not begin with {OF_FRONT_END}"),
+            ));
+        }
+        message.headers = if message.headers.is_empty() {
+            own
+        } else {
+            Headers::new(message.headers.iter().chain(own.iter()))?
+        };
+        match message.payload.len() + message.headers.size() {
+            ..=MAX_BYTES => Ok(message),
+            bytes => Err(BrokerError::MessageTooLarge { bytes, limit: MAX_BYTES }),
+        }
+    }
+}
+
+impl Messages {
+    /// See [`Producer::publish`](crate::Producer::publish).
+    pub(crate) async fn publish(
+        &self,
+        topic: &str,
+        envelopes: Vec<Envelope>,
+        payer: &Payer,
+    ) -> Result<Vec<Option<u128>>, BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        let names: Vec<Option<Once>> = envelopes.iter().map(|envelope| envelope.once).collect();
+        let opened =
+            envelopes.into_iter().enumerate().map(|(index, one)| one.open().map_err(|error| error.at(index)));
+        let messages = opened.collect::<Result<Vec<_>, _>>()?;
+        let staged = self.stage_with(&entry, messages.into_iter(), None, |_| Ok(()))?;
+        self.admit(&entry, &staged, payer).await?;
+        let mut parts: BTreeMap<_, (Vec<usize>, Vec<Staged>)> = BTreeMap::new();
+        for (index, one) in staged.into_iter().enumerate() {
+            parts.entry(one.partition).or_default().extend([(index, Staged { pinned: true, ..one })]);
+        }
+        let mut marks = Vec::with_capacity(names.len());
+        for (indexes, staged) in parts.into_values() {
+            let names = indexes.iter().map(|&index| names.get(index).copied().flatten()).collect();
+            match self.publish_part(&entry, staged, names).await {
+                Ok(of_part) => marks.extend(indexes.into_iter().zip(of_part)),
+                Err(error) if marks.is_empty() => return Err(error),
+                Err(error) => {
+                    return Err(BrokerError::InDoubt(format!("only a part of the batch is stored: {error}")));
+                }
+            }
+        }
+        marks.sort_unstable();
+        Ok(marks.into_iter().map(|(_, mark)| mark).collect())
+    }
+
+    /// Stores messages for one partition.
+    async fn publish_part(
+        &self,
+        entry: &TopicEntry,
+        staged: Vec<Staged>,
+        names: Vec<Option<Once>>,
+    ) -> Result<Vec<Option<u128>>, BrokerError> {
+        if names.iter().all(Option::is_none) {
+            write(entry, staged, |staged| self.shards.append(&entry.hosted, staged), |_| true).await?;
+            return Ok(vec![None; names.len()]);
+        }
+        // Only the produce log can store a message and its name in one commit.
+        let store = |staged| self.shards.store_once(&entry.hosted, staged, names);
+        Box::pin(write(entry, staged, store, |marks| marks.contains(&None))).await
+    }
+}

@@ -1,0 +1,81 @@
+//! Amends, purges and counts for queue protocols. Their clients expect to see at once what has happened before.
+
+use std::sync::atomic::Ordering;
+
+use narad_meta::{TableChange, TopicChange};
+use narad_produce_log::spans::{self, Operation};
+use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
+use tracing::Instrument;
+
+use super::{LONGEST_LEASE, Messages, consume::lease_error};
+use crate::{BrokerError, shard::PURGE, topics::TopicEntry};
+
+impl Messages {
+    /// Waits for the messages that are on their way to a topic. Returns true if a partition has all its leases.
+    pub(crate) async fn prepare_receive(
+        &self,
+        topic: &str,
+        group: Option<&str>,
+    ) -> Result<bool, BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        self.dead_letters_moved(&entry).await?;
+        Ok(self.shards.prepare_receive(&entry.hosted, group).await)
+    }
+
+    /// Waits for the dead letters that come to a topic, and for those that hold up their keys in it.
+    async fn dead_letters_moved(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
+        let (name, settings) = (&entry.topic.name, &entry.topic.settings);
+        let own = Some(name).filter(|_| settings.ordered && settings.dead_letter.is_some());
+        let senders = self.topics.dead_letter_senders(name).await?;
+        let moves = senders.iter().chain(own).map(|sender| async {
+            if let Ok(sender) = self.topics.get(sender).await {
+                self.shards.dead_moved(&sender.hosted).await;
+            }
+        });
+        futures_util::future::join_all(moves.collect::<Vec<_>>()).await;
+        Ok(())
+    }
+
+    pub(crate) async fn backlog(
+        &self,
+        entry: &TopicEntry,
+        since_ms: Option<i64>,
+    ) -> Result<Backlog, BrokerError> {
+        entry.hosted.check_served()?;
+        self.dead_letters_moved(entry).await?;
+        self.shards.backlog(&entry.hosted, since_ms).await
+    }
+
+    pub(crate) async fn amend(
+        &self,
+        topic: &str,
+        group: Option<&str>,
+        changes: &[(Receipt, Amend)],
+        proof: Proof,
+    ) -> Result<Vec<Amended>, BrokerError> {
+        if changes.iter().any(|(_, how)| matches!(how, Amend::Renew(length) if *length > LONGEST_LEASE)) {
+            return Err(BrokerError::invalid("visibility", "a lease lasts at most 12 hours"));
+        }
+        let entry = self.topics.get(topic).await?;
+        let span = spans::messaging(Operation::Settle, &entry.topic.name);
+        let amended = self.shards.amend(&entry.hosted, group, changes, proof).instrument(span).await;
+        let outcomes = amended.map_err(lease_error)?;
+        for change in changes.iter().zip(&outcomes) {
+            if let ((_, Amend::Renew(length)), Amended::Done) = change {
+                let counter = if length.is_zero() { &entry.life.released } else { &entry.life.extended };
+                counter.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    pub(crate) async fn purge(&self, topic: &str, group: Option<&str>) -> Result<(), BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        entry.hosted.check_served()?;
+        self.shards.purge(&entry.hosted, group).await?;
+        // Only now: a message that was named under the new value could be purged, and still keep its repeats out.
+        let mut table = TableChange::default();
+        table.set(PURGE, Some(format!("{:x}", rand::random::<u64>())));
+        self.topics.store_table(entry, table, TopicChange::default()).await.map(drop)
+    }
+}

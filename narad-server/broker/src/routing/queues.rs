@@ -1,0 +1,199 @@
+//! Takes the calls of queue protocols to their shards: messages that are stored once, amends, purges and counts.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use narad_produce_log::Staged;
+use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Origin, Shards,
+    call::{At, Call, HAND_OVER, TopicRef},
+    leases::Queue,
+    writes::admit,
+};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Once, Parcel, ShardApi},
+};
+
+impl Shards {
+    /// See [`ShardApi::store_once`]. The messages are for one partition, and `names` has an entry for each.
+    pub(crate) async fn store_once(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+        names: Vec<Option<Once>>,
+    ) -> Result<Vec<Option<u128>>, BrokerError> {
+        let shard = staged.first().map_or(0, |first| hosted.topic.shard_of(first.partition));
+        let call = StoreOnce { topic: TopicRef::of(&hosted.topic), parcels: self.home.pack(staged), names };
+        self.call(shard, call, HAND_OVER).await
+    }
+
+    /// See [`ShardApi::amend`]. Returns an outcome for each change, in their order.
+    pub(crate) async fn amend(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        changes: &[(Receipt, Amend)],
+        proof: Proof,
+    ) -> Result<Vec<Amended>, BrokerError> {
+        let mut by_shard: BTreeMap<u32, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+        for (index, &(receipt, how)) in changes.iter().enumerate() {
+            let shard = hosted.topic.shard_of(hosted.check_partition(receipt.partition)?);
+            by_shard.entry(shard).or_default().extend([(index, (receipt, how))]);
+        }
+        let mut outcomes = Vec::with_capacity(changes.len());
+        for (shard, (indexes, changes)) in by_shard {
+            let call = AmendAll { queue: Queue::of(hosted, group), changes, proof };
+            outcomes.extend(indexes.into_iter().zip(self.call(shard, call, HAND_OVER).await?));
+        }
+        outcomes.sort_unstable_by_key(|&(index, _)| index);
+        Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+    }
+
+    /// See [`ShardApi::purge`].
+    pub(crate) async fn purge(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+    ) -> Result<(), BrokerError> {
+        let call = Purge { queue: Queue::of(hosted, group) };
+        self.call_each(&hosted.topic.shards(), call, HAND_OVER).await.into_iter().collect()
+    }
+
+    /// See [`ShardApi::backlog`].
+    pub(crate) async fn backlog(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        since_ms: Option<i64>,
+    ) -> Result<Backlog, BrokerError> {
+        let call = Count { topic: TopicRef::of(&hosted.topic), since_ms };
+        let counts = self.call_each(&hosted.topic.shards(), call, HAND_OVER).await;
+        counts.into_iter().try_fold(Backlog::default(), |sum, count| Ok(sum + count?))
+    }
+
+    /// See [`ShardApi::dead_moved`]. Leaves out shards that are away.
+    pub(crate) async fn dead_moved(self: &Arc<Self>, hosted: &Hosted) {
+        let call = MoveDead { topic: TopicRef::of(&hosted.topic) };
+        self.call_each(&hosted.topic.shards(), call, Duration::ZERO).await;
+    }
+
+    /// Like [`arrived`](Self::arrived). Returns true if a partition has as many leases as it may have.
+    pub(crate) async fn prepare_receive(self: &Arc<Self>, hosted: &Hosted, group: Option<&str>) -> bool {
+        if self.is_direct(hosted) {
+            self.home.arrived(hosted).await;
+            return self.home.is_at_limit(hosted, group);
+        }
+        let call = PrepareReceive { queue: Queue::of(hosted, group) };
+        let answers = Box::pin(self.call_each(&hosted.topic.shards(), call, Duration::ZERO)).await;
+        answers.into_iter().any(|answer| matches!(answer, Ok(true)))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoreOnce {
+    topic: TopicRef,
+    parcels: Vec<Parcel>,
+    names: Vec<Option<Once>>,
+}
+
+impl Call for StoreOnce {
+    const NAME: &'static str = "store_once";
+    const CAN_REPEAT: bool = false;
+    type Answer = Vec<Option<u128>>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        let hosted = at.topic(&self.topic).await?;
+        let (staged, _) = admit(at, &hosted, self.parcels, Origin::Producer).await?;
+        at.shard().store_once(&hosted, staged.into_iter().zip(self.names).collect()).await
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct AmendAll {
+    queue: Queue,
+    changes: Vec<(Receipt, Amend)>,
+    proof: Proof,
+}
+
+impl Call for AmendAll {
+    const NAME: &'static str = "amend";
+    type Answer = Vec<Amended>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        at.check_proof()?;
+        let (hosted, mut outcomes) = (at.topic(&self.queue.topic).await?, Vec::new());
+        for change in self.changes {
+            outcomes.push(at.shard().amend(&hosted, self.queue.group.as_deref(), change, self.proof).await?);
+        }
+        Ok(outcomes)
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Purge {
+    queue: Queue,
+}
+
+impl Call for Purge {
+    const NAME: &'static str = "purge";
+    /// A repeat would also settle the messages that came in between.
+    const CAN_REPEAT: bool = false;
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.check_proof()?;
+        let hosted = at.topic(&self.queue.topic).await?;
+        at.shard().arrived(&hosted).await;
+        at.shard().purge(&hosted, self.queue.group.as_deref()).await
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Count {
+    topic: TopicRef,
+    since_ms: Option<i64>,
+}
+
+impl Call for Count {
+    const NAME: &'static str = "backlog";
+    type Answer = Backlog;
+
+    async fn run(self, at: &At) -> Result<Backlog, BrokerError> {
+        let hosted = at.topic(&self.topic).await?;
+        at.shard().arrived(&hosted).await;
+        at.shard().backlog(&hosted, self.since_ms).await
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct MoveDead {
+    topic: TopicRef,
+}
+
+impl Call for MoveDead {
+    const NAME: &'static str = "move_dead";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.shard().dead_moved(&*at.topic(&self.topic).await?).await;
+        Ok(())
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PrepareReceive {
+    queue: Queue,
+}
+
+impl Call for PrepareReceive {
+    const NAME: &'static str = "prepare_receive";
+    type Answer = bool;
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        let hosted = at.topic(&self.queue.topic).await?;
+        at.shard().arrived(&hosted).await;
+        Ok(at.shard().is_at_limit(&hosted, self.queue.group.as_deref()))
+    }
+}

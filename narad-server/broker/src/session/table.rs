@@ -1,0 +1,49 @@
+//! The session's calls for [`Topic::table`], where a front end keeps its own data of a topic.
+//!
+//! The table is part of the topic's record. So it is in the bucket, in backups and at every node, each caller that sees
+//! the topic can read it, and it ends with the topic. Each change is a change of the metadata: make few.
+
+use narad_meta::{TableChange, Topic};
+use narad_security::audit::Change;
+
+use super::Session;
+use crate::{
+    BrokerError,
+    topics::{NewTopic, TopicEdit},
+};
+
+impl Session {
+    /// Like [`create_topic`](Self::create_topic), with a table from the start.
+    ///
+    /// # Errors
+    /// Also `Table`.
+    pub async fn create_topic_with_table(
+        &self,
+        new: NewTopic,
+        table: TableChange,
+    ) -> Result<Topic, BrokerError> {
+        self.create(new, true, table).await
+    }
+
+    /// Changes the table of `topic`, and makes `edit` in the same step. The change survives a power loss.
+    ///
+    /// # Errors
+    /// As [`update_topic`](Self::update_topic), but `edit` may be empty. `Table` if a condition does not hold or the table
+    /// would have more than 64 KiB. `Invalid` for a key that begins with `narad.`.
+    pub async fn update_table(
+        &self,
+        topic: &Topic,
+        table: TableChange,
+        edit: TopicEdit,
+    ) -> Result<Topic, BrokerError> {
+        let topic = topic.clone();
+        let change = Change::new("topic.update", &topic.name)
+            .with_settings(&edit.settings)
+            .with("table", table.keys().collect::<Vec<_>>());
+        self.audited(change, |session| async move {
+            session.still_owned(&topic).await?;
+            session.parts.topics.update_table(&session.caller, &topic, table, edit).await
+        })
+        .await
+    }
+}

@@ -1,0 +1,87 @@
+//! Changes the table of a topic, and finds the topics that send their dead letters to one.
+
+use std::{collections::HashMap, sync::Arc};
+
+use narad_meta::{TableChange, Topic, TopicChange};
+use narad_security::Caller;
+
+use super::{TopicEdit, TopicEntry, Topics};
+use crate::BrokerError;
+
+/// The keys of a table that belong to the broker begin with this.
+const OWN: &str = "narad.";
+
+/// The names of the topics that have each dead-letter topic, at one version of the metadata.
+#[derive(Debug, Default)]
+pub(super) struct Senders {
+    version: Option<u64>,
+    by_target: HashMap<Arc<str>, Arc<[Arc<str>]>>,
+}
+
+/// Refuses a change of the broker's own keys.
+pub(super) fn check_keys(table: &TableChange) -> Result<(), BrokerError> {
+    match table.keys().find(|key| key.starts_with(OWN)) {
+        Some(key) => Err(BrokerError::invalid(
+            "table",
+            format!("{key}: keys that begin with {OWN} belong to the broker"),
+        )),
+        None => Ok(()),
+    }
+}
+
+impl Topics {
+    /// Changes the table of `topic`, and in the same step its settings.
+    pub(crate) async fn update_table(
+        self: &Arc<Self>,
+        caller: &Caller,
+        topic: &Topic,
+        table: TableChange,
+        edit: TopicEdit,
+    ) -> Result<Topic, BrokerError> {
+        check_keys(&table)?;
+        if edit.settings.durability.is_some() {
+            return Err(BrokerError::invalid("durability", "change it apart from the table"));
+        }
+        let _route = match edit.settings.dead_letter {
+            Some(_) => Some(self.lock_routes().await?),
+            None => None,
+        };
+        let entry = self.same(topic).await?;
+        let change = match edit == TopicEdit::default() {
+            true => TopicChange::default(),
+            false => self.change_of(caller, &entry.topic, &edit).await?,
+        };
+        self.store_table(entry, table, change).await
+    }
+
+    pub(crate) async fn store_table(
+        self: &Arc<Self>,
+        entry: Arc<TopicEntry>,
+        table: TableChange,
+        change: TopicChange,
+    ) -> Result<Topic, BrokerError> {
+        self.change(|topics| async move {
+            let topic = topics.meta.update_table(&entry.topic.name, entry.topic.id, table, change).await??;
+            topics.shards.catch_up(&entry.hosted).await?;
+            Ok(topic)
+        })
+        .await
+    }
+
+    /// Returns the names of the topics whose dead-letter topic is `target`, in order.
+    pub(crate) async fn dead_letter_senders(&self, target: &str) -> Result<Arc<[Arc<str>]>, BrokerError> {
+        let version = Some(*self.version.borrow());
+        let mut senders = self.senders.lock().await;
+        if senders.version < version {
+            let mut by_target: HashMap<_, Vec<_>> = HashMap::new();
+            for topic in self.meta.all_topics().await? {
+                if let Some(target) = topic.settings.dead_letter {
+                    by_target.entry(target).or_default().push(topic.name);
+                }
+            }
+            let by_target = by_target.into_iter().map(|(target, names)| (target, names.into())).collect();
+            *senders = Senders { version, by_target };
+        }
+        Ok(senders.by_target.get(target).cloned().unwrap_or_default())
+    }
+}

@@ -1,0 +1,128 @@
+//! Changes leases in ways that [`Settle`](super::Settle) has not: to any length, by offset, and all at once.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::{identity::PartitionId, log::Log};
+use serde::{Deserialize, Serialize};
+
+use super::{QueueError, QueueTopic, Queues, Receipt, partition::PartitionQueue, topic::TopicQueue};
+
+/// What a consumer does with a message that it got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Amend {
+    /// The message is done and is not delivered again.
+    Ack,
+    /// The lease lasts this long from now. Zero ends it.
+    Renew(Duration),
+}
+
+/// What a receipt must prove.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Proof {
+    /// Its lease is in force.
+    Lease,
+    /// Nothing: it only names the message, which another consumer may hold by now. After a restore, an offset can belong
+    /// to another message, so read and compare it first. An ordered topic treats this as [`Lease`](Self::Lease).
+    Offset,
+}
+
+/// The outcome of an [`Amend`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Amended {
+    /// It was done.
+    Done,
+    /// The message was settled before, or retention has deleted it.
+    Settled,
+    /// The message is not settled, and the receipt does not prove enough.
+    LeaseGone,
+}
+
+impl Queues {
+    /// Acks a message, or gives its lease a new length.
+    ///
+    /// # Errors
+    /// `Gone` if the topic, the group or the partition does not exist. `Storage` if the partition could not be opened.
+    pub async fn amend(
+        &self,
+        topic: &QueueTopic,
+        receipt: Receipt,
+        how: Amend,
+        proof: Proof,
+    ) -> Result<Amended, QueueError> {
+        let (shared, partition) = (&self.shared, receipt.partition);
+        let (queue, log) = self.opened(topic, partition).await?;
+        let (now, end) = (shared.now(), log.high_watermark());
+        let by_offset = proof == Proof::Offset && !topic.ordered && receipt.offset < end;
+        let amended = queue.with(|state| {
+            let amended = amend(state.queue(partition)?, receipt, how, by_offset, now);
+            if (how, amended) == (Amend::Ack, Amended::Done) {
+                state.record(partition, &shared.store);
+            }
+            state.note_details(partition, &shared.store);
+            state.arm(queue.id, shared, now);
+            Some(amended)
+        });
+        shared.assign(&queue);
+        amended.ok_or(QueueError::Gone)
+    }
+
+    /// Settles all messages that a partition has now. That reaches the disk as an ack does.
+    ///
+    /// # Errors
+    /// As [`amend`](Self::amend).
+    pub async fn purge(&self, topic: &QueueTopic, partition: PartitionId) -> Result<(), QueueError> {
+        let (queue, log) = self.opened(topic, partition).await?;
+        let end = log.high_watermark();
+        queue.with(|state| {
+            state.queue(partition).into_iter().for_each(|queue| queue.ack_below(end));
+            state.record(partition, &self.shared.store);
+        });
+        self.shared.assign(&queue);
+        Ok(())
+    }
+
+    /// Returns the queue of `topic`, and the log of a partition that is open in it.
+    pub(super) async fn opened(
+        &self,
+        topic: &QueueTopic,
+        partition: PartitionId,
+    ) -> Result<(Arc<TopicQueue>, Log), QueueError> {
+        let queue = self.shared.topic(topic).ok_or(QueueError::Gone)?;
+        let is_shut = queue.with(|state| state.cell(partition).map(|cell| cell.is_shut()));
+        if is_shut.ok_or(QueueError::Gone)? {
+            if self.shared.is_closed() {
+                return Err(QueueError::Closed);
+            }
+            self.shared.open(&queue, partition).ended().await?;
+        }
+        let log = queue.with(|state| state.cell(partition)?.log.clone()).ok_or(QueueError::Gone)?;
+        Ok((queue, log))
+    }
+}
+
+fn amend(
+    queue: &mut PartitionQueue,
+    receipt: Receipt,
+    how: Amend,
+    by_offset: bool,
+    now: Duration,
+) -> Amended {
+    let Receipt { offset, nonce, .. } = receipt;
+    queue.expire(now);
+    if queue.is_settled(offset) {
+        return Amended::Settled;
+    }
+    let outcome = match (how, by_offset) {
+        (Amend::Ack, false) => queue.ack(offset, nonce, now),
+        (Amend::Ack, true) => {
+            queue.ack_offset(offset);
+            Ok(())
+        }
+        (Amend::Renew(length), false) => queue.renew_for(offset, nonce, now, length),
+        (Amend::Renew(length), true) => queue.renew_offset(offset, nonce, now, length),
+    };
+    outcome.map_or(Amended::LeaseGone, |()| Amended::Done)
+}

@@ -1,0 +1,103 @@
+//! Counts the unsettled messages of a queue by their state.
+
+use std::{ops::Add, sync::Arc};
+
+use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
+use serde::{Deserialize, Serialize};
+
+use super::{QueueError, QueueTopic, Queues, due::Due, shared::Shared};
+
+const READ_RECORDS: usize = 4096;
+const READ_BYTES: usize = 4 << 20;
+
+/// The messages that a group has not settled.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Those that wait for a consumer, or for an earlier message of their key.
+    pub visible: u64,
+    /// Those that are leased, or were given back until a later time.
+    pub leased: u64,
+    /// Those that are not due for their first delivery.
+    pub delayed: u64,
+}
+
+impl Add for Backlog {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            visible: self.visible + other.visible,
+            leased: self.leased + other.leased,
+            delayed: self.delayed + other.delayed,
+        }
+    }
+}
+
+/// The messages of a partition that were not due when it was last counted.
+#[derive(Debug, Default)]
+pub(super) struct Delays {
+    /// The records below this were read.
+    read: Offset,
+    found: Vec<(Offset, Due)>,
+}
+
+impl Delays {
+    /// Counts the messages from `from` to `end` that are not due. Reads each record at most once.
+    async fn count(&mut self, shared: &Shared, log: &Log, from: Offset, end: Offset) -> Result<u64, Error> {
+        self.read = self.read.max(from);
+        while self.read < end {
+            let most = usize::try_from(end.since(self.read)).unwrap_or(usize::MAX).min(READ_RECORDS);
+            let batch = match log.read_batch_async(self.read, most, READ_BYTES).await {
+                Err(Error::Expired { oldest, .. }) if oldest > self.read => {
+                    self.read = oldest;
+                    continue;
+                }
+                read => read?,
+            };
+            let now = shared.clocks();
+            let times = batch.records.iter().filter_map(|one| Some((one.offset, shared.due(&one.headers)?)));
+            self.found.extend(times.filter(|(_, due)| due.left(now) > 0));
+            self.read = batch.next.max(self.read.saturating_add(1));
+        }
+        let now = shared.clocks();
+        self.found.retain(|(_, due)| due.left(now) > 0);
+        Ok(self.found.iter().filter(|(offset, _)| (from..end).contains(offset)).count() as u64)
+    }
+}
+
+impl Queues {
+    /// Counts the unsettled messages of a partition from the offset `from` on. To find the delayed ones, it reads the
+    /// unsettled messages that no earlier call has read.
+    ///
+    /// # Errors
+    /// As [`amend`](Self::amend).
+    pub async fn backlog(
+        &self,
+        topic: &QueueTopic,
+        partition: PartitionId,
+        from: Offset,
+    ) -> Result<Backlog, QueueError> {
+        let (shared, (queue, log)) = (&self.shared, self.opened(topic, partition).await?);
+        let counted = queue.with(|state| {
+            let end = log.high_watermark();
+            state.jump(partition, log.oldest_offset(), &shared.store);
+            let delays = Arc::clone(&state.cell(partition)?.delays);
+            let queue = state.queue(partition)?;
+            queue.expire(shared.now());
+            queue.recall(shared.clocks());
+            Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))
+        });
+        shared.assign(&queue);
+        let (open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
+        let delayed = delays.lock().await.count(shared, &log, first, end).await?;
+        let delayed = delayed.min(open.all.saturating_sub(open.hidden));
+        Ok(Backlog { visible: open.all.saturating_sub(open.hidden + delayed), leased: open.hidden, delayed })
+    }
+
+    /// Returns true if a partition has as many leases as it may have.
+    pub fn is_at_limit(&self, topic: &QueueTopic) -> bool {
+        let stats = self.group_stats(topic.spec.incarnation, &topic.group);
+        stats.iter().any(|partition| partition.in_flight >= topic.max_in_flight as usize)
+    }
+}

@@ -1,0 +1,127 @@
+//! Settles, leases and counts messages by their offsets, whichever lease they have.
+
+use std::time::Duration;
+
+use narad_core::format::Offset;
+
+use super::{Caps, LeaseGone, PartitionQueue, parking::at, unsettled::Wait};
+
+/// The unsettled messages in a range of offsets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::leases) struct Open {
+    /// All of them, except those on their way to the dead-letter topic.
+    pub(in crate::leases) all: u64,
+    /// Those that are leased, or were given back until a later time.
+    pub(in crate::leases) hidden: u64,
+}
+
+impl PartitionQueue {
+    pub(in crate::leases) fn is_settled(&self, offset: Offset) -> bool {
+        let is_aside = self.unsettled.get(offset).is_some_and(|message| message.is_aside)
+            || self.parked.contains(offset.get());
+        !is_aside && (offset < self.base || self.passed.contains(offset))
+    }
+
+    /// Settles a message in whichever state it is.
+    pub(in crate::leases) fn ack_offset(&mut self, offset: Offset) {
+        if let Some(lease) = self.leases.remove(&offset) {
+            self.forget_expiry(offset, lease);
+        }
+        self.returned.remove(&offset);
+        self.drop_parked(offset..offset.saturating_add(1));
+        self.settle(offset);
+    }
+
+    /// Settles all messages below `end`.
+    pub(in crate::leases) fn ack_below(&mut self, end: Offset) {
+        self.jump_to(end);
+        self.has_changed |= self.has_details;
+    }
+
+    /// Starts a lease anew, with another length.
+    pub(in crate::leases) fn renew_for(
+        &mut self,
+        offset: Offset,
+        nonce: u64,
+        now: Duration,
+        length: Duration,
+    ) -> Result<(), LeaseGone> {
+        self.begin(offset, nonce, now.saturating_add(length))?;
+        self.leases.entry(offset).and_modify(|lease| lease.length = length);
+        Ok(())
+    }
+
+    /// Like [`renew_for`](Self::renew_for), for any lease of the message. An available message is leased with `nonce`,
+    /// and that is no new delivery.
+    pub(in crate::leases) fn renew_offset(
+        &mut self,
+        offset: Offset,
+        nonce: u64,
+        now: Duration,
+        length: Duration,
+    ) -> Result<(), LeaseGone> {
+        if let Some(&lease) = self.leases.get(&offset) {
+            return self.renew_for(offset, lease.nonce, now, length);
+        }
+        if !self.recalled.contains(&offset) && !self.returned.contains(&offset) {
+            if offset < self.next || self.passed.contains(offset) {
+                return Err(LeaseGone);
+            }
+            // An earlier process has delivered it.
+            self.return_below(offset);
+        }
+        self.unsettled.change(offset, |message| message.deliveries = message.deliveries.saturating_sub(1));
+        self.start_reading(offset, nonce, length);
+        self.begin(offset, nonce, now.saturating_add(length))
+    }
+
+    /// Returns true if this lease is in force.
+    pub(in crate::leases) fn is_leased(&self, offset: Offset, nonce: u64) -> bool {
+        self.leases.get(&offset).is_some_and(|lease| lease.nonce == nonce)
+    }
+
+    /// Leases the message of `key` that comes after the leased message `last`, if it was read before and waits for
+    /// nothing else. The lease has no expiry yet.
+    pub(in crate::leases) fn take_follower(
+        &mut self,
+        (key, last): (u64, Offset),
+        caps: Caps,
+        nonce: u64,
+    ) -> Option<Offset> {
+        if self.leases.len() >= caps.max_in_flight as usize || !self.leases.contains_key(&last) {
+            return None;
+        }
+        let (from, in_full) = (last.saturating_add(1), self.unsettled.next_of_key(key, last));
+        let offset = match self.parked.next_of_key(key, from.get()..in_full.unwrap_or(Offset::MAX).get()) {
+            Some(parked) => {
+                self.unpark(at(parked));
+                at(parked)
+            }
+            None => in_full.filter(|&next| !self.is_behind_parked(key, next))?,
+        };
+        if self.unsettled.get(offset).is_some_and(|message| message.is_aside) {
+            self.end_wait_for_key(offset);
+        }
+        (self.recalled.contains(&offset) || self.returned.contains(&offset)).then(|| {
+            self.start_reading(offset, nonce, Duration::ZERO);
+            offset
+        })
+    }
+
+    /// Counts the unsettled messages from `from` to below `end`.
+    pub(in crate::leases) fn open_in(&self, from: Offset, end: Offset) -> Open {
+        let start = from.max(self.base).min(end);
+        let length = |start: Offset, end: Offset| end.get().saturating_sub(start.get());
+        let passed: u64 =
+            self.passed.ranges().map(|run| length(run.start.max(start), run.end.min(end))).sum();
+        let parked = std::iter::successors(self.parked.first(0), |last| self.parked.first(last + 1));
+        let parked = self.parked.len() - parked.take_while(|&offset| offset < from.get()).count();
+        let hidden = self.leases.range(from..).count() as u64;
+        let mut open = Open { all: length(start, end).saturating_sub(passed) + parked as u64, hidden };
+        for (_, message) in self.unsettled.range(from..Offset::MAX) {
+            open.all += u64::from(message.is_aside && !matches!(message.wait, Wait::DeadLetter(_)));
+            open.hidden += u64::from(message.deliveries > 0 && matches!(message.wait, Wait::Until(_)));
+        }
+        open
+    }
+}
