@@ -7,7 +7,7 @@ use narad_cli::{EVERYWHERE, Target};
 
 #[cfg(feature = "bucket")]
 use super::bucket;
-use super::{completions, config, man, plugin, restore};
+use super::{completions, config, front_end_flags::FrontEndFlags, man, plugin, restore};
 use crate::config::{Flag, Overrides};
 
 /// The command line's arguments.
@@ -87,6 +87,8 @@ pub(super) struct ServeArgs {
     /// Listen on this port: like --addr :PORT, but with --dev only on loopback
     #[arg(long, value_name = "PORT", conflicts_with = "addr")]
     port: Option<u16>,
+    #[command(flatten)]
+    front_ends: FrontEndFlags,
     /// Keep data here
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: Option<PathBuf>,
@@ -112,7 +114,8 @@ impl ServeArgs {
     pub(super) fn more_flags(&self) -> Vec<Flag> {
         let flags =
             [("cluster.etcd", &self.etcd, "--etcd"), ("cluster.advertise", &self.advertise, "--advertise")];
-        flags.into_iter().filter_map(|(key, value, flag)| Some((key, value.clone()?, flag))).collect()
+        let given = flags.into_iter().filter_map(|(key, value, flag)| Some((key, value.clone()?, flag)));
+        given.chain(self.front_ends.0.iter().cloned()).collect()
     }
 }
 

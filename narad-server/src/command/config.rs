@@ -5,11 +5,13 @@
 use clap::Subcommand;
 use narad_broker::check_plugins;
 use narad_cli::{CliError, Outcome, Output};
-use narad_core::plugin::Registry;
 use serde_json::json;
 
 use super::{ServeArgs, bucket};
-use crate::config::{self, ConfigErrors, Overrides, Settings};
+use crate::{
+    config::{self, ConfigErrors, Settings},
+    serve::Builder,
+};
 
 /// The subcommands of `narad config`.
 #[derive(Debug, Subcommand)]
@@ -31,29 +33,30 @@ pub(super) enum ConfigCommand {
 }
 
 /// Runs the command.
-pub(super) fn run(
-    command: ConfigCommand,
-    registry: &Registry,
-    out: &mut Output,
-) -> Result<Outcome, CliError> {
+pub(super) fn run(command: ConfigCommand, builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
     match command {
-        ConfigCommand::Check(args) => check(args.into(), registry, out),
-        ConfigCommand::Schema => schema(registry, out),
-        ConfigCommand::Show(args) => show(args.into(), registry, out),
+        ConfigCommand::Check(args) => check(args, builder, out),
+        ConfigCommand::Schema => schema(builder, out),
+        ConfigCommand::Show(args) => show(args, builder, out),
     }
 }
 
-fn read(overrides: &Overrides, registry: &Registry) -> Result<Settings, ConfigErrors> {
-    config::environment().and_then(|environment| {
-        config::read(overrides, environment, |plugins| check_plugins(registry, plugins))
+fn read(args: ServeArgs, builder: &Builder) -> Result<Settings, ConfigErrors> {
+    let (flags, sections) = (args.more_flags(), builder.sections().all());
+    config::read_with(&args.into(), &flags, &sections, config::environment()?, |plugins| {
+        check_plugins(builder.registry(), plugins)
     })
 }
 
-fn check(overrides: Overrides, registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {
-    let (errors, strangers) = match read(&overrides, registry) {
+fn check(args: ServeArgs, builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
+    let (errors, strangers) = match read(args, builder) {
         Ok(settings) => {
             let tls = narad_http::Tls::load(&settings.config.http).err().map(|error| error.to_string());
-            ([tls, unusable_bucket(&settings)].into_iter().flatten().collect::<Vec<_>>(), settings.strangers)
+            let front_end = builder.sections().check(&settings.config).map(|error| error.to_string());
+            (
+                [tls, front_end, unusable_bucket(&settings)].into_iter().flatten().collect::<Vec<_>>(),
+                settings.strangers,
+            )
         }
         Err(errors) => (errors.iter().map(ToString::to_string).collect(), Vec::new()),
     };
@@ -80,8 +83,8 @@ fn unusable_bucket(settings: &Settings) -> Option<String> {
     Some(format!("bucket.url: {reason} ({})", setting.source))
 }
 
-fn schema(registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {
-    let schema = config::schema(registry);
+fn schema(builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
+    let schema = config::schema_with(builder.registry(), &builder.sections().all());
     if out.is_json() {
         out.object(&schema)?;
     } else {
@@ -90,8 +93,8 @@ fn schema(registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {
     Ok(Outcome::Complete)
 }
 
-fn show(overrides: Overrides, registry: &Registry, out: &mut Output) -> Result<Outcome, CliError> {
-    let settings = read(&overrides, registry).map_err(|errors| super::not_served(errors.into()))?.in_force();
+fn show(args: ServeArgs, builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
+    let settings = read(args, builder).map_err(|errors| super::not_served(errors.into()))?.in_force();
     let width = settings.iter().map(|setting| setting.key.len()).max().unwrap_or(0);
     for setting in settings {
         if out.is_json() {

@@ -9,7 +9,7 @@ use narad_core::plugin::RegistryError;
 use super::{
     Args,
     args::{Command, ServerCommand},
-    bucket, completions, config, man, plugin, restore,
+    bucket, completions, config, front_end_flags, man, plugin, restore,
 };
 use crate::serve::{Builder, ServeError, run_built};
 
@@ -20,9 +20,12 @@ pub fn main() -> ExitCode {
 
 /// Like [`main`], for a custom broker: `serve` runs what `build` returns, and every command knows its plugins.
 pub fn main_with(build: impl FnOnce() -> Result<Builder, RegistryError>) -> ExitCode {
+    let built = build().map_err(|error| not_served(ServeError::from(error)));
+    if let Ok(builder) = &built {
+        front_end_flags::declare(&builder.sections().all());
+    }
     let args = Args::parse();
     let format = if args.json { Format::Json } else { Format::Human };
-    let built = build().map_err(|error| not_served(ServeError::from(error)));
     match built.and_then(|builder| dispatch(args, format, builder)) {
         Ok(Outcome::Complete) => ExitCode::SUCCESS,
         Ok(Outcome::Incomplete) => ExitCode::FAILURE,
@@ -56,7 +59,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
         Command::Man(command) => man::run(command),
         #[cfg(feature = "bucket")]
         Command::Bucket(command) => bucket::run(command, &mut out),
-        Command::Config(command) => config::run(command, builder.registry(), &mut out),
+        Command::Config(command) => config::run(command, &builder, &mut out),
         Command::Plugin(command) => plugin::run(command, builder.registry(), &mut out),
     }?;
     out.flush()?;

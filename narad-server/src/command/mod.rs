@@ -11,6 +11,7 @@ mod bucket;
 mod completions;
 mod config;
 mod dispatch;
+mod front_end_flags;
 mod man;
 mod new_directory;
 mod plugin;

@@ -292,7 +292,9 @@ impl OneTopic<'_> {
 fn settings(data_dir: &Path, config: Option<PathBuf>, builder: &Builder) -> Result<BrokerSettings, CliError> {
     let overrides = Overrides { config, data_dir: Some(data_dir.to_owned()), ..Overrides::default() };
     let read = config::environment().and_then(|environment| {
-        config::read(&overrides, environment, |plugins| check_plugins(builder.registry(), plugins))
+        config::read_with(&overrides, &[], &builder.sections().all(), environment, |plugins| {
+            check_plugins(builder.registry(), plugins)
+        })
     });
     read.map(|settings| (&settings.config).into()).map_err(|errors| CliError::Other(errors.into()))
 }

@@ -3,7 +3,7 @@
 use figment::value::Value;
 
 use super::{
-    ConfigError, Source,
+    AnySection, ConfigError, Source,
     keys::{self, Kind},
     source::Layer,
 };
@@ -14,8 +14,12 @@ pub(super) const ADMIN_PASSWORD: &str = "NARAD_ADMIN_PASSWORD";
 /// The variable with the secret that the nodes of a cluster share.
 pub(super) const CLUSTER_SECRET: &str = "NARAD_CLUSTER_SECRET";
 
+/// The variable with the secret from which those of access keys are made.
+pub(super) const ACCESS_KEY_SECRET: &str = "NARAD_ACCESS_KEY_SECRET";
+
 /// Variables that belong to other programs of this project or to plugins.
-const NOT_SETTINGS: [&str; 11] = [
+const NOT_SETTINGS: [&str; 12] = [
+    ACCESS_KEY_SECRET,
     "NARAD_ADDR",
     ADMIN_PASSWORD,
     "NARAD_AEAD_KEYS",
@@ -36,16 +40,19 @@ const NAMED: [(&str, &str); 1] = [("storage.data_dir", "NARAD_DATA_DIR")];
 /// prefix of a section is an error and goes into `errors`.
 pub(super) fn layer(
     variables: impl IntoIterator<Item = (String, String)>,
+    front_ends: &[AnySection],
     errors: &mut Vec<ConfigError>,
 ) -> (Layer, Vec<String>) {
-    let known = keys::all();
+    let known = keys::all(front_ends);
     let by_variable: Vec<(String, &String, Kind)> =
         known.iter().map(|(key, kind)| (variable_of(key), key, *kind)).collect();
     let sections = keys::sections(&known);
     let in_section = |name: &str| {
         let rest = name.strip_prefix("NARAD_").unwrap_or_default();
-        // Releases without this section ignored such variables, and Kubernetes sets some for a service `narad-cluster`.
-        sections.iter().filter(|section| **section != "cluster").any(|section| {
+        // Releases without these sections ignored such variables, and Kubernetes sets some for a service `narad-cluster`.
+        let is_later =
+            |section: &str| section == "cluster" || front_ends.iter().any(|one| one.name == section);
+        sections.iter().filter(|section| !is_later(section)).any(|section| {
             rest.strip_prefix(&section.to_uppercase()).is_some_and(|rest| rest.starts_with('_'))
         })
     };

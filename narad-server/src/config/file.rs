@@ -5,7 +5,7 @@ use std::path::Path;
 use figment::value::{Dict, Value};
 use narad_core::units::text;
 
-use super::{ConfigError, Source, keys, source::Layer, typed::NULL, unique::Unique};
+use super::{AnySection, ConfigError, Source, keys, source::Layer, typed::NULL, unique::Unique};
 
 const MAX_FILE_BYTES: usize = 1 << 20;
 
@@ -13,8 +13,12 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// The file cannot be read or parsed.
-pub(super) fn layer(path: &Path, errors: &mut Vec<ConfigError>) -> Result<Layer, ConfigError> {
-    let known = keys::all();
+pub(super) fn layer(
+    path: &Path,
+    front_ends: &[AnySection],
+    errors: &mut Vec<ConfigError>,
+) -> Result<Layer, ConfigError> {
+    let known = keys::all(front_ends);
     let sections = keys::sections(&known);
     let mut layer = Layer::new();
     for (section, body) in parse(path)? {

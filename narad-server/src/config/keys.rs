@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use schemars::{Schema, generate::SchemaSettings};
+use schemars::{JsonSchema, Schema, generate::SchemaSettings};
 use serde_json::Value;
 
-use super::Config;
+use super::{AnySection, Config};
 
 /// How a setting's value is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,19 +18,32 @@ pub(super) enum Kind {
     Plugin,
 }
 
-/// Returns the schema of the settings tree, without references.
-pub(super) fn tree_schema() -> Schema {
+/// Returns the schema of `T`, without references.
+pub(super) fn schema_of<T: JsonSchema>() -> Schema {
     let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
-    settings.into_generator().into_root_schema_for::<Config>()
+    settings.into_generator().into_root_schema_for::<T>()
+}
+
+/// Returns the schema of the settings tree, with the sections of front ends.
+pub(super) fn tree_schema(front_ends: &[AnySection]) -> Value {
+    let mut root = schema_of::<Config>().to_value();
+    if let Some(Value::Object(sections)) = root.get_mut("properties") {
+        for section in front_ends {
+            let mut schema = (section.schema)();
+            schema.as_object_mut().and_then(|schema| schema.remove("$schema"));
+            sections.insert(section.name.to_owned(), schema);
+        }
+    }
+    root
 }
 
 /// Returns every `section.name` with its kind.
-pub(super) fn all() -> BTreeMap<String, Kind> {
-    let schema = tree_schema();
+pub(super) fn all(front_ends: &[AnySection]) -> BTreeMap<String, Kind> {
+    let schema = tree_schema(front_ends);
     let properties =
         |value: &Value| value.get("properties").and_then(Value::as_object).cloned().unwrap_or_default();
     let mut keys = BTreeMap::new();
-    for (section, body) in properties(schema.as_value()) {
+    for (section, body) in properties(&schema) {
         for (name, leaf) in properties(&body) {
             keys.insert(format!("{section}.{name}"), kind(&leaf));
         }
@@ -100,7 +113,7 @@ mod tests {
 
     #[test]
     fn every_section_and_kind_is_found_in_the_schema() {
-        let keys = all();
+        let keys = all(&[]);
         assert_eq!(keys.get("http.addr"), Some(&Kind::Text));
         assert_eq!(keys.get("http.idle_timeout"), Some(&Kind::Text));
         assert_eq!(keys.get("http.metrics_addr"), Some(&Kind::Text));
@@ -117,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_misspelt_name_is_recognised_and_a_strange_one_is_not() {
-        let keys = all();
+        let keys = all(&[]);
         let near = |name| nearest(name, keys.keys().map(String::as_str));
         assert_eq!(near("http.max_conections").as_deref(), Some("http.max_connections"));
         assert_eq!(near("zebra.stripes"), None);

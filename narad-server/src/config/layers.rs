@@ -7,8 +7,8 @@ use narad_broker::{front_end::Address, settings::Storage};
 use narad_core::units::secret::Secret;
 
 use super::{
-    Config, ConfigError, ConfigErrors, Overrides, Source, env, file, settings::Settings, source::Layer,
-    typed, validate,
+    AnySection, Config, ConfigError, ConfigErrors, Overrides, Source, env, file, keys, settings::Settings,
+    source::Layer, stock_sections, typed, validate,
 };
 
 /// This variable is often set for a whole machine, so it never prevents startup. A build without OTLP only warns about
@@ -39,16 +39,17 @@ pub fn read(
     environment: impl IntoIterator<Item = (String, String)>,
     plugins: impl FnOnce(&Storage) -> PluginProblems,
 ) -> Result<Settings, ConfigErrors> {
-    read_with(overrides, &[], environment, plugins)
+    read_with(overrides, &[], &stock_sections(), environment, plugins)
 }
 
 /// A setting from the command line that [`Overrides`] has no field for: its key, its value and its flag.
 pub(crate) type Flag = (&'static str, String, &'static str);
 
-/// Like [`read`], with `more` flags.
+/// Like [`read`], with `more` flags, and with the sections of these front ends.
 pub(crate) fn read_with(
     overrides: &Overrides,
     more: &[Flag],
+    front_ends: &[AnySection],
     environment: impl IntoIterator<Item = (String, String)>,
     plugins: impl FnOnce(&Storage) -> PluginProblems,
 ) -> Result<Settings, ConfigErrors> {
@@ -71,16 +72,17 @@ pub(crate) fn read_with(
             .map(|secret| Secret::from(secret.to_vec()))
     };
     let (admin_password, cluster_secret) = (secret(env::ADMIN_PASSWORD), secret(env::CLUSTER_SECRET));
+    let access_key_secret = secret(env::ACCESS_KEY_SECRET);
 
     let mut errors = Vec::new();
     let mut told = if overrides.dev { dev_defaults(home) } else { Layer::new() };
     if let Some(path) = &overrides.config {
-        match file::layer(path, &mut errors) {
+        match file::layer(path, front_ends, &mut errors) {
             Ok(layer) => told.extend(layer),
             Err(error) => errors.push(error),
         }
     }
-    let (variables, mut strangers) = env::layer(ours, &mut errors);
+    let (variables, mut strangers) = env::layer(ours, front_ends, &mut errors);
     strangers.append(&mut not_yet);
     told.extend(variables);
     told.extend(flags(overrides, &mut errors));
@@ -89,7 +91,15 @@ pub(crate) fn read_with(
             .map(|(key, value, flag)| ((*key).to_owned(), (Value::from(&**value), Source::Flag(flag)))),
     );
 
-    let (mut config, unusable) = typed::tree(&told, &mut errors);
+    let part = |has: &dyn Fn(&str) -> bool| told.clone().into_iter().filter(|(key, _)| has(key)).collect();
+    let own = part(&|key| !front_ends.iter().any(|section| section.has(key)));
+    let (mut config, unusable) = typed::tree(Config::default, &own, &mut errors);
+    for section in front_ends {
+        config
+            .front_ends
+            .insert(section.name.to_owned(), (section.read)(&part(&|key| section.has(key)), &mut errors));
+    }
+    config.access_key_secret = access_key_secret;
     config.dev = overrides.dev;
     (config.take_over, config.standby) = (overrides.take_over, overrides.standby);
     (config.admin_password, config.cluster_secret) = (admin_password, cluster_secret);
@@ -110,10 +120,13 @@ pub(crate) fn read_with(
     }));
     ConfigErrors::unless_none(errors)?;
     let sources = told.into_iter().map(|(key, (_, from))| (key, from)).collect();
-    let secrets =
-        [(env::ADMIN_PASSWORD, &config.admin_password), (env::CLUSTER_SECRET, &config.cluster_secret)];
+    let secrets = [
+        (env::ADMIN_PASSWORD, &config.admin_password),
+        (env::CLUSTER_SECRET, &config.cluster_secret),
+        (env::ACCESS_KEY_SECRET, &config.access_key_secret),
+    ];
     let secrets = secrets.into_iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| name).collect();
-    Ok(Settings { config, strangers, sources, secrets })
+    Ok(Settings { config, strangers, keys: keys::all(front_ends).into_keys().collect(), sources, secrets })
 }
 
 /// Returns the environment variables of this process.

@@ -3,7 +3,7 @@
 use narad_core::plugin::{PluginKind, Registry};
 use serde_json::{Map, Value, json};
 
-use super::keys;
+use super::{AnySection, keys, stock_sections};
 
 /// Plugin settings that the broker sets for each topic, so a file may omit them.
 const FILLED_IN: [(&str, &str); 1] = [("age", "retention_ms")];
@@ -18,7 +18,12 @@ const KINDS: [(PluginKind, &str); 4] = [
 
 /// Returns the schema of a configuration file, with every plugin of `registry`.
 pub fn schema(registry: &Registry) -> Value {
-    let mut root = keys::tree_schema().to_value();
+    schema_with(registry, &stock_sections())
+}
+
+/// Like [`schema`], with the sections of these front ends.
+pub(crate) fn schema_with(registry: &Registry, front_ends: &[AnySection]) -> Value {
+    let mut root = keys::tree_schema(front_ends);
     for (kind, key) in KINDS {
         let Some(setting) = root.pointer_mut(&format!("/properties/storage/properties/{key}")) else {
             continue;

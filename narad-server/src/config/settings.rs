@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{Config, Source, keys};
+use super::{Config, Source};
 
 /// Replaces a secret in the output.
 const MASK: &str = "********";
@@ -17,6 +17,8 @@ pub struct Settings {
     pub config: Config,
     /// The names of `NARAD_` variables that neither the broker nor its tools read.
     pub strangers: Vec<String>,
+    /// The names of all settings, in order.
+    pub(super) keys: Vec<String>,
     /// The origin of each value that is not a default, by key.
     pub(super) sources: BTreeMap<String, Source>,
     /// The secret variables that are set.
@@ -42,9 +44,9 @@ impl Settings {
         let tree = serde_json::to_value(&self.config).unwrap_or_default();
         let of = |key: &str| {
             let (section, name) = key.split_once('.')?;
-            tree.get(section)?.get(name).cloned()
+            tree.get(section).or_else(|| self.config.front_ends.get(section))?.get(name).cloned()
         };
-        let plain = keys::all().into_keys().map(|key| Setting {
+        let plain = self.keys.iter().cloned().map(|key| Setting {
             value: mask(of(&key).unwrap_or_default()),
             source: self.sources.get(&key).cloned().unwrap_or(Source::Default),
             key,

@@ -53,6 +53,14 @@ pub struct Config {
     /// never shown.
     #[serde(skip)]
     pub cluster_secret: Option<Secret>,
+    /// `NARAD_ACCESS_KEY_SECRET`: the secrets of access keys are made from it. It comes only from the environment and is
+    /// never shown.
+    #[serde(skip)]
+    pub access_key_secret: Option<Secret>,
+    /// The [sections](narad_broker::front_end::Section) of front ends, such as `sqs`, by name. A missing one has its
+    /// defaults.
+    #[serde(skip)]
+    pub front_ends: std::collections::BTreeMap<String, serde_json::Value>,
 }
 
 impl From<&Config> for BrokerSettings {
@@ -66,6 +74,8 @@ impl From<&Config> for BrokerSettings {
         settings.max_produces_in_flight = config.http.max_produce_in_flight_per_identity;
         settings.audit_topic = config.security.audit_topic.clone();
         settings.max_consumes_in_flight = config.http.max_consume_in_flight_per_identity;
+        settings.max_request_memory_bytes = Some(config.http.max_body_memory_bytes);
+        settings.access_key_secret = config.access_key_secret.clone();
         settings
     }
 }

@@ -10,33 +10,39 @@ use figment::{
     value::{Dict, Value},
 };
 use narad_core::units::{duration, size};
+use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Config, ConfigError, Source, source::Layer};
+use super::{ConfigError, Source, source::Layer};
 
 /// Why a setting cannot be null.
 pub(super) const NULL: &str = "null is not a value here; leave the key out to get its default";
 
 /// Applies the settings in `told` to the defaults. Also returns the keys of invalid values, which keep their defaults.
 /// The errors go into `errors`.
-pub(super) fn tree(told: &Layer, errors: &mut Vec<ConfigError>) -> (Config, BTreeSet<String>) {
+pub(super) fn tree<T: Serialize + DeserializeOwned>(
+    defaults: fn() -> T,
+    told: &Layer,
+    errors: &mut Vec<ConfigError>,
+) -> (T, BTreeSet<String>) {
     let mut unusable = BTreeSet::new();
     let whole = || told.iter().map(|(key, (value, _))| (key.as_str(), value));
-    if let Ok(config) = over_defaults(whole()) {
+    if let Ok(config) = over(defaults(), whole()) {
         return (config, unusable);
     }
     for (key, (value, from)) in told {
-        if let Err(error) = over_defaults([(key.as_str(), value)]) {
+        if let Err(error) = over(defaults(), [(key.as_str(), value)]) {
             unusable.insert(key.clone());
             errors.push(misfit(key, value, from, &error));
         }
     }
     let usable = whole().filter(|(key, _)| !unusable.contains(*key));
-    (over_defaults(usable).unwrap_or_default(), unusable)
+    (over(defaults(), usable).unwrap_or_else(|_| defaults()), unusable)
 }
 
-fn over_defaults<'a>(
+fn over<'a, T: Serialize + DeserializeOwned>(
+    defaults: T,
     settings: impl IntoIterator<Item = (&'a str, &'a Value)>,
-) -> Result<Config, Box<figment::Error>> {
+) -> Result<T, Box<figment::Error>> {
     let mut dict = Dict::new();
     for (key, value) in settings {
         let (section, name) = key.split_once('.').unwrap_or((key, ""));
@@ -45,7 +51,7 @@ fn over_defaults<'a>(
             body.insert(name.to_owned(), value.clone());
         }
     }
-    let defaults = Figment::from(Serialized::defaults(Config::default()));
+    let defaults = Figment::from(Serialized::defaults(defaults));
     defaults.merge(Serialized::defaults(dict)).extract().map_err(Box::new)
 }
 

@@ -3,11 +3,14 @@
 use std::fmt;
 
 use axum::Router;
-use narad_broker::{Broker, front_end::FrontEnd};
+use narad_broker::{
+    Broker,
+    front_end::{FrontEnd, Section},
+};
 use narad_core::plugin::{Registry, RegistryError};
 use narad_http::Api;
 
-use super::{ServeError, Server, front_ends::AnyFrontEnd, run_built};
+use super::{ServeError, Server, front_ends::AnyFrontEnd, run_built, sections::Sections};
 use crate::{
     config::{Config, Overrides},
     stock_plugins::default_plugins,
@@ -46,6 +49,7 @@ pub struct Builder {
     registry: Registry,
     routes: Vec<MakeRoutes>,
     front_ends: Vec<AnyFrontEnd>,
+    sections: Sections,
 }
 
 impl fmt::Debug for Builder {
@@ -68,7 +72,7 @@ impl Builder {
 
     /// Creates a builder with only the plugins of `registry`.
     pub fn with_plugins(registry: Registry) -> Self {
-        Self { registry, routes: Vec::new(), front_ends: Vec::new() }
+        Self { registry, routes: Vec::new(), front_ends: Vec::new(), sections: Sections::stock() }
     }
 
     /// Adds plugins by calling `register`, such as the `register` function of a plugin's crate.
@@ -107,6 +111,18 @@ impl Builder {
         self
     }
 
+    /// Adds a front end that is made from its own section of the configuration. [`run`](Self::run) and
+    /// [`main_with`](crate::command::main_with) read the section. [`start`](Self::start) finds it in
+    /// [`Config::front_ends`].
+    #[must_use]
+    pub fn section<S: Section>(self) -> Self {
+        Self { sections: self.sections.with::<S>(), ..self }
+    }
+
+    pub(crate) fn sections(&self) -> &Sections {
+        &self.sections
+    }
+
     /// Returns the registered plugins.
     pub fn registry(&self) -> &Registry {
         &self.registry
@@ -122,7 +138,8 @@ impl Builder {
     /// # Errors
     /// See [`Server::start`].
     pub async fn start(self, config: Config) -> Result<Server, ServeError> {
-        let Self { registry, routes, front_ends } = self;
+        let Self { registry, routes, mut front_ends, sections } = self;
+        front_ends.extend(sections.front_ends(&config)?);
         let api = routes.into_iter().fold(Api::new(config.http.clone())?, Api::routes);
         Server::start_built(config, registry, api, front_ends).await
     }

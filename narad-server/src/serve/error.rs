@@ -32,6 +32,9 @@ pub enum ServeError {
     /// Two front ends have the same name.
     #[error("there are two front ends with the name {0}")]
     SameName(String),
+    /// The settings of a front end cannot be used.
+    #[error(transparent)]
+    Section(narad_broker::front_end::SectionError),
     /// The TLS files cannot be used.
     #[error(transparent)]
     Tls(#[from] narad_http::TlsError),

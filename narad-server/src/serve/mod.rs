@@ -17,6 +17,7 @@ mod error;
 mod front_ends;
 mod limits;
 mod run;
+mod sections;
 mod server;
 mod service_manager;
 mod signals;

@@ -68,9 +68,10 @@ pub(crate) async fn run_built(
     flags: &[Flag],
     builder: Builder,
 ) -> Result<(), ServeError> {
-    let settings = config::read_with(&overrides, flags, config::environment()?, |storage| {
-        check_plugins(builder.registry(), storage)
-    })?;
+    let settings =
+        config::read_with(&overrides, flags, &builder.sections().all(), config::environment()?, |storage| {
+            check_plugins(builder.registry(), storage)
+        })?;
     let config = settings.config;
     let mut telemetry = telemetry::start(&config);
     let grace = config.http.shutdown_grace.0;

@@ -15,12 +15,13 @@ use narad_telemetry::failures;
 use tokio::time::Instant;
 
 use super::{
-    ServeError,
+    Builder, ServeError,
     bucket::{Bucket, backup_folder},
     cluster::Node,
     front_ends::{AnyFrontEnd, Bound, Listening, Running},
+    sections::Sections,
 };
-use crate::{config::Config, stock_plugins::default_plugins};
+use crate::config::Config;
 
 /// The maximum number of file I/O threads, which start on demand. This is three times the number of parallel commits to
 /// partitions. If the disk blocks all of these commits, some threads remain for the produce log and for reads, even
@@ -56,12 +57,11 @@ impl Server {
     /// # Errors
     /// See [`ServeError`]. Nothing stays open after an error.
     pub async fn start(config: Config) -> Result<Self, ServeError> {
-        let api = Api::new(config.http.clone())?;
-        Self::start_built(config, default_plugins()?, api, Vec::new()).await
+        Builder::new()?.start(config).await
     }
 
     /// Like [`start`](Self::start), with the plugins of `registry`, the routes of `api`, and more front ends. Used by
-    /// [`Builder`](super::Builder).
+    /// [`Builder`].
     pub(super) async fn start_built(
         config: Config,
         registry: Registry,
@@ -125,11 +125,11 @@ impl Server {
     /// # Errors
     /// See [`start`](Self::start).
     pub async fn start_on(broker: Broker, config: Config) -> Result<Self, ServeError> {
-        let bound = match Api::new(config.http.clone()) {
-            Ok(api) => Bound::all(api, Vec::new(), config.dev).await,
-            Err(error) => Err(error.into()),
+        let bind = async {
+            Bound::all(Api::new(config.http.clone())?, Sections::stock().front_ends(&config)?, config.dev)
+                .await
         };
-        Self::listen_on(bound, broker, config).await
+        Self::listen_on(bind.await, broker, config).await
     }
 
     async fn listen_on(
@@ -187,7 +187,7 @@ impl Server {
     }
 
     /// Returns the name and address of each front end. The API comes first, then the metrics if they have their own
-    /// address, then the front ends added to the [`Builder`](super::Builder), in the order they were added.
+    /// address, then the front ends added to the [`Builder`], in the order they were added.
     pub fn front_ends(&self) -> impl Iterator<Item = (&str, SocketAddr)> {
         self.front_ends.iter().map(|front_end| (&*front_end.name, front_end.addr))
     }

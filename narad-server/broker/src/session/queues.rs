@@ -29,7 +29,7 @@ impl Session {
     }
 
     /// Counts the messages that the default group of a topic has not settled, without those committed before `since_ms`.
-    /// The counts include every produce that has returned. The default group counts as used from then on.
+    /// The counts include every produce that has returned.
     ///
     /// # Errors
     /// As [`topic`](Self::topic); a partition is away or cannot be opened.

@@ -63,13 +63,14 @@ pub(crate) fn of_path(path: &str) -> Vec<Value> {
             "user" => "The user's name",
             "group" => "The group's name",
             "token" => "The token's id",
+            "key" => "The access key's id",
             "member" => "The node's name",
             "backup" => "The backup's id",
             _ => "The directory's name below topics/",
         };
         let schema = if name == "token" {
             json!({"type": "string", "pattern": "^[0-9a-f]{12}$"})
-        } else if name == "directory" || name == "member" {
+        } else if ["directory", "member", "key"].contains(&name) {
             json!({"type": "string", "minLength": 1})
         } else if name == "group" {
             json!({"type": "string", "pattern": "^[A-Za-z0-9._-]{1,64}$", "not": {"enum": [".", ".."]}})

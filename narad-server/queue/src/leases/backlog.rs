@@ -5,7 +5,7 @@ use std::{ops::Add, sync::Arc};
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use serde::{Deserialize, Serialize};
 
-use super::{QueueError, QueueTopic, Queues, due::Due, shared::Shared};
+use super::{QueueError, QueueTopic, Queues, due::Due, partition::Open, shared::Shared};
 
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 4 << 20;
@@ -78,12 +78,23 @@ impl Queues {
         partition: PartitionId,
         from: Offset,
     ) -> Result<Backlog, QueueError> {
-        let (shared, (queue, log)) = (&self.shared, self.opened(topic, partition).await?);
+        let (shared, spec) = (&self.shared, Arc::clone(&topic.spec));
+        let (store, log) = (shared.store.clone(), shared.store.log_async(&spec, partition).await?);
+        let was_used =
+            shared.runtime.run_blocking(&topic.spec.name, move || store.has_consumers(&spec)).await;
+        // Once the default group is opened, retention waits for it. A count must not cause that.
+        let queue = match was_used {
+            Some(false) if topic.group.is_default() => shared.topic(topic).ok_or(QueueError::Gone)?,
+            _ => self.opened(topic, partition).await?.0,
+        };
         let counted = queue.with(|state| {
-            let end = log.high_watermark();
-            state.jump(partition, log.oldest_offset(), &shared.store);
+            let (oldest, end) = (log.oldest_offset(), log.high_watermark());
+            state.jump(partition, oldest, &shared.store);
             let delays = Arc::clone(&state.cell(partition)?.delays);
-            let queue = state.queue(partition)?;
+            let Some(queue) = state.queue(partition) else {
+                let all = end.get().saturating_sub(from.max(oldest).get());
+                return Some((Open { all, hidden: 0 }, oldest, end, delays));
+            };
             queue.expire(shared.now());
             queue.recall(shared.clocks());
             Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))

@@ -28,7 +28,7 @@ use self::{
     parked::Parked,
     unsettled::Unsettled,
 };
-pub(super) use self::{facts::Facts, saved::SavedQueue};
+pub(super) use self::{by_offset::Open, facts::Facts, saved::SavedQueue};
 use super::{due::Due, offset_set::OffsetSet};
 
 /// The maximum number of settled offsets above the frontier that the store's file can hold.

@@ -1,0 +1,99 @@
+//! What an action knows besides its parameters.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use axum::http::{header::HOST, request::Parts};
+use narad_broker::{
+    Broker, Session,
+    front_end::Stop,
+    series::{Kind, Labels, Metric},
+};
+use narad_http::Link;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use super::first_receives::FirstReceives;
+use crate::{
+    fault::{Result, missing},
+    message::Sequence,
+    queue::{ACCOUNT, Queue},
+};
+
+const EXPIRED: Metric = Metric {
+    name: "narad_sqs_expired_messages_total",
+    kind: Kind::Counter,
+    help: "Messages that a receive dropped because they were older than their MessageRetentionPeriod.",
+};
+
+/// What all requests share. None of it has to survive a restart.
+pub(crate) struct State {
+    pub(crate) broker: Broker,
+    pub(crate) sequence: Sequence,
+    pub(crate) first_receives: FirstReceives,
+    pub(super) expired: Arc<AtomicU64>,
+    pub(super) stop: Stop,
+    /// The move tasks that this process runs.
+    pub(super) moves: Mutex<JoinSet<()>>,
+}
+
+impl State {
+    pub(crate) fn new(broker: Broker, stop: Stop) -> Self {
+        let expired = Arc::<AtomicU64>::default();
+        let count = Arc::clone(&expired);
+        broker.add_series(move |out| out.add(EXPIRED, &Labels::none(), count.load(Ordering::Relaxed)));
+        let (sequence, first_receives, moves) = Default::default();
+        Self { broker, sequence, first_receives, expired, stop, moves }
+    }
+
+    /// Waits until the move tasks have noticed the shutdown.
+    pub(crate) async fn finish(&self) {
+        let mut moves = std::mem::take(&mut *self.moves.lock());
+        while moves.join_next().await.is_some() {}
+    }
+}
+
+/// One request.
+pub(crate) struct Context<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) session: Session,
+    pub(crate) request: &'a Parts,
+    pub(crate) link: Link,
+    pub(crate) scheme: &'static str,
+    /// The region of the signature.
+    pub(crate) region: Option<String>,
+}
+
+impl Context<'_> {
+    pub(crate) fn arn(&self, queue: &str) -> String {
+        format!("arn:aws:sqs:{}:{ACCOUNT}:{queue}", self.region.as_deref().unwrap_or("us-east-1"))
+    }
+
+    pub(super) fn url(&self, queue: &str) -> String {
+        let text = |name: &str| self.request.headers.get(name).and_then(|value| value.to_str().ok());
+        // Some SDKs send their requests to this URL, so behind a proxy it must have the scheme of the proxy.
+        let scheme = text("x-forwarded-proto").filter(|&scheme| scheme == "https").unwrap_or(self.scheme);
+        format!("{scheme}://{}/{ACCOUNT}/{queue}", text(HOST.as_str()).unwrap_or("localhost"))
+    }
+
+    /// Returns true if the request was sent to the URL of a queue.
+    pub(super) fn is_at_a_queue(&self) -> bool {
+        let mut parts = self.request.uri.path().trim_end_matches('/').rsplit('/');
+        parts.nth(1).is_some_and(|account| {
+            account.len() == ACCOUNT.len() && account.bytes().all(|byte| byte.is_ascii_digit())
+        })
+    }
+
+    /// Returns the queue that `url` names, or else the path of the request. Only the name counts.
+    pub(super) async fn queue(&self, url: Option<&str>) -> Result<Queue> {
+        let url = url.filter(|url| !url.is_empty()).unwrap_or(self.request.uri.path());
+        let name = url.rsplit(['/', ':']).find(|part| !part.is_empty());
+        self.queue_named(name.ok_or_else(|| missing("QueueUrl"))?).await
+    }
+
+    pub(crate) async fn queue_named(&self, name: &str) -> Result<Queue> {
+        Ok(Queue { topic: self.session.shared_topic(name).await? })
+    }
+}

@@ -1,0 +1,130 @@
+//! `ReceiveMessage`.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use narad_broker::{Amend, Consume, Consumer, Delivery, Proof, Received, Runs, Settle};
+use serde::Deserialize;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use tokio::time::Instant;
+
+use super::Context;
+use crate::{
+    fault::{OVER_LIMIT, Result, within},
+    message::{MAX_BYTES, Wanted, age_from_ms, check_id, describe},
+    queue::{Queue, VISIBILITY, WAIT},
+};
+
+/// How long a receive goes on dropping expired messages after its wait is over.
+const DROPPING: Duration = Duration::from_secs(1);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Request {
+    queue_url: Option<String>,
+    attribute_names: Option<Vec<String>>,
+    message_system_attribute_names: Option<Vec<String>>,
+    message_attribute_names: Option<Vec<String>>,
+    max_number_of_messages: Option<i64>,
+    visibility_timeout: Option<i64>,
+    wait_time_seconds: Option<i64>,
+    receive_request_attempt_id: Option<String>,
+}
+
+pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<Value> {
+    let queue = context.queue(request.queue_url.as_deref()).await?;
+    let consumer = context.session.consumer(queue.name())?;
+    let seconds = |given: Option<u32>, number| {
+        Duration::from_secs(given.unwrap_or_else(|| queue.number(number)).into())
+    };
+    let consume = Consume {
+        max: within("MaxNumberOfMessages", request.max_number_of_messages, 1, 10)?.unwrap_or(1) as usize,
+        wait: seconds(within("WaitTimeSeconds", request.wait_time_seconds, 0, 20)?, WAIT),
+        visibility: Some(seconds(
+            within("VisibilityTimeout", request.visibility_timeout, 0, 43_200)?,
+            VISIBILITY,
+        )),
+        max_bytes: 11 * MAX_BYTES,
+        partition: None,
+    };
+    let mut runs = Runs::default();
+    if let Some(id) = request.receive_request_attempt_id.filter(|_| queue.is_fifo()) {
+        check_id("ReceiveRequestAttemptId", Some(&id))?;
+        runs.attempt = Sha256::digest(id).first_chunk().copied().map(u64::from_be_bytes);
+    }
+    let Received { mut deliveries, was_at_limit, .. } = tokio::select! {
+        biased;
+        received = unexpired(context, &queue, &consumer, consume, runs) => received?,
+        // The client has closed its side, but may still wait for the response.
+        () = context.link.left() => Received::default(),
+    };
+    // As at AWS, a long poll and a FIFO queue just find nothing.
+    if deliveries.is_empty() && was_at_limit && consume.wait.is_zero() && !queue.is_fifo() {
+        return Err(OVER_LIMIT.says("The maximum number of in flight messages is reached."));
+    }
+    give_back_if_it_breaks(context, &queue, &deliveries);
+    if queue.is_fifo() {
+        deliveries = returned_groups_last(&deliveries);
+    }
+    let system =
+        [request.attribute_names, request.message_system_attribute_names].into_iter().flatten().flatten();
+    let wanted =
+        Wanted { system: system.collect(), of_message: request.message_attribute_names.unwrap_or_default() };
+    let now_ms = context.state.broker.unix_ms();
+    let messages = deliveries.iter().map(|delivery| describe(delivery, &queue, &wanted, context, now_ms));
+    Ok(Value::from_iter([("Messages", Value::from_iter(messages))]))
+}
+
+/// Leases messages, and deletes those that are older than the queue keeps them. Retention deletes only whole segments.
+async fn unexpired(
+    context: &Context<'_>,
+    queue: &Queue,
+    consumer: &Consumer<'_>,
+    mut consume: Consume,
+    runs: Runs,
+) -> Result<Received> {
+    let until = Instant::now() + consume.wait;
+    loop {
+        let mut received = consumer.receive(consume, runs).await?;
+        let Some(before_ms) = queue.expired_before_ms(context.state.broker.unix_ms()) else {
+            return Ok(received);
+        };
+        let expired = received.deliveries.extract_if(.., |one| age_from_ms(&one.record) < before_ms);
+        let acks: Vec<_> = expired.map(|one| (one.receipt, Amend::Ack)).collect();
+        // The next receive tries again if this fails.
+        if acks.is_empty() || consumer.amend(&acks, Proof::Offset).await.is_err() {
+            return Ok(received);
+        }
+        context.state.expired.fetch_add(acks.len() as u64, Ordering::Relaxed);
+        if !received.deliveries.is_empty() || Instant::now() > until + DROPPING {
+            return Ok(received);
+        }
+        consume.wait = until.saturating_duration_since(Instant::now());
+    }
+}
+
+/// Puts the groups that were received before behind the others, as AWS does.
+fn returned_groups_last(deliveries: &[Delivery]) -> Vec<Delivery> {
+    let mut groups: Vec<_> = deliveries.chunk_by(|one, next| one.record.key == next.record.key).collect();
+    groups.sort_by_key(|group| group.first().is_some_and(|first| first.deliveries > 1));
+    groups.concat()
+}
+
+/// Frees the messages at once if the client turns out to have left before the response arrived.
+fn give_back_if_it_breaks(context: &Context<'_>, queue: &Queue, deliveries: &[Delivery]) {
+    if deliveries.is_empty() {
+        return;
+    }
+    let receipts: Vec<_> = deliveries.iter().map(|delivery| delivery.receipt).collect();
+    let (session, queue, runtime) =
+        (context.session.clone(), queue.clone(), tokio::runtime::Handle::current());
+    context.link.hand_over(move || {
+        runtime.spawn(async move {
+            let Ok(consumer) = session.consumer(queue.name()) else { return };
+            for receipt in receipts {
+                // If this fails, the lease runs out.
+                _ = consumer.settle(receipt, Settle::Undelivered).await;
+            }
+        });
+    });
+}

@@ -1,0 +1,134 @@
+//! `DeleteMessage` and `ChangeMessageVisibility`, alone and in batches.
+
+use std::time::Duration;
+
+use narad_broker::{Amend, Amended, Consumer, ErrorKind, Proof, Replayed};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{
+    Context,
+    batch::{self, Batch},
+};
+use crate::{
+    fault::{Result, bad_value, missing, required, within},
+    message::Handle,
+    queue::Queue,
+};
+
+/// How long a message can be hidden after a receive, in seconds.
+const LONGEST: u32 = 43_200;
+
+/// A request of its own, or an entry of a batch.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Entry {
+    queue_url: Option<String>,
+    id: Option<String>,
+    receipt_handle: Option<String>,
+    visibility_timeout: Option<i64>,
+}
+
+/// What to do with one message.
+struct Change {
+    /// The handle as the client gave it.
+    text: String,
+    handle: Handle,
+    how: Amend,
+}
+
+/// Checks an entry, at a time in Unix milliseconds.
+type Check = fn(Entry, &Queue, i64) -> Result<Change>;
+
+pub(super) async fn delete(context: &Context<'_>, entry: Entry) -> Result<Value> {
+    one(context, entry, deletion).await
+}
+
+pub(super) async fn change(context: &Context<'_>, entry: Entry) -> Result<Value> {
+    one(context, entry, renewal).await
+}
+
+pub(super) async fn delete_batch(context: &Context<'_>, batch: Batch<Entry>) -> Result<Value> {
+    many(context, "DeleteMessageBatch", batch, deletion).await
+}
+
+pub(super) async fn change_batch(context: &Context<'_>, batch: Batch<Entry>) -> Result<Value> {
+    many(context, "ChangeMessageVisibilityBatch", batch, renewal).await
+}
+
+async fn one(context: &Context<'_>, entry: Entry, check: Check) -> Result<Value> {
+    let queue = context.queue(entry.queue_url.as_deref()).await?;
+    apply(context, &queue, vec![entry], check).await?.pop().unwrap_or(Ok(Value::Null))
+}
+
+async fn many(context: &Context<'_>, action: &str, batch: Batch<Entry>, check: Check) -> Result<Value> {
+    let queue = context.queue(batch.queue_url.as_deref()).await?;
+    let (ids, entries) = batch.entries(action, |entry| entry.id.take())?;
+    Ok(batch::answer(ids, apply(context, &queue, entries, check).await?))
+}
+
+fn deletion(entry: Entry, queue: &Queue, _: i64) -> Result<Change> {
+    let text = required("ReceiptHandle", entry.receipt_handle)?;
+    Ok(Change { handle: Handle::parse(&text, &queue.topic)?, text, how: Amend::Ack })
+}
+
+fn renewal(entry: Entry, queue: &Queue, now_ms: i64) -> Result<Change> {
+    let seconds = within("VisibilityTimeout", entry.visibility_timeout, 0, LONGEST)?;
+    let (seconds, change) =
+        (seconds.ok_or_else(|| missing("VisibilityTimeout"))?, deletion(entry, queue, now_ms)?);
+    let hidden = now_ms.saturating_sub(change.handle.received_at_ms) / 1000;
+    if seconds > 0 && hidden + i64::from(seconds) > LONGEST.into() {
+        let reason =
+            format!("Total VisibilityTimeout for the message is beyond the limit [{LONGEST} seconds]");
+        return Err(bad_value("VisibilityTimeout", seconds, &reason));
+    }
+    Ok(Change { how: Amend::Renew(Duration::from_secs(seconds.into())), ..change })
+}
+
+/// Makes the changes of the entries that pass `check`, and returns the outcome of each entry.
+async fn apply(
+    context: &Context<'_>,
+    queue: &Queue,
+    entries: Vec<Entry>,
+    check: Check,
+) -> Result<Vec<Result<Value>>> {
+    let (consumer, now_ms) = (context.session.consumer(queue.name())?, context.state.broker.unix_ms());
+    let changes: Vec<_> = entries.into_iter().map(|entry| check(entry, queue, now_ms)).collect();
+    let valid: Vec<_> = changes.iter().flatten().map(|change| (change.handle.receipt, change.how)).collect();
+    let (mut amended, mut outcomes) = (consumer.amend(&valid, Proof::Lease).await?.into_iter(), Vec::new());
+    for change in changes {
+        outcomes.push(match change {
+            Ok(change) => match amended.next().unwrap_or(Amended::LeaseGone) {
+                Amended::LeaseGone if !queue.is_fifo() => {
+                    by_offset(&consumer, &change).await.and_then(|amended| outcome(&change, amended))
+                }
+                amended => outcome(&change, amended),
+            },
+            Err(fault) => Err(fault),
+        });
+    }
+    Ok(outcomes)
+}
+
+/// Makes a change whose lease has ended. A standard queue allows that.
+async fn by_offset(consumer: &Consumer<'_>, change: &Change) -> Result<Amended> {
+    let receipt = change.handle.receipt;
+    match consumer.replay(receipt.partition, receipt.offset).await {
+        Ok(Replayed::Record(record)) if change.handle.is_for(&record) => Ok(consumer
+            .amend(&[(receipt, change.how)], Proof::Offset)
+            .await?
+            .pop()
+            .unwrap_or(Amended::LeaseGone)),
+        Err(error) if error.kind() != ErrorKind::Gone => Err(error.into()),
+        _ => Ok(Amended::Settled),
+    }
+}
+
+fn outcome(change: &Change, amended: Amended) -> Result<Value> {
+    let reason = match (change.how, amended) {
+        (_, Amended::Done) | (Amend::Ack, Amended::Settled) => return Ok(Value::Null),
+        (Amend::Ack, _) => "The receipt handle has expired.",
+        _ => "Message does not exist or is not available for visibility timeout change.",
+    };
+    Err(bad_value("ReceiptHandle", &change.text, reason))
+}

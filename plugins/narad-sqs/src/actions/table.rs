@@ -1,0 +1,82 @@
+//! Names each action, and the function that runs it.
+
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::{Context, listing, moves, queues, receive, send, settle, tags};
+use crate::{
+    fault::{BAD_ACTION, Fault, Result, UNSUPPORTED},
+    wire::Input,
+};
+
+macro_rules! actions {
+    ($($name:ident => $run:path,)*) => {
+        /// An action of SQS.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Action {
+            $($name,)*
+        }
+
+        impl Action {
+            pub(crate) fn named(name: &str) -> Result<Self> {
+                match name {
+                    $(stringify!($name) => Ok(Self::$name),)*
+                    _ => Err(not_here(name)),
+                }
+            }
+
+            pub(crate) fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
+        }
+
+        /// Runs an action. Returns `null` if it has no result.
+        pub(crate) async fn run(action: Action, context: &Context<'_>, input: Input) -> Result<Value> {
+            let is_for_no_queue = matches!(action, Action::CreateQueue | Action::ListQueues);
+            if is_for_no_queue && matches!(input, Input::Form(_)) && context.is_at_a_queue() {
+                return Err(not_here(action.name()));
+            }
+            // Boxed, or each connection would have room for the largest of these futures.
+            match action {
+                $(Action::$name => Box::pin($run(context, input.parse()?)).await,)*
+            }
+        }
+    };
+}
+
+actions! {
+    SendMessage => send::one,
+    SendMessageBatch => send::batch,
+    ReceiveMessage => receive::receive,
+    DeleteMessage => settle::delete,
+    DeleteMessageBatch => settle::delete_batch,
+    ChangeMessageVisibility => settle::change,
+    ChangeMessageVisibilityBatch => settle::change_batch,
+    CreateQueue => queues::create,
+    GetQueueUrl => queues::url,
+    DeleteQueue => queues::delete,
+    PurgeQueue => queues::purge,
+    GetQueueAttributes => queues::get_attributes,
+    SetQueueAttributes => queues::set_attributes,
+    ListQueues => listing::queues,
+    ListDeadLetterSourceQueues => listing::dead_letter_sources,
+    TagQueue => tags::add,
+    UntagQueue => tags::remove,
+    ListQueueTags => tags::list,
+    StartMessageMoveTask => moves::start,
+    ListMessageMoveTasks => moves::list,
+    CancelMessageMoveTask => moves::cancel,
+    AddPermission => permissions,
+    RemovePermission => permissions,
+}
+
+fn not_here(action: &str) -> Fault {
+    BAD_ACTION.says(format!("The action {action} is not valid for this endpoint."))
+}
+
+async fn permissions(_: &Context<'_>, _: IgnoredAny) -> Result<Value> {
+    Err(UNSUPPORTED
+        .says("Queues have no permissions of their own here. Give a user grants: narad user grant"))
+}

@@ -1,0 +1,79 @@
+//! The section `sqs` of the configuration, and the front end that it makes.
+
+use std::{path::PathBuf, sync::Arc};
+
+use narad_broker::{
+    Broker,
+    front_end::{Address, FrontEnd, Listener, Section, SectionError, Stop},
+};
+use narad_http::{Tls, protocol, settings::Http};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{actions::State, service::Service};
+
+/// The listener for clients of Amazon SQS.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Where to listen: `HOST:PORT`, or `:PORT` for every interface. Without it, there is no listener.
+    pub addr: Option<Address>,
+    /// The TLS certificate, followed by any intermediate certificates, in PEM form. Without it, connections are not
+    /// encrypted.
+    pub tls_cert_file: Option<PathBuf>,
+    /// The file with the key of the certificate, in PEM form.
+    pub tls_key_file: Option<PathBuf>,
+    /// The most connections that are open at a time.
+    pub max_connections: u32,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self { addr: None, tls_cert_file: None, tls_key_file: None, max_connections: 4096 }
+    }
+}
+
+impl Section for Settings {
+    const NAME: &'static str = "sqs";
+    type FrontEnd = Sqs;
+
+    fn front_end(self) -> Result<Option<Sqs>, SectionError> {
+        let Some(addr) = self.addr else { return Ok(None) };
+        if self.max_connections == 0 {
+            return Err("sqs.max_connections: must be at least 1".into());
+        }
+        let cert = ("sqs.tls_cert_file", self.tls_cert_file.as_deref());
+        let tls = Tls::from_settings(cert, ("sqs.tls_key_file", self.tls_key_file.as_deref()))?;
+        Ok(Some(Sqs { addr, max_connections: self.max_connections, tls }))
+    }
+}
+
+/// The SQS front end. [`Settings`] makes it.
+#[derive(Debug)]
+pub struct Sqs {
+    addr: Address,
+    max_connections: u32,
+    tls: Option<Arc<Tls>>,
+}
+
+impl FrontEnd for Sqs {
+    fn name(&self) -> &str {
+        Settings::NAME
+    }
+
+    fn addr(&self) -> &Address {
+        &self.addr
+    }
+
+    fn max_connections(&self) -> u32 {
+        self.max_connections
+    }
+
+    async fn serve(self, listener: Listener, broker: Broker, stop: Stop) {
+        let state = Arc::new(State::new(broker, stop.clone()));
+        let service = Service::new(Arc::clone(&state), self.tls.is_some());
+        protocol::serve(listener, service, Http::default(), self.tls, stop).await;
+        state.finish().await;
+    }
+}

@@ -1,0 +1,23 @@
+//! A front end that lets programs written for Amazon SQS use a Narad broker. A queue is a topic.
+//!
+//! [`Settings`] is its section of the configuration, and makes the front end. The crate uses only what narad-broker and
+//! narad-http offer to every front end.
+//!
+//! | module | what it does |
+//! | --- | --- |
+//! | `service` | takes a request through the steps below, and counts it |
+//! | `signature` | checks signatures of version 4 |
+//! | `wire` | reads and writes the JSON and the query protocol |
+//! | `actions` | one function for each action |
+//! | `queue`, `message` | what a queue and a message are in a topic |
+
+mod actions;
+mod fault;
+mod front_end;
+mod message;
+mod queue;
+mod service;
+mod signature;
+mod wire;
+
+pub use front_end::{Settings, Sqs};

@@ -1,0 +1,126 @@
+//! Describes a leased record as a message of SQS, whichever protocol has produced it.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use md5::{Digest, Md5};
+use narad_broker::{Delivery, Record};
+use serde_json::{Map, Value};
+
+use super::{
+    DEDUPLICATION_ID, Handle, ID, Id, SENDER, SENT, TRACE,
+    attributes::{Attributes, STRING, as_text},
+    id::sequence_number_at,
+};
+use crate::{
+    actions::Context,
+    queue::{ACCOUNT, Queue},
+};
+
+/// The attribute that says that a body is base64.
+const ENCODING: &str = "narad-encoding";
+
+/// The names of the attributes that a receive asks for.
+#[derive(Debug)]
+pub(crate) struct Wanted {
+    pub(crate) system: Vec<String>,
+    pub(crate) of_message: Vec<String>,
+}
+
+impl Wanted {
+    fn has_of_message(&self, name: &str) -> bool {
+        self.of_message.iter().any(|pattern| {
+            match pattern.strip_suffix(".*").or_else(|| pattern.strip_suffix('*')) {
+                Some(prefix) => name.starts_with(prefix),
+                None => pattern == "All" || pattern == name,
+            }
+        })
+    }
+}
+
+fn header<'r>(record: &'r Record, name: &str) -> Option<&'r str> {
+    as_text(record.headers.iter().find(|(found, _)| *found == name)?.1?)
+}
+
+/// Returns when a message came to this queue or, if that is later, when it was due. Its age counts from then.
+pub(crate) fn age_from_ms(record: &Record) -> i64 {
+    let due = header(record, "narad-deliver-at").and_then(|due| due.parse().ok());
+    due.unwrap_or(i64::MIN).max(record.committed_at_ms)
+}
+
+/// Returns the message that the client gets.
+pub(crate) fn describe(
+    delivery: &Delivery,
+    queue: &Queue,
+    wanted: &Wanted,
+    context: &Context<'_>,
+    now_ms: i64,
+) -> Value {
+    let record = &delivery.record;
+    let mut attributes = Attributes::of_headers(&record.headers, |name| wanted.has_of_message(name));
+    let body = as_text(&record.payload).map_or_else(
+        || {
+            // Also if the client has not asked for it: it would take the body for the text that was sent.
+            attributes.0.insert(ENCODING.to_owned(), (STRING.to_owned(), b"base64".to_vec()));
+            STANDARD.encode(&record.payload)
+        },
+        str::to_owned,
+    );
+    let md5 = Md5::digest(&body);
+    let id = header(record, ID).map_or_else(|| id_by_place(delivery, queue, &md5).to_string(), str::to_owned);
+    let first_ms = context.state.first_receives.note(&queue.topic, delivery, now_ms);
+    let mut message = Map::new();
+    if !wanted.system.is_empty() {
+        let all = system_attributes(delivery, queue, context, first_ms).into_iter();
+        let is_wanted = |name: &str| wanted.system.iter().any(|wanted| wanted == name || wanted == "All");
+        let chosen = all.filter(|(name, _)| is_wanted(name)).filter_map(|(name, value)| Some((name, value?)));
+        message.insert("Attributes".to_owned(), chosen.collect());
+    }
+    if let Some(md5) = attributes.md5() {
+        message.insert("MD5OfMessageAttributes".to_owned(), md5.into());
+        message.insert("MessageAttributes".to_owned(), attributes.into_json());
+    }
+    let handle = Handle::of(delivery, now_ms).text(&queue.topic);
+    let always =
+        [("MessageId", id), ("ReceiptHandle", handle), ("MD5OfBody", hex::encode(md5)), ("Body", body)];
+    message.extend(always.map(|(name, text)| (name.to_owned(), Value::from(text))));
+    message.into()
+}
+
+/// Returns the id of a message that was not sent over SQS. It is made from the place that the message had first.
+fn id_by_place(delivery: &Delivery, queue: &Queue, md5: &[u8]) -> Id {
+    let record = &delivery.record;
+    let before = ["narad-first-", "narad-dead-"].into_iter().find_map(|prefix| {
+        let part = |name| header(record, &format!("{prefix}{name}"));
+        Some(format!("{}/{}/{}", part("topic")?, part("partition")?, part("offset")?))
+    });
+    let place =
+        before.unwrap_or_else(|| format!("{}/{}/{}", queue.name(), delivery.partition, record.offset));
+    Id::from_bits(u128::from_be_bytes(Md5::new().chain_update(place).chain_update(md5).finalize().into()))
+}
+
+fn system_attributes(
+    delivery: &Delivery,
+    queue: &Queue,
+    context: &Context<'_>,
+    first_ms: i64,
+) -> [(&'static str, Option<String>); 9] {
+    let record = &delivery.record;
+    let text = |name| header(record, name).map(str::to_owned);
+    let elsewhere: u64 =
+        header(record, "narad-dead-deliveries").and_then(|count| count.parse().ok()).unwrap_or(0);
+    let sequence_number =
+        || match header(record, DEDUPLICATION_ID).and(header(record, ID)).and_then(Id::parse) {
+            Some(id) => id.sequence_number(),
+            None => sequence_number_at(record.committed_at_ms, record.offset.get()),
+        };
+    [
+        ("SenderId", text(SENDER).or_else(|| Some(ACCOUNT.to_owned()))),
+        ("SentTimestamp", text(SENT).or_else(|| Some(record.committed_at_ms.to_string()))),
+        ("ApproximateReceiveCount", Some((elsewhere + u64::from(delivery.deliveries)).to_string())),
+        ("ApproximateFirstReceiveTimestamp", Some(first_ms.to_string())),
+        ("MessageGroupId", as_text(&record.key).filter(|key| !key.is_empty()).map(str::to_owned)),
+        ("MessageDeduplicationId", text(DEDUPLICATION_ID)),
+        ("SequenceNumber", queue.is_fifo().then(sequence_number)),
+        ("AWSTraceHeader", text(TRACE)),
+        ("DeadLetterQueueSourceArn", header(record, "narad-dead-topic").map(|topic| context.arn(topic))),
+    ]
+}

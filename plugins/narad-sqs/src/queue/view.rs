@@ -1,0 +1,156 @@
+//! Reads the attributes of a queue from its topic.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use narad_broker::Topic;
+
+use super::policies;
+use crate::{
+    actions::Context,
+    fault::{BAD_ATTRIBUTE_NAME, Fault, Result},
+};
+
+/// The account in URLs and ARNs.
+pub(crate) const ACCOUNT: &str = "000000000000";
+/// The key of an attribute in a topic's table is this and its name.
+pub(super) const ATTRIBUTE: &str = "sqs.";
+/// The key of a tag is this and its name.
+pub(crate) const TAG: &str = "sqs.tag.";
+/// Stored if `CreateQueue` has made the topic.
+pub(super) const CREATED: &str = "CreatedTimestamp";
+pub(super) const MODIFIED: &str = "LastModifiedTimestamp";
+
+/// An attribute that is a number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Number {
+    pub(super) name: &'static str,
+    pub(super) least: u32,
+    pub(super) most: u32,
+    pub(super) default: u32,
+}
+
+pub(crate) const DELAY: Number = Number { name: "DelaySeconds", least: 0, most: 900, default: 0 };
+pub(crate) const MAX_SIZE: Number =
+    Number { name: "MaximumMessageSize", least: 1024, most: 1 << 20, default: 1 << 20 };
+pub(crate) const VISIBILITY: Number =
+    Number { name: "VisibilityTimeout", least: 0, most: 43_200, default: 30 };
+pub(crate) const WAIT: Number =
+    Number { name: "ReceiveMessageWaitTimeSeconds", least: 0, most: 20, default: 0 };
+pub(super) const RETENTION: Number =
+    Number { name: "MessageRetentionPeriod", least: 60, most: 1_209_600, default: 345_600 };
+pub(super) const KEY_REUSE: Number =
+    Number { name: "KmsDataKeyReusePeriodSeconds", least: 60, most: 86_400, default: 300 };
+pub(super) const NUMBERS: [Number; 6] = [DELAY, MAX_SIZE, VISIBILITY, WAIT, RETENTION, KEY_REUSE];
+
+/// The attributes of FIFO queues alone, with the values that they can have. The first is the default.
+pub(super) const OF_FIFO: [(&str, [&str; 2]); 3] = [
+    ("ContentBasedDeduplication", ["false", "true"]),
+    ("DeduplicationScope", ["queue", "messageGroup"]),
+    ("FifoThroughputLimit", ["perQueue", "perMessageGroupId"]),
+];
+
+const OTHERS: [&str; 13] = [
+    "All",
+    "ApproximateNumberOfMessages",
+    "ApproximateNumberOfMessagesDelayed",
+    "ApproximateNumberOfMessagesNotVisible",
+    CREATED,
+    "FifoQueue",
+    "KmsMasterKeyId",
+    MODIFIED,
+    "Policy",
+    "QueueArn",
+    "RedriveAllowPolicy",
+    "RedrivePolicy",
+    "SqsManagedSseEnabled",
+];
+
+/// Refuses a name that no attribute of a queue has.
+pub(crate) fn check_attribute_name(name: &str) -> Result<()> {
+    let mut names =
+        NUMBERS.iter().map(|number| number.name).chain(OF_FIFO.map(|(name, _)| name)).chain(OTHERS);
+    if names.any(|known| known == name) { Ok(()) } else { Err(unknown_attribute(name)) }
+}
+
+pub(super) fn unknown_attribute(name: &str) -> Fault {
+    BAD_ATTRIBUTE_NAME.says(format!("Unknown Attribute {name}."))
+}
+
+/// A topic, seen as a queue.
+#[derive(Debug, Clone)]
+pub(crate) struct Queue {
+    pub(crate) topic: Arc<Topic>,
+}
+
+impl Queue {
+    pub(crate) fn name(&self) -> &str {
+        &self.topic.name
+    }
+
+    pub(crate) fn is_fifo(&self) -> bool {
+        self.topic.settings.ordered
+    }
+
+    pub(crate) fn deduplicates_by_content(&self) -> bool {
+        self.stored("ContentBasedDeduplication") == Some("true")
+    }
+
+    pub(crate) fn deduplicates_by_group(&self) -> bool {
+        self.is_fifo() && self.stored("DeduplicationScope") == Some("messageGroup")
+    }
+
+    /// Returns an attribute that was set.
+    pub(super) fn stored(&self, name: &str) -> Option<&str> {
+        self.topic.table.get(&[ATTRIBUTE, name].concat()).map(String::as_str)
+    }
+
+    /// Returns an attribute. If it was never set, the topic's own setting or the default counts.
+    pub(crate) fn number(&self, number: Number) -> u32 {
+        let seconds = |ms: u64| ms.div_ceil(1000).min(number.most.into()) as u32;
+        let (stored, settings) =
+            (self.stored(number.name).and_then(|text| text.parse().ok()), &self.topic.settings);
+        stored.unwrap_or_else(|| match number {
+            VISIBILITY => seconds(settings.visibility_timeout_ms),
+            RETENTION if settings.retention_ms > 0 => seconds(settings.retention_ms),
+            RETENTION => number.most,
+            _ => number.default,
+        })
+    }
+
+    /// Returns the time before which messages have expired. `None` if only the topic's retention ends them.
+    pub(crate) fn expired_before_ms(&self, now_ms: i64) -> Option<i64> {
+        Some(now_ms - 1000 * self.stored(RETENTION.name)?.parse::<i64>().ok()?)
+    }
+
+    pub(crate) fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.topic.table.iter().filter_map(|(key, value)| Some((key.strip_prefix(TAG)?, &**value)))
+    }
+
+    /// Returns all attributes, except the numbers of messages.
+    pub(crate) fn attributes(&self, context: &Context<'_>) -> BTreeMap<&'static str, String> {
+        let stored = |name| self.stored(name).map(str::to_owned);
+        let (created, has_key) =
+            ((self.topic.created_at_ms / 1000).to_string(), stored("KmsMasterKeyId").is_some());
+        let numbers = NUMBERS.into_iter().filter(|number| *number != KEY_REUSE || has_key);
+        let mut all: BTreeMap<_, _> =
+            numbers.map(|number| (number.name, self.number(number).to_string())).collect();
+        let others = [
+            ("QueueArn", Some(context.arn(self.name()))),
+            (MODIFIED, stored(MODIFIED).or_else(|| Some(created.clone()))),
+            (CREATED, Some(created)),
+            ("SqsManagedSseEnabled", stored("SqsManagedSseEnabled").or_else(|| Some("true".to_owned()))),
+            ("KmsMasterKeyId", stored("KmsMasterKeyId")),
+            ("Policy", stored("Policy")),
+            ("RedriveAllowPolicy", stored("RedriveAllowPolicy")),
+            ("RedrivePolicy", policies::redrive_policy_of(self, context)),
+            ("FifoQueue", self.is_fifo().then(|| "true".to_owned())),
+        ];
+        all.extend(others.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        if self.is_fifo() {
+            all.extend(
+                OF_FIFO.map(|(name, [default, _])| (name, self.stored(name).unwrap_or(default).to_owned())),
+            );
+        }
+        all
+    }
+}

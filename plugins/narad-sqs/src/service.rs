@@ -1,0 +1,163 @@
+//! Takes a request through its steps: it is let in, read, run and answered. Then it is counted.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use axum::{
+    BoxError,
+    http::{HeaderValue, Method, Request, header, request::Parts},
+    response::Response,
+};
+use bytes::Bytes;
+use http_body::Body;
+use narad_broker::{
+    Session,
+    front_end::Held,
+    security::Caller,
+    series::{Kind, Labels, Metric},
+};
+use narad_http::{
+    Link, Peer,
+    protocol::{self, Protocol},
+    settings::Http,
+    spans,
+};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tracing::{Instrument, Span};
+
+use crate::{
+    actions::{self, Action, Context, State},
+    fault::{BAD_ACTION, Result, UNKNOWN_KEY},
+    message::MAX_BYTES,
+    signature::Signature,
+    wire::{self, Dialect},
+};
+
+/// The largest body. Escapes make text three times as long, and bytes four times.
+const MAX_BODY: usize = 4 * MAX_BYTES + (256 << 10);
+const REQUESTS: Metric = Metric {
+    name: "narad_sqs_requests_total",
+    kind: Kind::Counter,
+    help: "Requests of SQS clients that were answered.",
+};
+
+/// The number of requests by action and by the code of their answer.
+type Counts = Mutex<BTreeMap<(&'static str, &'static str), u64>>;
+
+/// Answers the requests of SQS clients.
+pub(crate) struct Service {
+    state: Arc<State>,
+    scheme: &'static str,
+    limits: Http,
+    counts: Arc<Counts>,
+}
+
+/// A request that was let in, with its body.
+struct Admitted {
+    parts: Parts,
+    body: Bytes,
+    session: Session,
+    region: Option<String>,
+    _held: Held,
+}
+
+impl Service {
+    pub(crate) fn new(state: Arc<State>, has_tls: bool) -> Self {
+        let counts = Arc::<Counts>::default();
+        let published = Arc::clone(&counts);
+        state.broker.add_series(move |out| {
+            for (&(action, code), &count) in published.lock().iter() {
+                out.add(REQUESTS, &Labels::new([("action", action), ("code", code)]), count);
+            }
+        });
+        Self { state, scheme: if has_tls { "https" } else { "http" }, limits: Http::default(), counts }
+    }
+
+    /// Finds the caller and reads the body. All that can be checked without the body is checked first.
+    async fn admit<B: Body<Data = Bytes> + Unpin>(
+        &self,
+        request: Request<B>,
+        peer: Peer,
+    ) -> Result<Admitted> {
+        let (broker, guest) = (&self.state.broker, self.state.broker.guest());
+        if guest.is_some() {
+            protocol::refuse_browsers(&request, broker)?;
+        }
+        let (parts, mut body) = request.into_parts();
+        let signature = Signature::of(&parts);
+        // Until its signature is checked, a body counts against the memory of its address.
+        let session = broker.session(Caller::anybody()).at(peer.0);
+        let mut read =
+            async || protocol::read_body(&mut body, MAX_BODY, &self.limits, broker, &session).await;
+        let (caller, region, (body, _held)) = match guest {
+            Some(guest) => (guest, signature.ok().map(|signature| signature.region), read().await?),
+            None => {
+                let signature = signature?;
+                signature.check_time(broker.unix_ms())?;
+                let key = async || {
+                    let unknown =
+                        || UNKNOWN_KEY.says("The security token included in the request is invalid.");
+                    broker.access_key(&signature.key_id).await?.ok_or_else(unknown)
+                };
+                key().await?;
+                let (body, held) = read().await?;
+                // The key or its grants may have changed while the body arrived.
+                let key = key().await?;
+                signature.verify(&parts, &body, &key.secret)?;
+                (key.caller, Some(signature.region), (body, held))
+            }
+        };
+        Ok(Admitted { parts, body, session: session.with_caller(caller), region, _held })
+    }
+
+    /// Runs a request. Tells its action as soon as that is known.
+    async fn run(&self, admitted: Admitted, link: Link, action: &mut Option<Action>) -> Result<Value> {
+        let Admitted { parts, body, session, region, _held } = admitted;
+        if !matches!(parts.method, Method::GET | Method::POST) {
+            return Err(
+                BAD_ACTION.says(format!("The method {} is not valid for this endpoint.", parts.method))
+            );
+        }
+        let (name, input) = wire::read(&parts, body)?;
+        let known = *action.insert(Action::named(&name)?);
+        spans::routed(&Span::current(), method_name(&parts.method), known.name());
+        let context =
+            Context { state: &self.state, session, request: &parts, link, scheme: self.scheme, region };
+        actions::run(known, &context, input).await
+    }
+}
+
+fn method_name(method: &Method) -> &'static str {
+    match *method {
+        Method::GET => "GET",
+        Method::POST => "POST",
+        _ => "_OTHER",
+    }
+}
+
+impl Protocol for Service {
+    async fn answer<B>(&self, request: Request<B>, peer: Peer, link: Link) -> Response
+    where
+        B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
+    {
+        let (method, dialect) = (method_name(request.method()), Dialect::of(request.headers()));
+        let span = spans::request(method, None, self.scheme, request.uri().path(), request.headers());
+        let (mut action, mut is_admitted) = (None, false);
+        let run = async {
+            let admitted = self.admit(request, peer).await?;
+            is_admitted = true;
+            self.run(admitted, link, &mut action).await
+        };
+        let outcome = run.instrument(span.clone()).await;
+        let action = action.map_or("none", Action::name);
+        let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");
+        *self.counts.lock().entry((action, code)).or_default() += 1;
+        let mut response = wire::write(dialect, action, outcome);
+        if !is_admitted {
+            // The body may not have been read.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        spans::answered(&span, response.status().as_u16());
+        response
+    }
+}

@@ -1,0 +1,110 @@
+//! Writes the outcome of an action as a response.
+
+use axum::{
+    body::Body,
+    http::{HeaderValue, StatusCode, header},
+    response::Response,
+};
+use serde_json::{Value, json};
+
+use super::{Dialect, xml};
+use crate::{
+    fault::{Fault, NO_ACTION, NO_QUEUE, Result},
+    message::Id,
+};
+
+/// Returns the response. An action without a result has the outcome `null`.
+pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Value>) -> Response {
+    let (request_id, mut response) = (Id::random().to_string(), Response::default());
+    let (content_type, body) = match outcome {
+        Ok(result) => success(dialect, action, without_empty(result), &request_id),
+        Err(fault) => {
+            *response.status_mut() =
+                StatusCode::from_u16(fault.code.status).unwrap_or(StatusCode::BAD_REQUEST);
+            let blame = if fault.code.is_of_sender() { "Sender" } else { "Receiver" };
+            if let (Dialect::Json, Ok(code)) = (dialect, format!("{};{blame}", fault.code.query).try_into()) {
+                response.headers_mut().insert("x-amzn-query-error", code);
+            }
+            failure(dialect, fault, blame, &request_id)
+        }
+    };
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    if dialect != Dialect::Json {
+        // A cache that repeated the answer to a GET would hand out a leased message again.
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    headers.extend(
+        request_id.try_into().ok().map(|id| (header::HeaderName::from_static("x-amzn-requestid"), id)),
+    );
+    response.map(|_: Body| body.into())
+}
+
+const JSON: &str = "application/x-amz-json-1.0";
+const PLAIN_JSON: &str = "application/json";
+const XML: &str = "text/xml";
+
+/// Leaves out the members that are `null`, empty lists or empty maps.
+fn without_empty(mut value: Value) -> Value {
+    match &mut value {
+        Value::Array(items) => items.iter_mut().for_each(|item| *item = without_empty(item.take())),
+        Value::Object(members) => members.retain(|_, member| {
+            *member = without_empty(member.take());
+            !member.is_null()
+                && member.as_array().is_none_or(|items| !items.is_empty())
+                && member.as_object().is_none_or(|members| !members.is_empty())
+        }),
+        _ => {}
+    }
+    value
+}
+
+fn success(dialect: Dialect, action: &str, result: Value, request_id: &str) -> (&'static str, Vec<u8>) {
+    let (root, inner) = (|| format!("{action}Response"), || format!("{action}Result"));
+    let metadata = || json!({ "RequestId": request_id });
+    match dialect {
+        Dialect::Json if result.is_null() => (JSON, b"{}".to_vec()),
+        // A value of JSON can always be written.
+        Dialect::Json => (JSON, serde_json::to_vec(&result).unwrap_or_default()),
+        Dialect::Query => {
+            let result = if result.is_null() { result } else { json!({ inner(): result }) };
+            (XML, xml::document(&root(), action, &[result, json!({ "ResponseMetadata": metadata() })]).into())
+        }
+        Dialect::QueryAsJson => {
+            let answer = json!({ root(): { inner(): as_in_query(result), "ResponseMetadata": metadata() } });
+            (PLAIN_JSON, answer.to_string().into())
+        }
+    }
+}
+
+/// Returns a result as the query protocol writes it in JSON: maps are lists, and two lists have other names.
+fn as_in_query(value: Value) -> Value {
+    let member = |(name, value): (String, Value)| match (&*name, value) {
+        ("Attributes" | "MessageAttributes" | "Tags", Value::Object(entries)) => {
+            let key = if name == "Tags" { "Key" } else { "Name" };
+            (name, entries.into_iter().map(|(name, value)| json!({ key: name, "Value": value })).collect())
+        }
+        ("Messages", value) => ("messages".to_owned(), as_in_query(value)),
+        ("QueueUrls", value) => ("queueUrls".to_owned(), value),
+        (_, value) => (name, value),
+    };
+    match value {
+        Value::Array(items) => items.into_iter().map(as_in_query).collect(),
+        Value::Object(members) => members.into_iter().map(member).collect(),
+        other => other,
+    }
+}
+
+fn failure(dialect: Dialect, fault: Fault, blame: &str, request_id: &str) -> (&'static str, Vec<u8>) {
+    let message = match fault.code {
+        NO_QUEUE if dialect != Dialect::Json => "The specified queue does not exist for this wsdl version.",
+        _ => &fault.message,
+    };
+    let error = || json!({ "Error": { "Type": blame, "Code": fault.code.query, "Message": message, "Detail": null }, "RequestId": request_id });
+    match dialect {
+        Dialect::Json => (JSON, json!({ "__type": fault.code.json, "message": message }).to_string().into()),
+        _ if fault.code == NO_ACTION => (XML, b"<UnknownOperationException/>".to_vec()),
+        Dialect::Query => (XML, xml::document("ErrorResponse", "", &[error()]).into()),
+        Dialect::QueryAsJson => (PLAIN_JSON, without_empty(error()).to_string().into()),
+    }
+}

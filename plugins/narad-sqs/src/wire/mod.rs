@@ -1,0 +1,16 @@
+//! The two protocols of SQS. Both are read into, and written from, the shapes of the JSON protocol.
+
+mod answer;
+mod form;
+mod request;
+mod xml;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::{
+    answer::write,
+    form::pairs,
+    request::{Dialect, Input, TARGET, read},
+    xml::is_text,
+};

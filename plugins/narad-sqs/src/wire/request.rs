@@ -1,0 +1,68 @@
+//! Finds the protocol, the action and the parameters of a request.
+
+use axum::http::{HeaderMap, header::ACCEPT, request::Parts};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::form;
+use crate::fault::{MALFORMED, NO_ACTION, Result};
+
+/// The header that names the action in the JSON protocol.
+pub(crate) const TARGET: &str = "x-amz-target";
+
+/// How a request wants its answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Json,
+    /// The query protocol, with answers in XML.
+    Query,
+    /// The query protocol, with the same answers written as JSON.
+    QueryAsJson,
+}
+
+impl Dialect {
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
+        if headers.contains_key(TARGET) {
+            Self::Json
+        } else if headers.get(ACCEPT).is_some_and(|accept| accept == "application/json") {
+            Self::QueryAsJson
+        } else {
+            Self::Query
+        }
+    }
+}
+
+/// The parameters of a request.
+#[derive(Debug)]
+pub(crate) enum Input {
+    Json(Bytes),
+    Form(Value),
+}
+
+impl Input {
+    pub(crate) fn parse<T: DeserializeOwned>(self) -> Result<T> {
+        let parsed = match self {
+            Self::Json(body) if body.is_empty() => serde_json::from_slice(b"{}"),
+            // serde would also fill a struct from a list.
+            Self::Json(body) if !body.trim_ascii_start().starts_with(b"{") => {
+                return Err(MALFORMED.says("The body is not a JSON object."));
+            }
+            Self::Json(body) => serde_json::from_slice(&body),
+            Self::Form(parameters) => serde_json::from_value(parameters),
+        };
+        parsed.map_err(|error| MALFORMED.says(format!("The parameters cannot be read: {error}")))
+    }
+}
+
+/// Returns the name of the action, and its parameters.
+pub(crate) fn read(request: &Parts, body: Bytes) -> Result<(String, Input)> {
+    if let Some(target) = request.headers.get(TARGET) {
+        let target = String::from_utf8_lossy(target.as_bytes());
+        return Ok((target.strip_prefix("AmazonSQS.").unwrap_or(&target).to_owned(), Input::Json(body)));
+    }
+    let query = request.uri.query().unwrap_or_default();
+    let parameters = form::parameters(form::pairs(query.as_bytes()).chain(form::pairs(&body)))?;
+    let action = parameters.get("Action").and_then(Value::as_str).map(str::to_owned);
+    Ok((action.ok_or_else(|| NO_ACTION.says("The request has no Action."))?, Input::Form(parameters)))
+}
