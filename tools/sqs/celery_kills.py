@@ -24,10 +24,25 @@ from rig import Failure, Node, Process, Rig, free_port, rig, wait_until
 LEAD = 200
 # The run fails if no task is done for this many seconds.
 PATIENCE = 120
+# kombu 5.7.0 raises an AttributeError when a receive gets no answer, or a 5xx. The worker then ends. If the error is raised in a
+# timer, the worker logs this line instead, and never receives again.
+STUCK = b"Error in timer: AttributeError(\"'list' object has no attribute 'get'\")"
 
 
 class Worker(Process):
     """A Celery worker with the processes of its pool."""
+
+    # How many bytes the log had at the last start.
+    log_start = 0
+
+    def start(self) -> None:
+        self.log_start = self.log.stat().st_size if self.log.exists() else 0
+        super().start()
+
+    def has_given_up(self) -> bool:
+        with self.log.open("rb") as log:
+            log.seek(self.log_start)
+            return self.child is not None and (self.child.poll() is not None or STUCK in log.read())
 
     def end(self, number: signal.Signals = signal.SIGKILL) -> int | None:
         if not self.child:
@@ -45,11 +60,11 @@ class Run:
         self.tasks, self.done_file = tasks, root / "done"
         self.done_file.touch()
         self.endpoints = [f"http://127.0.0.1:{port}" for port in ports]
-        self.sent = self.failed_sends = self.worker_exits = 0
+        self.sent = self.failed_sends = self.restarts = 0
         self.last_error = ""
         self.done, self.repeats, self.read_to = set[int](), 0, 0
         self.workers = list[Worker]()
-        # The pool `prefork` receives through libcurl, and `threads` through boto3. In a cluster each node has a worker.
+        # In a cluster each node has a worker.
         for index, pool in enumerate(["prefork", "threads", "prefork"][: max(2, len(ports))]):
             env = {**client_env(self.endpoints[index % len(ports)]), "POOL": pool, "DONE_FILE": str(self.done_file)}
             self.workers.append(Worker(root, f"worker{index}", [sys.executable, celery_app.__file__], env))
@@ -78,10 +93,10 @@ class Run:
                     self.done.add(int(line))
 
     def supervise(self) -> None:
-        """Starts each worker again that has ended by itself, as systemd would. Celery ends on some errors of its broker."""
+        """Restarts each worker that has ended or logged `STUCK`. One that only waits is left alone: that could be our fault."""
         for worker in self.workers:
-            if worker.child and worker.child.poll() is not None:
-                self.worker_exits += 1
+            if worker.has_given_up():
+                self.restarts += 1
                 worker.end()
                 worker.start()
 
@@ -89,7 +104,7 @@ class Run:
         """Waits until `count` tasks are done."""
         progress = time.monotonic()
         while (before := len(self.done)) < count:
-            time.sleep(0.02)
+            time.sleep(0.05)
             self.supervise()
             self.read_done()
             if len(self.done) > before:
@@ -154,7 +169,7 @@ def work(root: pathlib.Path, brokers: Sequence[Broker | Node], ports: list[int],
     print(
         f"sqs: celery: {len(run.done)} of {tasks} tasks done in {time.monotonic() - begun:.0f} s, with {each} kills of a broker and {each} "
         f"of a worker. Repeated tasks: {run.repeats}. Failed sends: {run.failed_sends}. "
-        f"Workers that ended by themselves: {run.worker_exits}"
+        f"Workers that gave up: {run.restarts}"
     )
 
 

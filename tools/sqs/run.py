@@ -60,7 +60,8 @@ def suite(command: Callable[[pathlib.Path], list[str]], env: dict[str, str], cwd
                 runner.send_signal(signal.SIGINT)
                 text = f"{runner.communicate()[0]}\nThe suite was stopped after {DEADLINE} s.\n"
         cases = list(ElementTree.parse(report).iter("testcase")) if report.exists() else []
-    for case in cases:
+    # kombu marks some tests to be repeated if they fail. Each attempt is in the report, and the last one counts.
+    for case in {(case.get("classname"), case.get("name")): case for case in cases}.values():
         if case.find("failure") is not None or case.find("error") is not None:
             result.failed += 1
         elif (skipped := case.find("skipped")) is None:
