@@ -19,8 +19,8 @@ fn names_in(text: &str) -> BTreeSet<&str> {
 }
 
 fn exists(series: &str) -> bool {
-    // A standby has no broker, so its only series is not in the broker's list.
-    series == "narad_standby"
+    // A standby has no broker, and a front end has series of its own, so these are not in the broker's list.
+    ["narad_standby", "narad_sqs_requests_total", "narad_sqs_expired_messages_total"].contains(&series)
         || metric_names::ALL.iter().any(|metric| match metric.kind {
             Kind::Histogram => {
                 let suffix = series.strip_prefix(metric.name);

@@ -39,6 +39,11 @@ pub fn access_key_id(user: &str, record: &Token) -> String {
     format!("{PREFIX}{}.{user}", record.id().to_ascii_uppercase())
 }
 
+/// Returns the id of a key's record, as the audit log has it, from the id that clients send.
+pub fn record_id(id: &str) -> String {
+    id.strip_prefix(PREFIX).and_then(|rest| rest.split('.').next()).unwrap_or_default().to_ascii_lowercase()
+}
+
 /// Returns the name of the user in the id of a key.
 pub(crate) fn user_of(id: &str) -> Option<&str> {
     Some(id.strip_prefix(PREFIX)?.split_once('.')?.1)

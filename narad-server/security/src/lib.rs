@@ -17,7 +17,7 @@ mod throttle;
 mod token;
 
 pub use access::Access;
-pub use access_key::{AccessKey, access_key_id, generate_access_key};
+pub use access_key::{AccessKey, access_key_id, generate_access_key, record_id};
 pub use authenticator::{AuthError, Authenticator};
 pub use caller::Caller;
 pub use grants::{GrantError, check as check_grants};

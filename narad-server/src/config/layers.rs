@@ -106,7 +106,7 @@ pub(crate) fn read_with(
     let source = |key: &str| match told.get(key) {
         Some((_, from)) => from.clone(),
         // Secrets are not stored in any layer.
-        None if [env::ADMIN_PASSWORD, env::CLUSTER_SECRET].contains(&key) => {
+        None if [env::ADMIN_PASSWORD, env::CLUSTER_SECRET, env::ACCESS_KEY_SECRET].contains(&key) => {
             Source::Environment(key.to_owned())
         }
         None => Source::Default,

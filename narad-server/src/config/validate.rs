@@ -14,9 +14,13 @@ use narad_meta::{
 use narad_telemetry::settings::{Telemetry, unusable_collector};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
-use super::{Config, Source, cluster::host_of, env::CLUSTER_SECRET};
+use super::{
+    Config, Source,
+    cluster::host_of,
+    env::{ACCESS_KEY_SECRET, CLUSTER_SECRET},
+};
 
-/// The least length of the secret of a cluster, in bytes.
+/// The least length of the secret of a cluster or of access keys, in bytes.
 const SHORTEST_SECRET: usize = 16;
 
 /// Returns every setting that is out of bounds or contradicts another one, each with its key and the reason. Skips the
@@ -36,6 +40,11 @@ pub(super) fn check(
     check.require(password <= MAX_PASSWORD_BYTES, "NARAD_ADMIN_PASSWORD", || {
         format!("has {password} bytes; at most {MAX_PASSWORD_BYTES}")
     });
+    check.require(
+        config.access_key_secret.as_ref().is_none_or(|secret| secret.expose().len() >= SHORTEST_SECRET),
+        ACCESS_KEY_SECRET,
+        || format!("must have at least {SHORTEST_SECRET} bytes"),
+    );
     check.within("fanout.max_batch_records", config.fanout.max_batch_records, 1, 65_536);
     check.within("fanout.max_batch_bytes", config.fanout.max_batch_bytes, 1024, 64 << 20);
     check.within("fanout.linger_ms", config.fanout.linger_ms, 0, 1000);

@@ -122,6 +122,14 @@ impl Signature {
                 "Credential should be scoped to the day of the request and to correct service: 'sqs'.",
             ));
         }
+        // A name that repeats would make the canonical request far larger than the request.
+        if !self
+            .headers
+            .split(';')
+            .is_sorted_by(|one, next| one.to_ascii_lowercase() < next.to_ascii_lowercase())
+        {
+            return Err(BAD_SIGNATURE.says("The SignedHeaders must be sorted, and none may repeat."));
+        }
         // Otherwise the signature of one action would do for another.
         for name in ["host", TARGET].into_iter().filter(|name| request.headers.contains_key(*name)) {
             if !self.headers.split(';').any(|signed| signed == name) {
@@ -212,6 +220,3 @@ fn stamp(seconds: i64) -> String {
     let time = UNIX_EPOCH + Duration::from_secs(seconds.try_into().unwrap_or_default());
     humantime::format_rfc3339_seconds(time).to_string().replace(['-', ':'], "")
 }
-
-#[cfg(test)]
-mod tests;

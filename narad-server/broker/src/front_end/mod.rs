@@ -1,7 +1,7 @@
 //! Front ends: the protocols that clients speak with the broker. `/v1` is one, in narad-http.
 //!
 //! A front end implements the trait [`FrontEnd`]: it has a name, an address and a function that serves connections. The
-//! crate needs only narad-broker and tokio. `examples/line-protocol` in the repository is one to copy.
+//! crate needs only narad-broker and tokio. `examples/line-protocol` in the repository is one to copy, and [`conformance`] checks it.
 //!
 //! Hand the front end, or its [`Section`] of the configuration, to the `Builder` of narad-server. The server then starts and stops it together with the others:
 //!
@@ -30,6 +30,7 @@
 //! | a health check | [`Broker::readiness`](crate::Broker::readiness) |
 
 mod address;
+pub mod conformance;
 mod contract;
 mod error;
 mod listener;

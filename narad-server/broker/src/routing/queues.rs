@@ -145,7 +145,6 @@ impl Call for Purge {
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.check_proof()?;
         let hosted = at.topic(&self.queue.topic).await?;
-        at.shard().arrived(&hosted).await;
         at.shard().purge(&hosted, self.queue.group.as_deref()).await
     }
 }

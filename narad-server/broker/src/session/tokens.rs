@@ -2,7 +2,7 @@
 
 use narad_core::units::secret::Secret;
 use narad_meta::{Token, User};
-use narad_security::{audit::Change, token_id};
+use narad_security::{audit::Change, record_id, token_id};
 
 use super::{Session, users::forbid_if};
 use crate::{BrokerError, users::NewToken};
@@ -57,7 +57,7 @@ impl Session {
         let user = name.to_owned();
         let change = Change::new("user.create_key", name).with("description", &new.description);
         let describe = |change: Change, (_, key): &(Secret, Token)| {
-            change.with("id", key.id().to_ascii_uppercase()).with("expires_at_ms", key.expires_at_ms)
+            change.with("id", key.id()).with("expires_at_ms", key.expires_at_ms)
         };
         self.audited_with(change, describe, |session| async move {
             let user = session.token_owner(&user).await?;
@@ -81,7 +81,7 @@ impl Session {
     /// As [`tokens`](Self::tokens); `NoAccessKey`.
     pub async fn delete_access_key(&self, name: &str, id: &str) -> Result<(), BrokerError> {
         let (user, id) = (name.to_owned(), id.to_owned());
-        self.audited(Change::new("user.delete_key", name).with("id", &id), |session| async move {
+        self.audited(Change::new("user.delete_key", name).with("id", record_id(&id)), |session| async move {
             session.parts.users.delete_access_key(session.token_owner(&user).await?, &id).await
         })
         .await

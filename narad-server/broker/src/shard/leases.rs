@@ -1,6 +1,6 @@
 //! Leases messages from the queue of a group, and settles the leases.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::leases::{
@@ -9,6 +9,9 @@ use narad_queue::leases::{
 
 use super::{Hosted, Shard, groups::InUse, reads};
 use crate::BrokerError;
+
+/// How long a purge waits for accepted messages to reach their partitions.
+const ARRIVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn consume(
     shard: &Shard,
@@ -52,6 +55,8 @@ pub(super) async fn amend(
 
 pub(super) async fn purge(shard: &Shard, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    let arrived = tokio::time::timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
+    arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
     for partition in hosted.partitions_here() {
         shard.queues.purge(&queue, partition).await?;
     }

@@ -48,6 +48,11 @@ impl Users {
         new: NewToken,
     ) -> Result<(Secret, Token), BrokerError> {
         let master = self.access_key_secret.as_ref();
+        if master.is_none() {
+            tracing::warn!(
+                "NARAD_ACCESS_KEY_SECRET is not set, so the metadata and their backups give this access key away"
+            );
+        }
         let (secret, record) = generate_access_key(master, new.description.clone(), self.clock.unix_ms());
         Ok((secret, self.add_token(user, record, new).await?))
     }

@@ -24,7 +24,8 @@ pub enum Proof {
     /// Its lease is in force.
     Lease,
     /// Nothing: it only names the message, which another consumer may hold by now. After a restore, an offset can belong
-    /// to another message, so read and compare it first. An ordered topic treats this as [`Lease`](Self::Lease).
+    /// to another message, so read and compare it first. An ordered topic takes this
+    /// only for the ack of a message that it knows to have delivered.
     Offset,
 }
 
@@ -55,9 +56,12 @@ impl Queues {
         let (shared, partition) = (&self.shared, receipt.partition);
         let (queue, log) = self.opened(topic, partition).await?;
         let (now, end) = (shared.now(), log.high_watermark());
-        let by_offset = proof == Proof::Offset && !topic.ordered && receipt.offset < end;
         let amended = queue.with(|state| {
-            let amended = amend(state.queue(partition)?, receipt, how, by_offset, now);
+            let open = state.queue(partition)?;
+            open.expire(now);
+            let keeps_order = !topic.ordered || how == Amend::Ack && open.came_back(receipt.offset);
+            let by_offset = proof == Proof::Offset && keeps_order && receipt.offset < end;
+            let amended = amend(open, receipt, how, by_offset, now);
             if (how, amended) == (Amend::Ack, Amended::Done) {
                 state.record(partition, &shared.store);
             }
@@ -111,7 +115,6 @@ fn amend(
     now: Duration,
 ) -> Amended {
     let Receipt { offset, nonce, .. } = receipt;
-    queue.expire(now);
     if queue.is_settled(offset) {
         return Amended::Settled;
     }

@@ -1,6 +1,9 @@
 //! Counts the unsettled messages of a queue by their state.
 
-use std::{ops::Add, sync::Arc};
+use std::{
+    ops::{Add, Range},
+    sync::Arc,
+};
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use serde::{Deserialize, Serialize};
@@ -43,8 +46,8 @@ pub(super) struct Delays {
 }
 
 impl Delays {
-    /// Counts the messages from `from` to `end` that are not due. Reads each record at most once.
-    async fn count(&mut self, shared: &Shared, log: &Log, from: Offset, end: Offset) -> Result<u64, Error> {
+    /// Finds the messages from `from` to `end` that are not due. Reads each record at most once.
+    async fn find(&mut self, shared: &Shared, log: &Log, from: Offset, end: Offset) -> Result<(), Error> {
         self.read = self.read.max(from);
         while self.read < end {
             let most = usize::try_from(end.since(self.read)).unwrap_or(usize::MAX).min(READ_RECORDS);
@@ -62,12 +65,16 @@ impl Delays {
         }
         let now = shared.clocks();
         self.found.retain(|(_, due)| due.left(now) > 0);
-        Ok(self.found.iter().filter(|(offset, _)| (from..end).contains(offset)).count() as u64)
+        Ok(())
+    }
+
+    fn count(&self, range: Range<Offset>) -> u64 {
+        self.found.iter().filter(|(offset, _)| range.contains(offset)).count() as u64
     }
 }
 
 impl Queues {
-    /// Counts the unsettled messages of a partition from the offset `from` on. To find the delayed ones, it reads the
+    /// Counts the unsettled messages of a partition from the offset `from` on, and all delayed ones. To find these, it reads the
     /// unsettled messages that no earlier call has read.
     ///
     /// # Errors
@@ -101,9 +108,10 @@ impl Queues {
         });
         shared.assign(&queue);
         let (open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
-        let delayed = delays.lock().await.count(shared, &log, first, end).await?;
-        let delayed = delayed.min(open.all.saturating_sub(open.hidden));
-        Ok(Backlog { visible: open.all.saturating_sub(open.hidden + delayed), leased: open.hidden, delayed })
+        let mut delays = delays.lock().await;
+        delays.find(shared, &log, first, end).await?;
+        let (delayed, inside) = (delays.count(first..end), delays.count(first.max(from)..end));
+        Ok(Backlog { visible: open.all.saturating_sub(open.hidden + inside), leased: open.hidden, delayed })
     }
 
     /// Returns true if a partition has as many leases as it may have.

@@ -29,10 +29,8 @@ impl State {
         if key.is_some_and(|key| queue.is_behind_parked(key, lease.offset)) {
             return false;
         }
-        let before = key.and_then(|key| queue.first_of_key(key));
-        let is_next = before.is_none_or(|before| {
-            before >= lease.offset || picked.iter().any(|one| one.receipt.offset == before)
-        });
+        let before = key.and_then(|key| queue.before_in_key(key, lease.offset));
+        let is_next = before.is_none_or(|before| picked.iter().any(|one| one.receipt.offset == before));
         is_ours && is_next && due.is_none_or(|due| due.left(shared.clocks()) <= 0)
     }
 }

@@ -23,7 +23,7 @@ impl FirstReceives {
         let place = partition.wrapping_add(delivery.record.offset.get());
         let mut slots = self.0.lock();
         let Some(slot) = slots.get_mut((place % SLOTS) as usize) else { return now_ms };
-        if slot.0 != place || delivery.deliveries == 1 {
+        if slot.0 != place {
             *slot = (place, now_ms);
         }
         slot.1

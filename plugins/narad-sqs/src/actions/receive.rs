@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use narad_broker::{Amend, Consume, Consumer, Delivery, Proof, Received, Runs, Settle};
+use narad_broker::{Amend, Amended, Consume, Consumer, Delivery, Proof, Received, Runs, Settle};
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -62,7 +62,10 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<V
     if deliveries.is_empty() && was_at_limit && consume.wait.is_zero() && !queue.is_fifo() {
         return Err(OVER_LIMIT.says("The maximum number of in flight messages is reached."));
     }
-    give_back_if_it_breaks(context, &queue, &deliveries);
+    // The repeat of an attempt gets the same leases, so they must stay.
+    if runs.attempt.is_none() {
+        give_back_if_it_breaks(context, &queue, &deliveries);
+    }
     if queue.is_fifo() {
         deliveries = returned_groups_last(&deliveries);
     }
@@ -91,12 +94,14 @@ async fn unexpired(
         };
         let expired = received.deliveries.extract_if(.., |one| age_from_ms(&one.record) < before_ms);
         let acks: Vec<_> = expired.map(|one| (one.receipt, Amend::Ack)).collect();
-        // The next receive tries again if this fails.
-        if acks.is_empty() || consumer.amend(&acks, Proof::Offset).await.is_err() {
+        if acks.is_empty() {
             return Ok(received);
         }
-        context.state.expired.fetch_add(acks.len() as u64, Ordering::Relaxed);
-        if !received.deliveries.is_empty() || Instant::now() > until + DROPPING {
+        // A later receive tries again if this fails.
+        let amended = consumer.amend(&acks, Proof::Offset).await.unwrap_or_default();
+        let dropped = amended.iter().filter(|amended| **amended == Amended::Done).count();
+        context.state.expired.fetch_add(dropped as u64, Ordering::Relaxed);
+        if dropped == 0 || !received.deliveries.is_empty() || Instant::now() > until + DROPPING {
             return Ok(received);
         }
         consume.wait = until.saturating_duration_since(Instant::now());

@@ -9,7 +9,7 @@ use super::{
     Queue,
     policies::{Redrive, allowed_sources, check_policy},
     view::{
-        ATTRIBUTE, CREATED, KEY_REUSE, MODIFIED, NUMBERS, Number, OF_FIFO, RETENTION, VISIBILITY,
+        ATTRIBUTE, CREATED, HOUR_MS, KEY_REUSE, MODIFIED, NUMBERS, Number, OF_FIFO, RETENTION, VISIBILITY,
         unknown_attribute,
     },
 };
@@ -22,8 +22,6 @@ use crate::{
 const MAX_LEASES: u64 = 120_000;
 /// How many messages can be deleted behind one that stays. This is the most that a topic allows.
 const MAX_DELETED_AHEAD: u64 = 1_000_000;
-/// The shortest `retention_ms` of a topic.
-const HOUR_MS: u64 = 3_600_000;
 const KEY: &str = "KmsMasterKeyId";
 const MANAGED: &str = "SqsManagedSseEnabled";
 

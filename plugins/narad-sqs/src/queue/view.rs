@@ -20,6 +20,9 @@ pub(crate) const TAG: &str = "sqs.tag.";
 pub(super) const CREATED: &str = "CreatedTimestamp";
 pub(super) const MODIFIED: &str = "LastModifiedTimestamp";
 
+/// The shortest `retention_ms` of a topic.
+pub(super) const HOUR_MS: u64 = 3_600_000;
+
 /// An attribute that is a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Number {
@@ -107,8 +110,8 @@ impl Queue {
     /// Returns an attribute. If it was never set, the topic's own setting or the default counts.
     pub(crate) fn number(&self, number: Number) -> u32 {
         let seconds = |ms: u64| ms.div_ceil(1000).min(number.most.into()) as u32;
-        let (stored, settings) =
-            (self.stored(number.name).and_then(|text| text.parse().ok()), &self.topic.settings);
+        let stored = if number == RETENTION { self.retention_period() } else { self.stored_number(number) };
+        let settings = &self.topic.settings;
         stored.unwrap_or_else(|| match number {
             VISIBILITY => seconds(settings.visibility_timeout_ms),
             RETENTION if settings.retention_ms > 0 => seconds(settings.retention_ms),
@@ -117,9 +120,28 @@ impl Queue {
         })
     }
 
+    fn stored_number(&self, number: Number) -> Option<u32> {
+        self.stored(number.name)?.parse().ok()
+    }
+
+    /// Returns the period that was set, unless the topic has got another retention since: over `/v1`, or by a restore.
+    fn retention_period(&self) -> Option<u32> {
+        let (seconds, settings) = (self.stored_number(RETENTION)?, &self.topic.settings);
+        let ms = u64::from(seconds) * 1000;
+        let age = settings
+            .retention
+            .as_ref()
+            .and_then(|policy| policy.get("of")?.get(0)?.get("retention_ms")?.as_u64());
+        let is_in_force = match self.stored(CREATED) {
+            Some(_) => age == Some(ms),
+            None => settings.retention_ms == ms.max(HOUR_MS),
+        };
+        is_in_force.then_some(seconds)
+    }
+
     /// Returns the time before which messages have expired. `None` if only the topic's retention ends them.
     pub(crate) fn expired_before_ms(&self, now_ms: i64) -> Option<i64> {
-        Some(now_ms - 1000 * self.stored(RETENTION.name)?.parse::<i64>().ok()?)
+        Some(now_ms - 1000 * i64::from(self.retention_period()?))
     }
 
     pub(crate) fn tags(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -44,14 +44,14 @@ const JSON: &str = "application/x-amz-json-1.0";
 const PLAIN_JSON: &str = "application/json";
 const XML: &str = "text/xml";
 
-/// Leaves out the members that are `null`, empty lists or empty maps.
+/// Leaves out the members that are `null`, empty lists or empty maps. Clients of a batch expect `Successful` in any case.
 fn without_empty(mut value: Value) -> Value {
     match &mut value {
         Value::Array(items) => items.iter_mut().for_each(|item| *item = without_empty(item.take())),
-        Value::Object(members) => members.retain(|_, member| {
+        Value::Object(members) => members.retain(|name, member| {
             *member = without_empty(member.take());
             !member.is_null()
-                && member.as_array().is_none_or(|items| !items.is_empty())
+                && member.as_array().is_none_or(|items| !items.is_empty() || name == "Successful")
                 && member.as_object().is_none_or(|members| !members.is_empty())
         }),
         _ => {}

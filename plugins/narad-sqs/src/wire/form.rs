@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode;
 use serde_json::{Map, Value};
 
-use crate::fault::{MALFORMED, Result, bad_value};
+use crate::fault::{Fault, MALFORMED, Result, bad_value};
 
 /// A batch of ten messages with ten attributes each has about 400 parameters.
-const MAX_PARAMETERS: usize = 2000;
+pub(super) const MAX_PARAMETERS: usize = 2000;
 /// The most parts of a name, as in `SendMessageBatchRequestEntry.1.MessageAttribute.1.Value.StringListValue.1`.
 const MAX_DEPTH: usize = 7;
 const NUMBERS: [&str; 6] = [
@@ -39,7 +39,7 @@ pub(super) fn parameters(pairs: impl Iterator<Item = Result<(String, String)>>) 
     let mut root = Node::default();
     for (index, pair) in pairs.enumerate() {
         if index == MAX_PARAMETERS {
-            return Err(MALFORMED.says(format!("The request has more than {MAX_PARAMETERS} parameters.")));
+            return Err(too_many());
         }
         let (name, value) = pair?;
         let parts = name.splitn(MAX_DEPTH, '.');
@@ -47,6 +47,10 @@ pub(super) fn parameters(pairs: impl Iterator<Item = Result<(String, String)>>) 
             Some(value);
     }
     root.into_value()
+}
+
+pub(super) fn too_many() -> Fault {
+    MALFORMED.says(format!("The request has more than {MAX_PARAMETERS} parameters."))
 }
 
 /// The parameters whose names begin alike.

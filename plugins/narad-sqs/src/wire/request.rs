@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::form;
+use super::form::{self, MAX_PARAMETERS};
 use crate::fault::{MALFORMED, NO_ACTION, Result};
 
 /// The header that names the action in the JSON protocol.
@@ -48,11 +48,29 @@ impl Input {
             Self::Json(body) if !body.trim_ascii_start().starts_with(b"{") => {
                 return Err(MALFORMED.says("The body is not a JSON object."));
             }
+            // Each value takes far more memory than its text.
+            Self::Json(body) if body.len() > MAX_PARAMETERS && commas(&body) >= MAX_PARAMETERS => {
+                return Err(form::too_many());
+            }
             Self::Json(body) => serde_json::from_slice(&body),
             Self::Form(parameters) => serde_json::from_value(parameters),
         };
         parsed.map_err(|error| MALFORMED.says(format!("The parameters cannot be read: {error}")))
     }
+}
+
+/// Counts the commas of a JSON document that are outside of its strings.
+fn commas(json: &[u8]) -> usize {
+    let (mut bytes, mut is_inside, mut count) = (json.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_inside = !is_inside,
+            b'\\' => _ = bytes.next(),
+            b',' if !is_inside => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// Returns the name of the action, and its parameters.

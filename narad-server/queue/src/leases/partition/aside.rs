@@ -80,8 +80,13 @@ impl PartitionQueue {
     }
 
     /// Returns the first unsettled record of a key, if it was read and is not parked.
-    pub(in crate::leases) fn first_of_key(&self, key: u64) -> Option<Offset> {
+    pub(super) fn first_of_key(&self, key: u64) -> Option<Offset> {
         self.unsettled.first_of_key(key)
+    }
+
+    /// Like [`first_of_key`](Self::first_of_key), for the last such record below `offset`.
+    pub(in crate::leases) fn before_in_key(&self, key: u64, offset: Offset) -> Option<Offset> {
+        self.unsettled.before_in_key(key, offset)
     }
 
     /// Returns the key of an unsettled record that was read and is not parked.

@@ -6,6 +6,9 @@ use narad_core::format::Offset;
 
 use super::{Caps, LeaseGone, PartitionQueue, parking::at, unsettled::Wait};
 
+/// A lease that an earlier process gave out is taken up only this far ahead. Each message before it then takes memory.
+const MOST_SKIPPED: u64 = 200_000;
+
 /// The unsettled messages in a range of offsets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::leases) struct Open {
@@ -20,6 +23,11 @@ impl PartitionQueue {
         let is_aside = self.unsettled.get(offset).is_some_and(|message| message.is_aside)
             || self.parked.contains(offset.get());
         !is_aside && (offset < self.base || self.passed.contains(offset))
+    }
+
+    /// Returns true if a lease of the message has ended, and it is not settled.
+    pub(in crate::leases) fn came_back(&self, offset: Offset) -> bool {
+        self.deliveries(offset) > 0
     }
 
     /// Settles a message in whichever state it is.
@@ -64,7 +72,7 @@ impl PartitionQueue {
             return self.renew_for(offset, lease.nonce, now, length);
         }
         if !self.recalled.contains(&offset) && !self.returned.contains(&offset) {
-            if offset < self.next || self.passed.contains(offset) {
+            if offset < self.next || self.passed.contains(offset) || offset.since(self.next) > MOST_SKIPPED {
                 return Err(LeaseGone);
             }
             // An earlier process has delivered it.

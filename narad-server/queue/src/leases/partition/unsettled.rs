@@ -113,6 +113,10 @@ impl Unsettled {
         self.keys.get(&key)?.first().copied()
     }
 
+    pub(super) fn before_in_key(&self, key: u64, offset: Offset) -> Option<Offset> {
+        self.keys.get(&key)?.range(..offset).next_back().copied()
+    }
+
     pub(super) fn next_of_key(&self, key: u64, after: Offset) -> Option<Offset> {
         self.keys.get(&key)?.range(after.saturating_add(1)..).next().copied()
     }

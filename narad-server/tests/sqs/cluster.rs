@@ -1,0 +1,81 @@
+//! SQS on three nodes with a simulated bucket, etcd and network.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_bucket::testkit::{Faults, SimBucket};
+use narad_core::{clock::SystemClock, testkit::seed};
+use serde_json::json;
+
+use crate::{
+    sim_cluster::SimCluster,
+    support::{Sqs, bodies, config, redrive, until},
+};
+
+const Q: &str = "q.fifo";
+
+/// Returns a cluster with the queue [`Q`], the node that serves the queue, and the front ends of the two others.
+async fn start() -> (SimCluster, &'static str, Sqs, Sqs) {
+    let bucket = SimBucket::new(seed(), Faults::default());
+    let mut cluster = SimCluster::new(seed(), Arc::new(SystemClock::new()), bucket, config());
+    cluster.options.lease = Duration::from_millis(1500);
+    cluster.start(&["a"]).await;
+    cluster.start(&["b", "c"]).await;
+    cluster.settle().await;
+    let sqs = Sqs::on(&cluster.nodes["a"].broker).await;
+    sqs.create("dead.fifo", json!({})).await;
+    sqs.create(Q, json!({ "VisibilityTimeout": "600", "RedrivePolicy": redrive("dead.fifo", 2) })).await;
+    sqs.stop().await;
+    let owner = cluster.owners()[cluster.session("a").topic(Q).await.unwrap().shards()[0] as usize];
+    let others: Vec<_> = cluster
+        .nodes
+        .iter()
+        .filter(|(name, _)| **name != owner)
+        .map(|(_, node)| node.broker.clone())
+        .collect();
+    (cluster, owner, Sqs::on(&others[0]).await, Sqs::on(&others[1]).await)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sq_31_any_node_takes_any_request_and_the_leases_of_a_run_survive_a_hand_over() {
+    let (mut cluster, owner, one, other) = start().await;
+    let first = one.send(Q, "a1").await;
+    assert_eq!(other.send(Q, "a1").await, first);
+    for body in ["a2", "a3"] {
+        other.send(Q, body).await;
+    }
+    let attempt = json!({ "ReceiveRequestAttemptId": "x" });
+    let run = one.receive_with(Q, attempt.clone()).await;
+    assert_eq!(bodies(&other.receive_with(Q, attempt).await), ["a1", "a2", "a3"]);
+
+    cluster.stop(owner).await;
+    cluster.settle().await;
+
+    assert_eq!(one.counts(Q).await, [0, 3, 0]);
+    other.delete(Q, &run[1]).await.unwrap();
+    other.delete(Q, &run[0]).await.unwrap();
+    other.hide(Q, &run[2], 0).await.unwrap();
+    assert_eq!(bodies(&one.receive_with(Q, json!({ "VisibilityTimeout": 0 })).await), ["a3"]);
+    assert_eq!(bodies(&other.receive("dead.fifo").await), ["a3"]);
+    other.at(Q, "PurgeQueue", json!({})).await.unwrap();
+    assert_ne!(one.send(Q, "a1").await["MessageId"], first["MessageId"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sq_30_messages_duplicates_and_tags_survive_the_loss_of_a_machine() {
+    let (mut cluster, owner, one, other) = start().await;
+    let first = one.send(Q, "a1").await;
+    one.at(Q, "TagQueue", json!({ "Tags": { "team": "x" } })).await.unwrap();
+
+    cluster.kill(owner);
+    until(async || {
+        let again = other.at(Q, "SendMessage", json!({ "MessageBody": "a1", "MessageGroupId": "a" })).await;
+        let again = again.inspect_err(|refused| {
+            assert!(["ServiceUnavailable", "InternalFailure"].contains(&&*refused.code))
+        });
+        again.inspect(|again| assert_eq!(*again, first)).is_ok()
+    })
+    .await;
+
+    assert_eq!(bodies(&other.receive(Q).await), ["a1"]);
+    assert_eq!(other.at(Q, "ListQueueTags", json!({})).await, Ok(json!({ "Tags": { "team": "x" } })));
+}

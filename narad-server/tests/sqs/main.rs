@@ -1,0 +1,18 @@
+//! The SQS front end, on the simulated disk and the manual clock. `.ci/sqs` tries it with clients that others wrote.
+#![cfg(all(feature = "sqs", feature = "cluster"))]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
+
+#[path = "../clean_env/mod.rs"]
+mod clean_env;
+mod cluster;
+mod fifo;
+mod histories;
+mod messages;
+mod moves;
+mod protocol;
+mod queues;
+mod sections;
+mod security;
+#[path = "../sim_cluster/mod.rs"]
+mod sim_cluster;
+mod support;

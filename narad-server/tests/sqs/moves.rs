@@ -1,0 +1,76 @@
+//! Move tasks.
+
+use serde_json::{Value, json};
+
+use crate::support::{Bed, arn, bodies, redrive, until};
+
+/// Returns a broker whose queue `dead` has five messages of the queue `q`.
+async fn with_dead_letters() -> Bed {
+    let bed = Bed::start().await;
+    bed.create("dead", json!({})).await;
+    bed.create("q", json!({ "RedrivePolicy": redrive("dead", 1) })).await;
+    for body in ["a", "b", "c", "d", "e"] {
+        bed.send("q", body).await;
+    }
+    bed.receive_with("q", json!({ "VisibilityTimeout": 0 })).await;
+    bed
+}
+
+async fn start(bed: &Bed, per_second: Option<u32>) -> Result<Value, String> {
+    let request = json!({ "SourceArn": arn("dead"), "MaxNumberOfMessagesPerSecond": per_second });
+    bed.call("StartMessageMoveTask", request).await.map_err(|refused| refused.message)
+}
+
+async fn task(bed: &Bed) -> Value {
+    bed.call("ListMessageMoveTasks", json!({ "SourceArn": arn("dead") })).await.unwrap()["Results"][0].take()
+}
+
+#[tokio::test]
+async fn a_task_takes_messages_back_to_their_source() {
+    let bed = with_dead_letters().await;
+
+    start(&bed, None).await.unwrap();
+    until(async || task(&bed).await["Status"] == "COMPLETED").await;
+
+    let task = task(&bed).await;
+    assert_eq!(
+        (&task["ApproximateNumberOfMessagesMoved"], &task["ApproximateNumberOfMessagesToMove"]),
+        (&json!(5), &json!(5))
+    );
+    assert_eq!(bed.counts("dead").await, [0, 0, 0]);
+    let back = bed.receive("q").await;
+    assert_eq!((bodies(&back).len(), &back[0]["Attributes"]["ApproximateReceiveCount"]), (5, &json!("1")));
+    let refused = bed.call("StartMessageMoveTask", json!({ "SourceArn": arn("q") })).await.unwrap_err();
+    assert_eq!(refused.message, "Source queue must be configured as a Dead Letter Queue.");
+}
+
+#[tokio::test]
+async fn one_task_runs_at_a_time_and_a_cancel_leaves_the_rest() {
+    let bed = with_dead_letters().await;
+    let handle = start(&bed, Some(1)).await.unwrap();
+
+    let second = start(&bed, None).await;
+    bed.call("CancelMessageMoveTask", handle).await.unwrap();
+    until(async || task(&bed).await["Status"] == "CANCELLED").await;
+
+    assert!(second.unwrap_err().starts_with("There is already a task running."));
+    let moved = task(&bed).await["ApproximateNumberOfMessagesMoved"].as_u64().unwrap() as usize;
+    assert!(moved < 5);
+    assert_eq!((bed.counts("q").await[0], bed.counts("dead").await[0]), (moved, 5 - moved));
+}
+
+#[tokio::test]
+async fn a_task_fails_with_its_broker_and_another_one_can_start() {
+    for is_killed in [false, true] {
+        let bed = with_dead_letters().await;
+        start(&bed, Some(1)).await.unwrap();
+
+        let bed = if is_killed { bed.crash().await } else { bed.restart().await };
+        bed.pass(if is_killed { 61 } else { 0 });
+
+        assert_eq!(task(&bed).await["Status"], "FAILED");
+        start(&bed, None).await.unwrap();
+        until(async || task(&bed).await["Status"] == "COMPLETED").await;
+        assert!(bed.counts("q").await[0] >= 5);
+    }
+}

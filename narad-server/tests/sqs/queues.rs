@@ -1,0 +1,114 @@
+//! Creating, changing and listing queues.
+
+use narad_server::broker::NewTopic;
+use serde_json::{Value, json};
+
+use crate::support::{Bed, arn, redrive};
+
+#[tokio::test]
+async fn sq_15_attributes_and_tags_survive_a_power_loss_and_end_with_their_queue() {
+    let bed = Bed::start().await;
+    bed.call("CreateQueue", json!({ "QueueName": "q", "tags": { "a": "1", "b": "" } })).await.unwrap();
+    bed.at("q", "TagQueue", json!({ "Tags": { "c": "3" } })).await.unwrap();
+    bed.at("q", "UntagQueue", json!({ "TagKeys": ["a"] })).await.unwrap();
+    bed.at("q", "SetQueueAttributes", json!({ "Attributes": { "VisibilityTimeout": "0" } })).await.unwrap();
+
+    let bed = bed.crash().await;
+
+    assert_eq!(bed.at("q", "ListQueueTags", json!({})).await, Ok(json!({ "Tags": { "b": "", "c": "3" } })));
+    assert_eq!(bed.attributes("q").await["VisibilityTimeout"], "0");
+    bed.at("q", "DeleteQueue", json!({})).await.unwrap();
+    bed.create("q", json!({})).await;
+    assert_eq!(bed.at("q", "ListQueueTags", json!({})).await, Ok(json!({})));
+    assert_eq!(bed.attributes("q").await.as_object().unwrap().len(), 12);
+}
+
+#[tokio::test]
+async fn a_second_create_compares_only_the_attributes_that_it_gives() {
+    let bed = Bed::start().await;
+    bed.create("dead", json!({})).await;
+    bed.create("q", json!({ "DelaySeconds": "5", "RedrivePolicy": redrive("dead", 2) })).await;
+    let create = async |name: &str, attributes: Value| {
+        bed.call("CreateQueue", json!({ "QueueName": name, "Attributes": attributes }))
+            .await
+            .map(drop)
+            .map_err(|refused| refused.code)
+    };
+    let same = format!(r#"{{ "maxReceiveCount": "2", "deadLetterTargetArn": "{}" }}"#, arn("dead"));
+
+    assert_eq!(create("q", json!({})).await, Ok(()));
+    assert_eq!(create("q", json!({ "VisibilityTimeout": "30", "RedrivePolicy": same })).await, Ok(()));
+    assert_eq!(create("q", json!({ "DelaySeconds": "0" })).await, Err("QueueAlreadyExists".into()));
+    assert_eq!(create("Q", json!({})).await, Err("UnsupportedOperation".into()));
+}
+
+#[tokio::test]
+async fn a_bad_attribute_changes_nothing() {
+    let bed = Bed::start().await;
+    bed.create("closed", json!({ "RedriveAllowPolicy": r#"{"redrivePermission":"denyAll"}"# })).await;
+    bed.create("other.fifo", json!({})).await;
+    bed.create("q", json!({})).await;
+    let before = bed.attributes("q").await;
+
+    for (name, value, code) in [
+        ("VisibilityTimeout", "43201".to_owned(), "InvalidAttributeValue"),
+        ("FifoQueue", "true".to_owned(), "InvalidAttributeName"),
+        ("QueueArn", arn("q"), "InvalidAttributeName"),
+        ("Policy", r#"{"Statement":[{"Effect":"Deny"}]}"#.to_owned(), "UnsupportedOperation"),
+        ("Policy", json!({ "Id": "x".repeat(70_000) }).to_string(), "InvalidParameterValue"),
+        ("RedrivePolicy", redrive("none", 1), "InvalidParameterValue"),
+        ("RedrivePolicy", redrive("closed", 1), "InvalidParameterValue"),
+        ("RedrivePolicy", redrive("other.fifo", 1), "InvalidParameterValue"),
+        ("RedrivePolicy", redrive("q", 1), "InvalidParameterValue"),
+    ] {
+        let attributes = json!({ "Attributes": { "DelaySeconds": "9", name: value } });
+        assert_eq!(bed.at("q", "SetQueueAttributes", attributes).await.unwrap_err().code, code, "{name}");
+    }
+
+    assert_eq!(bed.attributes("q").await, before);
+}
+
+#[tokio::test]
+async fn only_a_topic_that_was_made_as_a_queue_drops_what_was_deleted() {
+    let bed = Bed::start().await;
+    bed.create("queue", json!({})).await;
+    bed.session.create_topic(NewTopic { name: "topic".into(), ..NewTopic::default() }).await.unwrap();
+
+    for name in ["queue", "topic"] {
+        bed.at(name, "SetQueueAttributes", json!({ "Attributes": { "MessageRetentionPeriod": "7200" } }))
+            .await
+            .unwrap();
+    }
+
+    let (queue, topic) = (
+        bed.session.topic("queue").await.unwrap().settings,
+        bed.session.topic("topic").await.unwrap().settings,
+    );
+    assert_eq!(
+        queue.retention.unwrap()["of"],
+        json!([{ "name": "age", "retention_ms": 7_200_000 }, "consumed"])
+    );
+    assert_eq!((queue.partitions, queue.max_in_flight_per_partition), (1, 120_000));
+    assert_eq!((topic.retention, topic.retention_ms), (None, 7_200_000));
+}
+
+#[tokio::test]
+async fn lists_come_in_pages() {
+    let bed = Bed::start().await;
+    bed.create("a", json!({})).await;
+    for name in ["b1", "b2", "b3", "c"] {
+        bed.create(name, json!({ "RedrivePolicy": redrive("a", 1) })).await;
+    }
+    let urls =
+        |names: &[&str]| Value::from_iter(names.iter().map(|name| bed.url(&format!("/000000000000/{name}"))));
+
+    let first = bed.call("ListQueues", json!({ "QueueNamePrefix": "b", "MaxResults": 2 })).await.unwrap();
+    let next = json!({ "QueueNamePrefix": "b", "MaxResults": 2, "NextToken": first["NextToken"] });
+
+    assert_eq!(first["QueueUrls"], urls(&["b1", "b2"]));
+    assert_eq!(bed.call("ListQueues", next.clone()).await, Ok(json!({ "QueueUrls": urls(&["b3"]) })));
+    assert_eq!(
+        bed.at("a", "ListDeadLetterSourceQueues", next).await,
+        Ok(json!({ "queueUrls": urls(&["b3", "c"]) }))
+    );
+}
