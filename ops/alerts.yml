@@ -143,6 +143,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps taking shards over: nodes die, or lose their leases in etcd"
+      - alert: NaradMoveBlocked
+        expr: max(avg_over_time(narad_cluster_moves{state="blocked"}[10m])) > 0.8
+        labels: {severity: warning}
+        annotations:
+          summary: "A move of a partition keeps failing; `narad cluster moves` says why"
       - alert: NaradQuarantined
         expr: narad_quarantined_copies > 0
         for: 1h

@@ -155,6 +155,20 @@ def place_a_shard(cluster: Rig) -> None:
     require(owner_of(cluster, stats["shard"]) is node, "the shard is where it was placed")
 
 
+def move_a_partition_and_spread_the_topics(cluster: Rig) -> None:
+    command = ["--server", cluster.nodes[1].url, "cluster"]
+
+    def shards(topic: str) -> list[int]:
+        return [stats["shard"] for stats in cluster.nodes[1].call("GET", topic)["partition_stats"]]
+
+    to = shards(TOPIC)[0]
+    cluster.run(*command, "move", "load", "1", "--shard", str(to))
+    require(shards(TOPIC)[1] == to, "the partition is in its new shard")
+    cluster.run(*command, "spread")
+    require(len(set(shards(TOPIC))) == 6 and set(shards("/v1/topics/old")) != {0}, "the topics are spread")
+    require("load" not in cluster.run(*command, "moves"), "no move is left")
+
+
 def restart_all_nodes_in_turn(cluster: Rig) -> None:
     for node in cluster.nodes:
         node.is_up = False
@@ -164,7 +178,14 @@ def restart_all_nodes_in_turn(cluster: Rig) -> None:
 
 
 # No client may notice these.
-UNNOTICED = [drain_a_node_and_let_it_back, place_a_shard, restart_all_nodes_in_turn, freeze_etcd, stop_and_wipe_etcd]
+UNNOTICED = [
+    drain_a_node_and_let_it_back,
+    place_a_shard,
+    move_a_partition_and_spread_the_topics,
+    restart_all_nodes_in_turn,
+    freeze_etcd,
+    stop_and_wipe_etcd,
+]
 FAILURES = [
     kill_an_owner_and_lose_its_disk,
     kill_the_leader,

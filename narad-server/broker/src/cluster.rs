@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use narad_core::identity::PartitionId;
+pub use narad_meta::MoveState;
 use tokio::sync::watch;
 
 /// A living node of a cluster.
@@ -62,6 +64,24 @@ pub struct ClusterReport {
     pub view: View,
     /// How many partitions each shard keeps.
     pub partitions: Vec<u64>,
+}
+
+/// The move of a partition to another shard, from its order until it is finished.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionMove {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The shard that has the partition.
+    pub from: u32,
+    /// The shard that is to have it.
+    pub to: u32,
+    /// How far it is.
+    pub state: MoveState,
+    /// Why it is blocked.
+    pub error: Option<String>,
 }
 
 /// What an operator asks of a cluster.

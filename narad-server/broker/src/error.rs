@@ -267,6 +267,9 @@ pub enum BrokerError {
     /// A shard or the leader cannot be reached now. Nothing was changed.
     #[error("{0}")]
     Away(String),
+    /// The partition lies in this shard by now. Nothing was changed.
+    #[error("the partition has moved to shard {0}")]
+    Moved(u32),
     /// Another node did not answer, or only some shards took their part of a batch. The request may have taken effect.
     #[error("{0}")]
     InDoubt(String),

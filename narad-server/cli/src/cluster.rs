@@ -1,4 +1,4 @@
-//! `narad cluster`: shows nodes and shards, drains a node, and places a shard.
+//! `narad cluster`: shows nodes and shards, drains a node, places a shard, and moves partitions.
 
 use std::time::Duration;
 
@@ -7,7 +7,11 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    client::{Client, cluster::Shard, model::Member},
+    client::{
+        Client,
+        cluster::{PartitionMove, Shard},
+        model::Member,
+    },
     error::{CliError, Outcome},
     output::{Output, table},
 };
@@ -16,6 +20,9 @@ use crate::{
 const LOOK: Duration = Duration::from_millis(200);
 /// How long a command waits for its hand-overs.
 const PATIENCE: Duration = Duration::from_secs(120);
+
+/// How long a command waits while all its moves that are left are blocked.
+const BLOCKED: Duration = Duration::from_secs(30);
 
 /// The subcommands of `narad cluster`.
 #[derive(Debug, Subcommand)]
@@ -39,16 +46,31 @@ pub enum ClusterCommand {
         #[arg(long, conflicts_with = "dry_run")]
         cancel: bool,
     },
-    /// Hand the whole shard of a partition over to a node
-    #[command(after_help = "Nothing is copied. The shard stays there until that node is drained or ends.")]
+    /// Hand the shard of a partition over to a node, or move the partition to another shard
+    #[command(
+        group = clap::ArgGroup::new("where").args(["to", "shard"]).required(true),
+        after_help = "With --to, nothing is copied, and the shard stays there until that node is drained or ends.\n\
+                      With --shard, the move goes on if this command ends. The partition's own shard cancels it."
+    )]
     Move {
         /// The topic
         topic: String,
         /// Its partition, counted from 0
         partition: u32,
-        /// The name of the node
+        /// The node that is to own the whole shard
         #[arg(long, value_name = "NODE")]
-        to: String,
+        to: Option<String>,
+        /// The shard that is to have the partition
+        #[arg(long, value_name = "N")]
+        shard: Option<u32>,
+    },
+    /// List the moves of partitions that are not finished
+    Moves,
+    /// Move partitions until they are spread evenly over the shards
+    #[command(after_help = "The moves go on if this command ends.")]
+    Spread {
+        /// Only this topic. Otherwise all that were not created to stay in one shard
+        topic: Option<String>,
     },
 }
 
@@ -95,7 +117,24 @@ pub(super) async fn run(
             wait_for(client, |shard| shard.owner_node.as_ref() != Some(&node)).await?;
             say(out, format!("node {node} owns no shards"), json!({ "node": node, "draining": true }))?;
         }
-        ClusterCommand::Move { topic, partition, to } => {
+        ClusterCommand::Moves => {
+            let names = ["TOPIC", "PARTITION", "FROM", "TO", "STATE", "REASON"];
+            list(out, &client.moves().await?, names, [false, true, true, true, false, false], move_row)?;
+        }
+        ClusterCommand::Spread { topic } => {
+            let is_own = |one: &PartitionMove| topic.as_ref().is_none_or(|topic| *topic == one.topic);
+            let count = client.spread(topic.as_deref()).await?.into_iter().filter(is_own).count();
+            wait_for_moves(client, is_own).await?;
+            say(out, format!("the partitions are spread; moves: {count}"), json!({ "moves": count }))?;
+        }
+        ClusterCommand::Move { topic, partition, shard: Some(shard), .. } => {
+            client.move_partition(&topic, partition, shard).await?;
+            wait_for_moves(client, |one| one.topic == topic && one.partition == partition).await?;
+            let object = json!({ "topic": topic, "partition": partition, "shard": shard });
+            say(out, format!("shard {shard} has partition {partition} of {topic}"), object)?;
+        }
+        ClusterCommand::Move { topic, partition, to, shard: None } => {
+            let to = to.ok_or_else(|| CliError::Other("give --to or --shard".into()))?;
             let moved = client.begin_move(&topic, partition, &to).await?;
             wait_for(client, |shard| shard.shard != moved || shard.owner_node.as_ref() == Some(&to)).await?;
             say(out, format!("node {to} owns shard {moved}"), json!({ "shard": moved, "owner_node": to }))?;
@@ -116,6 +155,12 @@ fn member_row(member: &Member) -> [String; 6] {
         member.version.clone().unwrap_or_default(),
         roles.join(", "),
     ]
+}
+
+fn move_row(one: &PartitionMove) -> [String; 6] {
+    let [partition, from, to] =
+        [one.partition, one.from_shard, one.to_shard].map(|number| number.to_string());
+    [one.topic.clone(), partition, from, to, one.state.clone(), one.blocked.clone().unwrap_or_default()]
 }
 
 fn list<T: serde::Serialize, const N: usize>(
@@ -149,4 +194,25 @@ async fn wait_for(client: &Client, is_right: impl Fn(&Shard) -> bool) -> Result<
         sleep(LOOK).await;
     }
     Ok(())
+}
+
+/// Waits until the moves that `is_own` selects are finished. A copy may take any time, but a blocked move may not.
+async fn wait_for_moves(client: &Client, is_own: impl Fn(&PartitionMove) -> bool) -> Result<(), CliError> {
+    let (mut left, mut blocked_for) = (usize::MAX, Duration::ZERO);
+    loop {
+        let moves: Vec<_> = client.moves().await?.into_iter().filter(&is_own).collect();
+        let Some(PartitionMove { topic, partition, blocked, .. }) = moves.first() else { return Ok(()) };
+        if std::mem::replace(&mut left, moves.len()) > moves.len() {
+            blocked_for = Duration::ZERO;
+        }
+        if let Some(reason) = blocked.as_ref().filter(|_| moves.iter().all(|one| one.blocked.is_some())) {
+            blocked_for += LOOK;
+            if blocked_for > BLOCKED {
+                let text =
+                    format!("the move of {topic}/{partition} is blocked, and will be tried again: {reason}");
+                return Err(CliError::Other(text.into()));
+            }
+        }
+        sleep(LOOK).await;
+    }
 }

@@ -11,13 +11,13 @@ use redb::{ReadableTable, WriteTransaction};
 use tokio::sync::watch;
 
 use crate::{
-    Group, Learned, Link, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, SchemaVersion, Topic,
-    TopicChange, User, UserChange,
+    Group, Learned, Link, Linked, MetaError, MetaStore, MoveStep, NewLink, RedbMetaStore, SchemaVersion,
+    Topic, TopicChange, User, UserChange,
     failure::Failure,
     group, history,
     link::check_retention,
     linking::{self, expect_topic, put},
-    record, schemas,
+    moves, record, schemas,
     tables::{DELETED, FOLDED, TOPICS, USERS, open_if_there},
     users,
 };
@@ -186,6 +186,13 @@ impl MetaStore for RedbMetaStore {
             put(&mut topics, &mut topic, version)
         })
         .await
+    }
+
+    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
+        let name = name.to_owned();
+        // Paused shards wait for this, so it may use the reserve.
+        self.making_room(move |transaction, version| moves::step(transaction, (&name, id), &step, version))
+            .await
     }
 
     async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {

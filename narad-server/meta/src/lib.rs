@@ -19,6 +19,7 @@ mod group;
 mod history;
 mod link;
 mod linking;
+mod moves;
 mod names;
 mod record;
 mod reserve;
@@ -42,6 +43,7 @@ pub use link::{
     ChildLink, Link, LinkRefusal, Linked, MAX_CHILDREN, MAX_DELAY_MS, NewLink, ParentLink,
     RETENTION_MARGIN_MS,
 };
+pub use moves::{MAX_RUNNING_MOVES, Move, MoveState, MoveStep};
 pub use store::MetaStore;
 pub use token::{Token, TokenChange};
 pub use topic::{

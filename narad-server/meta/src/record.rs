@@ -1,14 +1,21 @@
 //! Encodes a topic as JSON with a layout number, so that later versions can read earlier layouts.
 
-use narad_core::{format::Offset, identity::Incarnation, store::PartitionHistory};
+use narad_core::{
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+    store::PartitionHistory,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{ChildLink, MetaError, ParentLink, Topic, TopicSettings};
+use crate::{ChildLink, MetaError, Move, ParentLink, Topic, TopicSettings};
 
-/// The newest layout that this program reads: a topic with partitions in other shards than the first. Programs that do
-/// not know shards would take these partitions for empty.
-const LAYOUT: u32 = 4;
+/// The newest layout that this program reads: a topic with partitions that move or have moved. Programs that do not
+/// know moves would look for them in their old shards.
+const LAYOUT: u32 = 5;
+/// The layout of a topic with partitions in other shards than the first. Programs that do not know shards would take
+/// these partitions for empty.
+const WITHOUT_MOVES: u32 = 4;
 /// The layout of a topic with its own plugins. Programs that do not know plugins must not write to such a topic or
 /// delete from it.
 const WITHOUT_PLACES: u32 = 3;
@@ -46,6 +53,10 @@ struct Stored {
     adopted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     places: Vec<u32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    moved: Vec<(PartitionId, u32)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    moves: Vec<Move>,
     #[serde(default, skip_serializing_if = "is_zero")]
     default_group: bool,
     version: u64,
@@ -108,6 +119,8 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         history: topic.history.as_deref().map(|known| known.iter().map(StoredHistory::of).collect()),
         adopted: topic.is_adopted,
         places: topic.places.to_vec(),
+        moved: topic.moved.iter().map(|(&partition, &shard)| (partition, shard)).collect(),
+        moves: topic.moves.clone(),
         default_group: topic.has_default_group,
         version: topic.version,
     };
@@ -115,8 +128,10 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
 }
 
 fn layout_of(topic: &Topic) -> u32 {
-    if !topic.places.is_empty() {
+    if !topic.moved.is_empty() || !topic.moves.is_empty() {
         LAYOUT
+    } else if !topic.places.is_empty() {
+        WITHOUT_MOVES
     } else if topic.settings.retention.is_some() || topic.settings.codec.is_some() {
         WITHOUT_PLACES
     } else if topic.schema_version > 0 {
@@ -146,6 +161,8 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         history: stored.history.map(|known| known.iter().map(|one| one.read(name)).collect()).transpose()?,
         is_adopted: stored.adopted,
         places: stored.places.into(),
+        moved: std::sync::Arc::new(stored.moved.into_iter().collect()),
+        moves: stored.moves,
         has_default_group: stored.default_group,
         version: stored.version,
     })
@@ -242,7 +259,7 @@ mod tests {
         let stored = encode(&spread).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":5");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":6");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

@@ -7,7 +7,8 @@ use narad_core::identity::Incarnation;
 use tokio::sync::watch;
 
 use crate::{
-    Group, Learned, Link, Linked, MetaError, NewLink, SchemaVersion, Topic, TopicChange, User, UserChange,
+    Group, Learned, Link, Linked, MetaError, MoveStep, NewLink, SchemaVersion, Topic, TopicChange, User,
+    UserChange,
 };
 
 /// Keeps a broker's metadata.
@@ -103,6 +104,16 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
         _ = (name, id);
         Ok(())
+    }
+
+    /// Takes a step of a move between shards. Returns false if the step is refused, which by default each one is.
+    ///
+    /// # Errors
+    /// `NotFound` if the topic does not exist or is another incarnation.
+    #[doc(hidden)]
+    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
+        _ = (name, id, step);
+        Ok(false)
     }
 
     /// Deletes a topic and its links. Its children become independent topics.

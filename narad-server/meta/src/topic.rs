@@ -1,6 +1,10 @@
 //! A topic's record, and the rules for topic names.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use narad_core::{
     identity::{Incarnation, PartitionId},
@@ -8,7 +12,7 @@ use narad_core::{
 };
 use serde_json::Value;
 
-use crate::{ChildLink, GivenSettings, ParentLink, TopicSettings, names::is_name};
+use crate::{ChildLink, GivenSettings, Move, ParentLink, TopicSettings, names::is_name};
 
 /// A topic's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +49,12 @@ pub struct Topic {
     pub is_adopted: bool,
     /// The shards that keep its partitions, in turn: see [`shard_of`](Self::shard_of). Empty if shard 0 keeps all.
     pub places: Arc<[u32]>,
+    /// The shards of the partitions that have moved. They count instead of `places`.
+    #[doc(hidden)]
+    pub moved: Arc<BTreeMap<PartitionId, u32>>,
+    /// The moves that are not finished. They change without a new `version`.
+    #[doc(hidden)]
+    pub moves: Vec<Move>,
     /// True if the topic is spread over shards, and its default group has consumed from one of them.
     pub has_default_group: bool,
     /// The metastore's version at the topic's last change. The store sets it.
@@ -69,6 +79,8 @@ impl Topic {
             history: Some([].into()),
             is_adopted: false,
             places: Arc::default(),
+            moved: Arc::default(),
+            moves: Vec::new(),
             has_default_group: false,
             version: 0,
         }
@@ -78,7 +90,7 @@ impl Topic {
     /// place already.
     pub fn shard_of(&self, partition: PartitionId) -> u32 {
         let index = (partition.0 as usize).checked_rem(self.places.len());
-        index.and_then(|index| self.places.get(index)).copied().unwrap_or(0)
+        self.moved.get(&partition).or_else(|| self.places.get(index?)).copied().unwrap_or(0)
     }
 
     /// Returns the partitions that `shard` keeps.
@@ -90,7 +102,8 @@ impl Topic {
 
     /// Returns the shards that keep at least one of its partitions, in ascending order.
     pub fn shards(&self) -> Vec<u32> {
-        let first_turn = (0..self.settings.partitions).take(self.places.len().max(1));
+        let turn = if self.moved.is_empty() { self.places.len().max(1) } else { usize::MAX };
+        let first_turn = (0..self.settings.partitions).take(turn);
         let shards: BTreeSet<u32> =
             first_turn.map(|partition| self.shard_of(PartitionId(partition))).collect();
         shards.into_iter().collect()

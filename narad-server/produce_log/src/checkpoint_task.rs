@@ -68,6 +68,17 @@ impl CheckpointTask {
         }
     }
 
+    /// Makes the checkpoint of a closed produce log durable.
+    pub(crate) async fn sync_closed(self: &Arc<Self>, checkpoint: Offset) -> Result<(), Error> {
+        let task = Arc::clone(self);
+        let work = move || {
+            let mut file = task.file.lock();
+            file.advance(checkpoint)?;
+            file.sync()
+        };
+        self.runtime.run_blocking(&self.produce_log.identity().name, work).await
+    }
+
     /// Writes the checkpoint. If `sync` is true, also makes it durable and deletes the segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
         let task = Arc::clone(self);

@@ -203,6 +203,18 @@ impl ProduceLog {
         self.inner.checkpoints.write(self.inner.lanes.checkpoint(), true).await.map(|()| is_clear)
     }
 
+    /// Returns true if the next open will find no message to dispatch. Call it after [`close`](Self::close).
+    ///
+    /// # Errors
+    /// The checkpoint could not be written or synced.
+    #[doc(hidden)]
+    pub async fn is_drained(&self) -> Result<bool, Error> {
+        let Inner { lanes, checkpoints, produce_log, .. } = &*self.inner;
+        let checkpoint = lanes.checkpoint();
+        checkpoints.sync_closed(checkpoint).await?;
+        Ok(checkpoint >= produce_log.next_offset())
+    }
+
     /// Returns the partitions that failed at their last commit, if that was tried recently.
     pub fn failing(&self) -> Vec<FailingPartition> {
         self.inner.lanes.failing()

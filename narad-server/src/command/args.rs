@@ -43,7 +43,7 @@ pub(super) enum Command {
     /// Inspect a running broker
     #[command(subcommand)]
     Server(ServerCommand),
-    /// Show the nodes and shards of a cluster, drain a node, or place a shard
+    /// Show the nodes and shards of a cluster, drain a node, or move shards and partitions
     #[command(subcommand)]
     Cluster(narad_cli::ClusterCommand),
     /// Check an object store, or copy a data directory out of it

@@ -181,3 +181,32 @@ async fn cl_07_a_group_expires_only_if_no_node_has_used_it() {
         () = unused_expires => assert_eq!(names().await, ["used"]),
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_08_rates_count_at_each_node_and_stored_bytes_in_the_whole_cluster() {
+    let cluster = start(empty()).await;
+    let is_over_quota = |sent: Result<(), BrokerError>| matches!(sent, Err(BrokerError::Quota(_)));
+    let slow = create(&cluster.session("a"), "slow", json!({"max_messages_per_second": 1})).await;
+    let partition = Some(partition_at(&cluster, &slow, "a"));
+    for node in NODES {
+        let session = cluster.session(node);
+        let producer = session.producer("slow").unwrap();
+        producer.produce(message("the share of this node", partition)).await.unwrap();
+        let more = join_all((0..10).map(|number| producer.produce(message(number, partition)))).await;
+        assert!(more.into_iter().any(is_over_quota), "{node} has no limit");
+    }
+
+    let topic = create(&cluster.session("a"), "t", json!({"max_bytes": 2 << 20, "codec": "none"})).await;
+    // No shard alone is over the quota, and the one at c has nothing.
+    for node in ["a", "b", "a", "b"] {
+        _ = produce(
+            &cluster.session(node),
+            "x".repeat(600 << 10),
+            Some(partition_at(&cluster, &topic, node)),
+        )
+        .await;
+    }
+    let partition = Some(partition_at(&cluster, &topic, "c"));
+    until("c refuses too", async || is_over_quota(produce(&cluster.session("c"), "x", partition).await))
+        .await;
+}

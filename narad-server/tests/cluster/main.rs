@@ -5,7 +5,11 @@
 
 mod clients;
 mod joining;
+mod listener;
 mod metadata;
+mod move_faults;
+mod moves;
+mod one_broker;
 mod ownership;
 mod retention;
 #[path = "../sim_cluster/mod.rs"]

@@ -14,7 +14,8 @@ use narad_core::{
 };
 use narad_server::{
     broker::{
-        BrokerError, Consume, Delivery, Message, NewTopic, PartitionId, Readiness, Session, Settle, Topic,
+        BrokerError, Consume, Delivery, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Session,
+        Settle, Topic,
     },
     config::{Overrides, load},
 };
@@ -37,6 +38,14 @@ pub(crate) fn empty() -> SimCluster {
     cluster
 }
 
+/// Like [`empty`], but a node loses its shards only when the test says so, however slow the machine is.
+pub(crate) fn calm() -> SimCluster {
+    let mut cluster = empty();
+    cluster.etcd.keep_leases();
+    cluster.options.lease = LEASE * 2;
+    cluster
+}
+
 /// Starts three nodes with a shard each. `a` is the leader.
 pub(crate) async fn start(mut cluster: SimCluster) -> SimCluster {
     cluster.start(&NODES[..1]).await;
@@ -55,8 +64,45 @@ pub(crate) async fn create(session: &Session, name: &str, mut settings: Value) -
 
 /// Returns the partition of `topic` that `node` has.
 pub(crate) fn partition_at(cluster: &SimCluster, topic: &Topic, node: &str) -> PartitionId {
-    let shard = cluster.owners().iter().position(|owner| *owner == node).unwrap();
-    topic.partitions_in(shard as u32).next().unwrap()
+    topic.partitions_in(shard_at(cluster, node)).next().unwrap()
+}
+
+/// Returns the first shard of `node`.
+pub(crate) fn shard_at(cluster: &SimCluster, node: &str) -> u32 {
+    cluster.owners().iter().position(|owner| *owner == node).unwrap() as u32
+}
+
+/// Moves a partition to the shard of `node`.
+pub(crate) async fn move_to(cluster: &SimCluster, topic: &str, partition: PartitionId, node: &str) {
+    let shard = shard_at(cluster, node);
+    cluster.session(node).move_partition(topic, partition, shard).await.unwrap();
+    until_moved(cluster, topic, partition, shard).await;
+}
+
+/// Waits until all nodes have a partition in `shard`, and serve their shards.
+pub(crate) async fn until_moved(cluster: &SimCluster, topic: &str, partition: PartitionId, shard: u32) {
+    for node in cluster.nodes.keys() {
+        let (session, begun) = (cluster.session(node), Instant::now());
+        while session.topic(topic).await.unwrap().shard_of(partition) != shard {
+            assert!(begun.elapsed() < PATIENCE, "{node} still has {:?}", session.moves().await);
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+    cluster.settle().await;
+}
+
+/// Returns the payloads in a partition, by offset.
+pub(crate) async fn contents(session: &Session, topic: &str, partition: PartitionId) -> Vec<String> {
+    let (consumer, mut all, mut from) = (session.consumer(topic).unwrap(), Vec::new(), Offset::ZERO);
+    loop {
+        let request = ReadRun { partition, from, max: 1000, max_bytes: 1 << 20, wait: Duration::ZERO };
+        let run = consumer.read_run(request).await.unwrap();
+        if run.records.is_empty() {
+            return all;
+        }
+        all.extend(run.records.iter().map(|record| String::from_utf8(record.payload.to_vec()).unwrap()));
+        from = run.next;
+    }
 }
 
 pub(crate) fn message(payload: impl ToString, partition: Option<PartitionId>) -> Message {
@@ -116,13 +162,18 @@ pub(crate) async fn is_degraded(cluster: &SimCluster, node: &str, by: &str) -> b
     matches!(readiness, Readiness::Ready { degraded } if degraded.iter().any(|trouble| trouble.starts_with(by)))
 }
 
+/// Returns the metrics of a node.
+pub(crate) async fn series(cluster: &SimCluster, node: &str) -> String {
+    let mut families = Families::default();
+    cluster.nodes[node].broker.add_all_series(&mut families).await;
+    text::text(&families)
+}
+
 /// Returns the series of the epochs of all shards.
 pub(crate) async fn epochs(cluster: &SimCluster) -> Vec<String> {
     let mut epochs = Vec::new();
-    for node in cluster.nodes.values() {
-        let mut families = Families::default();
-        node.broker.add_all_series(&mut families).await;
-        let text = text::text(&families);
+    for node in cluster.nodes.keys() {
+        let text = series(cluster, node).await;
         epochs.extend(
             text.lines().filter(|line| line.starts_with("narad_cluster_shard_epoch")).map(str::to_owned),
         );

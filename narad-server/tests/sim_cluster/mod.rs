@@ -1,6 +1,8 @@
 //! Nodes of a cluster in one process, with a simulated disk each, and one simulated bucket, etcd and network.
 #![allow(dead_code, reason = "each test program uses a part")]
 
+mod snare;
+
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -27,6 +29,10 @@ use narad_server::{
 };
 use tokio::time::sleep;
 
+#[allow(unused_imports, reason = "each test program uses a part")]
+pub(crate) use self::snare::Point;
+use self::snare::{Snared, Snares};
+
 pub(crate) const PREFIX: &str = "narad";
 /// Longer than anything takes unless it is stuck.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -34,6 +40,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct SimCluster {
     pub(crate) etcd: SimEtcd,
     pub(crate) network: SimNetwork,
+    pub(crate) snares: Snares,
     pub(crate) bucket: SimBucket,
     pub(crate) backups: SimDisk,
     pub(crate) config: Config,
@@ -65,13 +72,14 @@ impl SimCluster {
         let mut options = Options::default();
         (options.shards, options.bucket_url) = (3, "sim://bucket".to_owned());
         options.bucket.lazy_sync = |path| path.starts_with("ingress/");
-        let (etcd, network, disks, nodes) = Default::default();
+        let (etcd, network, snares, disks, nodes) = Default::default();
         let (plugins, adjust, backups) =
             (|| default_plugins().unwrap(), |_: &mut StoreOptions| (), SimDisk::new(seed));
         let advertises = str::to_owned;
         Self {
             etcd,
             network,
+            snares,
             bucket,
             backups,
             config,
@@ -107,7 +115,7 @@ impl SimCluster {
             (name.to_owned(), (self.advertises)(addr), format!("http://{addr}"));
         config.node.id = name.to_owned();
         let (coordinator, network, store) =
-            (Arc::new(etcd), Arc::new(network), Arc::new(self.bucket.clone()));
+            (Arc::new(etcd), Arc::new(Snared(network, self.snares.clone())), Arc::new(self.bucket.clone()));
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
         let open = async |cluster| {
             Broker::open_node(Runtime::new(runtime), (self.plugins)(), (&config).into(), self.adjust, cluster)

@@ -80,8 +80,8 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let (messages, partitions): (Vec<_>, _) = (messages.collect(), entry.topic.settings.partitions);
         let turn = key.partition(partitions);
-        let shard_of = |message: &Message| entry.topic.shard_of(message.partition(partitions, || turn));
-        let shards: BTreeSet<u32> = messages.iter().map(shard_of).collect();
+        let used: BTreeSet<_> =
+            messages.iter().map(|message| message.partition(partitions, || turn)).collect();
         let admitted = async {
             let staged = self.stage(entry, messages.into_iter(), Some(turn))?;
             self.admit(entry, &staged, payer).await.map(|()| staged)
@@ -89,7 +89,7 @@ impl Messages {
         let staged = match admitted.await {
             Ok(staged) => staged,
             // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
-            Err(_) if self.shards.is_stored(&entry.hosted, shards, key).await => return Ok(()),
+            Err(_) if self.shards.is_stored(&entry.hosted, used, key).await => return Ok(()),
             Err(refusal) => return Err(refusal),
         };
         self.write_to_shards(entry, staged, Some(key), Origin::Producer).await

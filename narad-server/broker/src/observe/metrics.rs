@@ -75,6 +75,13 @@ impl Observer {
                 );
             }
         }
+        if let Ok(moves) = self.shards.moves().await {
+            use crate::cluster::MoveState::{Blocked, Copying, Switching, Waiting};
+            for state in [Waiting, Copying, Switching, Blocked] {
+                let count = moves.iter().filter(|one| one.state == state).count() as u64;
+                out.add(metric_names::CLUSTER_MOVES, &Labels::new([("state", state.name())]), count);
+            }
+        }
         self.whole(&self.shards.gauges().await, out).await;
         for collect in self.extra_series.0.read().iter() {
             collect(out);

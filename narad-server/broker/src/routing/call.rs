@@ -4,7 +4,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use narad_core::identity::Incarnation;
+use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::Topic;
 use narad_produce_log::spans;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -17,7 +17,7 @@ use super::{
     Shards,
     served::Served,
     shards::Node,
-    wire::{self, Header, Reply},
+    wire::{self, Header, Refusal, Reply},
 };
 use crate::{
     BrokerError,
@@ -47,6 +47,16 @@ pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Returns true if the call waits for something that may never come. Its node is not pinged meanwhile.
     fn is_waiting(&self) -> bool {
         false
+    }
+
+    /// Returns false if the call also runs while a move has paused the shard. It must not use the store then.
+    fn needs_partitions(&self) -> bool {
+        true
+    }
+
+    /// Returns the one partition that the call is for. If that has moved, the call follows it.
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        None
     }
 
     fn run(self, at: &At) -> impl Future<Output = Result<Self::Answer, BrokerError>> + Send;
@@ -87,6 +97,19 @@ impl At {
         let hosted = found.ok_or_else(|| self.unless_behind(BrokerError::NoTopic(topic.name.to_string())))?;
         self.shard().keep_up(&hosted).await?;
         Ok(hosted)
+    }
+
+    /// Returns the shard to which the partition of `call` has moved.
+    pub(super) async fn moved_to(&self, call: &impl Call) -> Option<u32> {
+        let (topic, partition) = call.partition()?;
+        let hosted =
+            self.shard().topic(&topic.name).await.ok()?.filter(|found| found.topic.id == topic.id)?;
+        self.elsewhere(&hosted.topic, partition)
+    }
+
+    /// Returns the shard of a partition that has moved, unless it is this one.
+    pub(super) fn elsewhere(&self, topic: &Topic, partition: PartitionId) -> Option<u32> {
+        topic.moved.get(&partition).copied().filter(|&shard| Some(shard) != self.shard().role().number())
     }
 
     /// Turns `NoTopic` and `NoGroup` into `Away` if the metadata here are older than the caller's.
@@ -136,6 +159,10 @@ impl Call for End {
     const NAME: &'static str = "end";
     type Answer = ();
 
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.shards.endings.get(&self.id).inspect(|signal| signal.notify_one());
         Ok(())
@@ -162,6 +189,10 @@ pub(super) struct CallBack {}
 impl Call for CallBack {
     const NAME: &'static str = "call_back";
     type Answer = Option<String>;
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let Some((node, caller)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return Ok(None) };
@@ -225,7 +256,7 @@ impl Shards {
     /// that has answered, or 0.
     pub(super) async fn route<C: Call>(
         self: &Arc<Self>,
-        shard: u32,
+        mut shard: u32,
         call: C,
         patience: Duration,
     ) -> (u64, Result<C::Answer, BrokerError>) {
@@ -235,17 +266,25 @@ impl Shards {
         loop {
             let served = here.borrow_and_update().get(&shard).cloned();
             if let Some(served) = served
-                && let Some(_running) = served.begin_call()
+                && let Some(_running) = served.begin_call(call.needs_partitions())
             {
                 let version = self.version();
                 let at = At { shards: Arc::clone(self), served: Arc::clone(&served), from: None, version };
-                return (0, call.run(&at).await);
+                let Some(to) = at.moved_to(&call).await else { return (0, call.run(&at).await) };
+                shard = to;
+                continue;
             }
             let owner =
                 view.as_mut().and_then(|view| Some(Arc::clone(&view.borrow_and_update().owner(shard)?.id)));
             let why = match (&self.node, &owner) {
                 (Some(node), Some(owner)) if **owner != *self.node_id() => {
                     match self.send(node, owner, Some(shard), &call).await {
+                        Ok(Reply { outcome: Some(Err(Refusal::Moved(to))), .. })
+                            if call.partition().is_some() =>
+                        {
+                            shard = to;
+                            continue;
+                        }
                         Ok(Reply { version, outcome: Some(outcome) }) => {
                             return (version, outcome.map_err(Into::into));
                         }

@@ -43,7 +43,7 @@ pub(super) enum Lock {
     Routes,
     /// At the leader: no backup takes its snapshots.
     NoBackup,
-    /// At the leader: no user changes the metadata.
+    /// At the leader: no user changes the metadata. A backup holds it, or a move that is switching.
     NoChanges,
     /// No copy for a child or a dead-letter topic arrives.
     NoCopies,
@@ -122,6 +122,10 @@ impl Call for Hold {
     const CAN_REPEAT: bool = false;
     type Answer = u64;
 
+    fn needs_partitions(&self) -> bool {
+        matches!(self.lock, Lock::NoCopies | Lock::Retention(_))
+    }
+
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         let ending = at.ending(self.id);
         let busy = || BrokerError::Away("a backup or another change takes long".to_owned());
@@ -142,7 +146,7 @@ impl Call for Hold {
 }
 
 async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
-    let Locks { routes, changes, copies } = &at.served.locks;
+    let Locks { routes, changes, copies } = &*at.served.locks;
     match lock {
         Lock::Routes => Box::new(Arc::clone(routes).lock_owned().await),
         Lock::NoBackup => Box::new(Arc::clone(changes).read_owned().await),

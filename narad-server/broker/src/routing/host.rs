@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End, HAND_OVER, Ping},
-    changes, holds, leases, metadata, reads, reports,
+    changes, holds, leases, metadata, moves, reads, reports,
     served::Served,
     shards::shards_in_use,
     snapshots,
@@ -143,6 +143,9 @@ impl ShardHost {
             metadata::Fetch,
             metadata::Change,
             metadata::Confirm,
+            moves::ListFiles,
+            moves::ReadFile,
+            moves::Freeze,
             reports::Stats,
             reports::LastUse,
             reports::Lags,
@@ -161,13 +164,17 @@ impl ShardHost {
             if header.shard != Some(0) {
                 shards.catch_up_with(header.version).await;
             }
-            let _running = served.begin_call()?;
+            let call = match wire::read::<C>(arguments) {
+                Ok(call) => call,
+                Err(error) => return Some(Err(error)),
+            };
+            let _running = served.begin_call(call.needs_partitions())?;
             let from = Some(header.from.as_str().into());
             let at =
                 At { shards: Arc::clone(shards), served: Arc::clone(&served), from, version: header.version };
-            Some(match wire::read::<C>(arguments) {
-                Ok(call) => call.run(&at).await,
-                Err(error) => Err(error),
+            Some(match at.moved_to(&call).await {
+                Some(shard) => Err(BrokerError::Moved(shard)),
+                None => call.run(&at).await,
             })
         };
         let span = header

@@ -53,7 +53,9 @@ struct Leased {
 impl Drop for Leased {
     fn drop(&mut self) {
         let receipts: Vec<Receipt> = self.deliveries.iter().map(|delivery| delivery.receipt).collect();
-        if let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !receipts.is_empty()) {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        // One call for each partition, because one of them may have moved.
+        for receipts in receipts.chunk_by(|one, next| one.partition == next.partition).map(<[_]>::to_vec) {
             let (shards, shard) = (Arc::clone(&self.shards), self.shard);
             let call = SettleAll { queue: self.queue.clone(), receipts, how: Settle::Undelivered };
             runtime.spawn(async move { shards.call(shard, call, HAND_OVER).await });
@@ -85,7 +87,8 @@ impl Shards {
         if timeout_at(begun, self.home.consumes_stopped()).await.is_ok() {
             return Err(BrokerError::ShuttingDown);
         }
-        if queue.group.is_none() && hosted.topic.places.len() > 1 && !hosted.topic.has_default_group {
+        let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
+        if queue.group.is_none() && is_spread && !hosted.topic.has_default_group {
             self.note_default_group(&hosted.topic).await;
         }
         let mut shards = match request.partition {
@@ -332,6 +335,10 @@ impl Call for Lease {
         !self.request.wait.is_zero()
     }
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.queue.topic, self.request.partition?))
+    }
+
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let (ending, group) = (at.ending(self.id), self.queue.group.as_deref());
         at.check_proof()?;
@@ -363,6 +370,10 @@ impl Call for SettleAll {
     const NAME: &'static str = "settle";
     type Answer = ();
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.queue.topic, self.receipts.first()?.partition))
+    }
+
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         let mut outcome = Ok(());
         for receipt in self.receipts {
@@ -386,6 +397,10 @@ impl Call for Reject {
     const CAN_REPEAT: bool = false;
     type Answer = ();
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.queue.topic, self.receipt.partition))
+    }
+
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         let hosted = at.topic_of_lease(&self.queue, self.receipt.partition).await?;
         at.shard().reject(&hosted, self.queue.group.as_deref(), self.receipt, &self.reason).await
@@ -403,6 +418,10 @@ pub(super) struct Pick {
 impl Call for Pick {
     const NAME: &'static str = "pick";
     type Answer = Vec<Delivery>;
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.partition))
+    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         at.check_proof()?;

@@ -241,6 +241,10 @@ impl Call for Fetch {
         self.waits
     }
 
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let (store, wait) = (metastore(at)?, if self.waits { LONG_POLL } else { Duration::ZERO });
         let mut version = store.version();
@@ -265,6 +269,10 @@ impl Call for Change {
     const CAN_REPEAT: bool = false;
     type Answer = (u64, Bytes);
 
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let here = at.clone();
         let change = async move { Ok(metastore(&here)?.answer(&self.change).await?) };
@@ -280,6 +288,10 @@ pub(super) struct Confirm {}
 impl Call for Confirm {
     const NAME: &'static str = "confirm_metadata";
     type Answer = u64;
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         at.shard().prove_ownership().await?;

@@ -10,6 +10,7 @@ mod holds;
 mod host;
 mod leases;
 mod metadata;
+mod moves;
 mod places;
 mod reads;
 mod reports;

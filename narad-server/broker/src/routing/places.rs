@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use narad_meta::Topic;
 
 use super::Shards;
-use crate::{BrokerError, cluster::View};
+use crate::{BrokerError, cluster::View, shard::ShardApi};
 
 impl Shards {
     /// Returns [`Topic::places`] for a new topic. Unless it `is_spread`, one shard gets all partitions.
@@ -17,7 +17,14 @@ impl Shards {
         }
         let mut places = in_order(&loads(&self.meta.all_topics().await?, count), view.as_deref());
         places.truncate(if is_spread { count } else { 1 });
-        Ok(if places == [0] { Arc::default() } else { places.into() })
+        // In a cluster, the one place also tells `spread` to leave the topic alone.
+        Ok(if places == [0] && view.is_none() { Arc::default() } else { places.into() })
+    }
+
+    /// Returns the current record of a topic, if a partition has moved since `before` was looked up.
+    pub(super) async fn after_move(&self, before: &Topic) -> Option<Arc<Topic>> {
+        let now = Arc::clone(&self.home.topic(&before.name).await.ok()??.topic);
+        (now.id == before.id && now.moved != before.moved).then_some(now)
     }
 }
 

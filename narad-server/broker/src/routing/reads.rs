@@ -99,7 +99,9 @@ impl Shards {
     ) -> Result<Arc<[Offset]>, BrokerError> {
         let (topic, mut offsets) = (&hosted.topic, Vec::new());
         let shards = topic.shards();
-        let answers = self.call_each(&shards, Starts { topic: TopicRef::of(topic), start }, HAND_OVER).await;
+        let moved = topic.moved.iter().map(|(&partition, &shard)| (partition, shard)).collect();
+        let answers =
+            self.call_each(&shards, Starts { topic: TopicRef::of(topic), start, moved }, HAND_OVER).await;
         for (shard, answer) in shards.into_iter().zip(answers) {
             match answer {
                 Err(BrokerError::Away(_)) if start == Some(GroupStart::Earliest) => {}
@@ -124,6 +126,10 @@ impl Call for Read {
     const NAME: &'static str = "read";
     type Answer = Replayed;
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.partition))
+    }
+
     async fn run(self, at: &At) -> Result<Replayed, BrokerError> {
         at.shard().read(&*at.topic(&self.topic).await?, self.partition, self.offset).await
     }
@@ -143,6 +149,10 @@ impl Call for ReadMany {
         !self.request.wait.is_zero()
     }
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.request.partition))
+    }
+
     async fn run(self, at: &At) -> Result<Run, BrokerError> {
         at.shard().read_run(&*at.topic(&self.topic).await?, self.request).await
     }
@@ -159,6 +169,10 @@ impl Call for FindTime {
     const NAME: &'static str = "offset_at";
     type Answer = OffsetAt;
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.partition))
+    }
+
     async fn run(self, at: &At) -> Result<OffsetAt, BrokerError> {
         at.shard().offset_at(&*at.topic(&self.topic).await?, self.partition, self.unix_ms).await
     }
@@ -173,6 +187,10 @@ pub(super) struct EndOf {
 impl Call for EndOf {
     const NAME: &'static str = "end_of_partition";
     type Answer = Offset;
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.partition))
+    }
 
     async fn run(self, at: &At) -> Result<Offset, BrokerError> {
         at.shard().end(&*at.topic(&self.topic).await?, self.partition).await
@@ -198,6 +216,9 @@ impl Call for Arrive {
 pub(super) struct Starts {
     topic: TopicRef,
     start: Option<GroupStart>,
+    /// The moves that the caller knows. It takes the answer for the partitions that it believes to be here.
+    #[serde(default)]
+    moved: Vec<(PartitionId, u32)>,
 }
 
 impl Call for Starts {
@@ -206,6 +227,9 @@ impl Call for Starts {
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let hosted = at.topic(&self.topic).await?;
+        if !hosted.topic.moved.iter().map(|(&partition, &shard)| (partition, shard)).eq(self.moved) {
+            return Err(BrokerError::Away(format!("a partition of {} has just moved", self.topic.name)));
+        }
         match self.start {
             Some(start) => at.shard().starts(&hosted, start).await,
             None => at.shard().ends(&hosted).await,

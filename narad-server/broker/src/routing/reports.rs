@@ -69,9 +69,23 @@ impl Shards {
         if self.is_direct(hosted) {
             return self.home.stats(hosted, only, group).await;
         }
-        let topic = &hosted.topic;
+        let only = only.map(|partition| hosted.check_partition(partition)).transpose()?;
+        let reports = self.stats_across(&hosted.topic, only, group).await?;
+        // A partition that has moved meanwhile may be reported twice, or not at all.
+        match self.after_move(&hosted.topic).await {
+            Some(now) => self.stats_across(&now, only, group).await,
+            None => Ok(reports),
+        }
+    }
+
+    async fn stats_across(
+        self: &Arc<Self>,
+        topic: &Topic,
+        only: Option<PartitionId>,
+        group: Option<&str>,
+    ) -> Result<Vec<PartitionReport>, BrokerError> {
         let shards = match only {
-            Some(partition) => vec![topic.shard_of(hosted.check_partition(partition)?)],
+            Some(partition) => vec![topic.shard_of(partition)],
             None => topic.shards(),
         };
         let call = Stats { topic: TopicRef::of(topic), only, group: group.map(str::to_owned) };
@@ -188,6 +202,9 @@ impl Shards {
                 return Readiness::Starting { reason: "this node waits for the leader".to_owned() };
             }
             degraded = node.cluster.troubles();
+            for (shard, _) in self.served.borrow().iter().filter(|(_, served)| served.is_paused()) {
+                degraded.push(format!("shard {shard}: it is paused for a move"));
+            }
             let trouble = node.following.trouble();
             degraded.extend(trouble.map(|(time, why)| {
                 format!("metadata: this node goes on with its copy of {} s ago: {why}", time.as_secs())
@@ -268,6 +285,10 @@ pub(super) struct Stats {
 impl Call for Stats {
     const NAME: &'static str = "stats";
     type Answer = Vec<PartitionReport>;
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.only?))
+    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let reports =

@@ -1,47 +1,98 @@
 //! A shard while this process serves it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::{
-    sync::{RwLock, RwLockReadGuard, watch},
+    sync::{Mutex, RwLock, RwLockReadGuard, watch},
     time::timeout,
 };
 
 use super::holds::Locks;
 use crate::shard::Shard;
 
-/// How long a shard that leaves waits for its running calls.
+/// How long a shard that leaves or pauses waits for its running calls.
 const CALLS_WAIT: Duration = Duration::from_secs(5);
 
+/// One opening of a shard. A move closes the shard and opens it again.
 pub(super) struct Served {
     pub(super) shard: Arc<Shard>,
-    pub(super) locks: Locks,
-    /// Each running call holds the read lock.
+    pub(super) locks: Arc<Locks>,
+    pub(super) tenure: Arc<Tenure>,
+    /// Each running call that needs the partitions holds the read lock.
+    calls: RwLock<()>,
+    is_paused: AtomicBool,
+}
+
+/// What lasts for as long as this process owns a shard.
+pub(super) struct Tenure {
+    /// A random number.
+    pub(super) id: u64,
+    /// Held by the move that pauses the shard, until it has opened it again.
+    pub(super) turn: Arc<Mutex<()>>,
+    /// Each part of a backup that is being written holds a clone.
+    pub(super) backups: Arc<()>,
+    /// Each running call that needs no partition holds the read lock.
     calls: RwLock<()>,
     is_leaving: watch::Sender<bool>,
 }
 
 impl Served {
     pub(super) fn new(shard: Arc<Shard>) -> Arc<Self> {
+        let (turn, backups, calls, is_leaving) = Default::default();
+        let tenure = Arc::new(Tenure { id: rand::random(), turn, backups, calls, is_leaving });
         Arc::new(Self {
             shard,
-            locks: Locks::default(),
+            locks: Arc::default(),
+            tenure,
             calls: RwLock::default(),
-            is_leaving: watch::Sender::default(),
+            is_paused: false.into(),
         })
     }
 
-    /// Begins a call, unless the shard is leaving.
-    pub(super) fn begin_call(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        self.calls.try_read().ok().filter(|_| !*self.is_leaving.borrow())
+    /// Returns the next opening of this shard.
+    pub(super) fn reopened(&self, shard: Arc<Shard>) -> Arc<Self> {
+        let (locks, tenure) = (Arc::clone(&self.locks), Arc::clone(&self.tenure));
+        Arc::new(Self { shard, locks, tenure, calls: RwLock::default(), is_paused: false.into() })
+    }
+
+    /// Begins a call, unless the shard is leaving, or is paused and the call `needs_partitions`.
+    pub(super) fn begin_call(&self, needs_partitions: bool) -> Option<RwLockReadGuard<'_, ()>> {
+        let calls = if needs_partitions { &self.calls } else { &self.tenure.calls };
+        let running = calls.try_read().ok()?;
+        let is_refused = *self.tenure.is_leaving.borrow() || (needs_partitions && self.is_paused());
+        (!is_refused).then_some(running)
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::SeqCst)
+    }
+
+    /// Refuses new calls that need the partitions, saves the leases, and waits for the running calls.
+    pub(super) async fn pause(&self) {
+        self.is_paused.store(true, Ordering::SeqCst);
+        self.shard.begin_hand_over();
+        _ = timeout(CALLS_WAIT, self.calls.write()).await;
     }
 
     /// Refuses new calls, and waits for the running ones.
     pub(super) async fn end_calls(&self) {
-        self.is_leaving.send_replace(true);
-        _ = timeout(CALLS_WAIT, self.calls.write()).await;
+        self.tenure.is_leaving.send_replace(true);
+        _ = timeout(CALLS_WAIT, async { tokio::join!(self.calls.write(), self.tenure.calls.write()) }).await;
     }
 
+    /// Waits until the shard begins to leave.
+    pub(super) async fn leaves(&self) {
+        self.tenure.leaves().await;
+    }
+}
+
+impl Tenure {
     /// Waits until the shard begins to leave.
     pub(super) async fn leaves(&self) {
         // This fails only without a sender, and `self` holds it.

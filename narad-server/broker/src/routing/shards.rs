@@ -23,7 +23,7 @@ use super::{Counts, metadata::Following, reports::CallCounts, served::Served, sn
 use crate::{
     BrokerError,
     cluster::{Cluster, View},
-    shard::{Common, Hosted, Metadata, Role, Shard},
+    shard::{Common, Hosted, Metadata, Role, Shard, ShardFiles},
 };
 
 /// Opens the disk of a shard of a single broker, given its number and its directory.
@@ -147,19 +147,44 @@ impl Shards {
         Role::Numbered(shard).dir(&self.common.settings.storage.data_dir)
     }
 
-    pub(super) async fn open_shard(&self, number: u32, disk: Arc<dyn Disk>) -> Result<(), BrokerError> {
+    pub(super) async fn open_shard(
+        self: &Arc<Self>,
+        number: u32,
+        disk: Arc<dyn Disk>,
+    ) -> Result<(), BrokerError> {
         let metadata = (number != 0).then(|| self.meta.store());
+        let files = ShardFiles { disk: Arc::clone(&disk), root: self.dir_of(number) };
+        if self.is_node() && number != 0 {
+            self.end_switches(number, &self.meta, &files).await?;
+        }
         let shard =
             Shard::open(self.runtime.with_disk(disk), &self.common, Role::Numbered(number), metadata).await?;
-        if let Err(error) = refuse_local_topics(&shard).await {
+        let ready = async {
+            refuse_local_topics(&shard).await?;
+            if self.is_node() && number == 0 {
+                // The metastore has only just opened. No switch can finish before the shard is served.
+                self.end_switches(number, shard.metadata(), &files).await?;
+            }
+            Ok(())
+        };
+        if let Err(error) = ready.await {
             shard.abandon().await;
             return Err(error);
         }
+        self.start_shard(&shard);
+        let served = Served::new(shard);
+        self.served.send_modify(|all| drop(all.insert(number, Arc::clone(&served))));
+        if self.is_node() {
+            self.take_moves(number, &served);
+        }
+        Ok(())
+    }
+
+    /// Starts a shard that has opened, unless [`start`](Self::start) is still to come.
+    pub(super) fn start_shard(&self, shard: &Arc<Shard>) {
         if let Some(dead_letters) = self.dead_letters.get() {
             shard.start(Arc::clone(dead_letters));
         }
-        self.served.send_modify(|served| drop(served.insert(number, Served::new(shard))));
-        Ok(())
     }
 
     /// Stops serving a shard, and closes it once its running calls have ended.
@@ -169,6 +194,8 @@ impl Shards {
         let Some(served) = removed else { return Ok(()) };
         served.shard.stop_consumes();
         served.end_calls().await;
+        // A move may be closing or opening it.
+        let _turn = served.tenure.turn.lock().await;
         served.shard.close(deadline).await
     }
 
@@ -196,11 +223,14 @@ impl Shards {
         }
     }
 
-    /// Returns the shards of this process, `home` first.
+    /// Returns the open shards of this process, `home` first.
     pub(super) fn here(&self) -> Vec<Arc<Shard>> {
         let served = self.served.borrow();
-        let others =
-            served.values().map(|served| &served.shard).filter(|shard| !Arc::ptr_eq(shard, &self.home));
+        let others = served
+            .values()
+            .filter(|served| !served.is_paused())
+            .map(|served| &served.shard)
+            .filter(|shard| !Arc::ptr_eq(shard, &self.home));
         std::iter::once(&self.home).chain(others).cloned().collect()
     }
 
@@ -240,7 +270,11 @@ impl Shards {
 /// Returns how many shards the topics need.
 pub(super) async fn shards_in_use(meta: &Metadata) -> u32 {
     let topics = meta.all_topics().await.unwrap_or_default();
-    topics.iter().flat_map(|topic| topic.places.iter()).max().map_or(1, |last| last.saturating_add(1))
+    topics
+        .iter()
+        .flat_map(|topic| topic.places.iter().chain(topic.moved.values()))
+        .max()
+        .map_or(1, |last| last.saturating_add(1))
 }
 
 /// Fails if the metastore of a cluster has topics that the bucket does not keep.

@@ -149,8 +149,9 @@ impl Call for BeginPart {
         let (part, progress) = (at.clone(), Arc::<Progress>::default());
         let running = RunningPart { written, progress: Arc::clone(&progress) };
         let runtime = tokio::runtime::Handle::current();
+        let writing = Arc::clone(&at.served.tenure.backups);
         let write = move || {
-            let _entered = runtime.enter();
+            let (_entered, _writing) = (runtime.enter(), writing);
             let target = part.shards.backup_target(&self.to)?;
             let snapshot = snapshot(part.shard())?;
             _ = taken.send(snapshot.paused());

@@ -42,6 +42,7 @@ pub(super) enum Refusal {
     Unconfirmed,
     Missing(String),
     Away(String),
+    Moved(u32),
     InDoubt(String),
     Other { text: String, kind: ErrorKind, retry_after: Option<Duration> },
 }
@@ -60,6 +61,7 @@ impl From<BrokerError> for Refusal {
             BrokerError::Unconfirmed => Self::Unconfirmed,
             BrokerError::Missing(topic) => Self::Missing(topic.to_string()),
             BrokerError::Away(text) => Self::Away(text),
+            BrokerError::Moved(shard) => Self::Moved(shard),
             BrokerError::InDoubt(text) => Self::InDoubt(text),
             BrokerError::ShuttingDown => Self::Away("the owner of the shard is closing it".to_owned()),
             other => {
@@ -83,6 +85,7 @@ impl From<Refusal> for BrokerError {
             Refusal::Unconfirmed => Self::Unconfirmed,
             Refusal::Missing(topic) => Self::Missing(topic.into()),
             Refusal::Away(text) => Self::Away(text),
+            Refusal::Moved(shard) => Self::Moved(shard),
             Refusal::InDoubt(text) => Self::InDoubt(text),
             Refusal::Other { text, kind, retry_after } => Self::Remote { text, kind, retry_after },
         }

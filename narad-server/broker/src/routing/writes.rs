@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
-use narad_core::format::Offset;
+use futures_util::future::{BoxFuture, join_all};
+use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
 use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
@@ -48,32 +48,63 @@ impl Shards {
         key: Option<&IdempotencyKey>,
         origin: Origin,
     ) -> Result<bool, BrokerError> {
-        let topic = &*hosted.topic;
         let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
+        self.store_parcels(&hosted.topic, self.home.pack(staged), key, origin, may_move).await
+    }
+
+    async fn store_parcels(
+        self: &Arc<Self>,
+        topic: &Topic,
+        parcels: Vec<Parcel>,
+        key: Option<&IdempotencyKey>,
+        origin: Origin,
+        may_move: bool,
+    ) -> Result<bool, BrokerError> {
         let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
-        for parcel in self.home.pack(staged) {
+        for parcel in parcels {
             parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
         }
         if parts.len() > 1 && !may_move {
             // Refuse the whole batch now, if a part is sure to fail.
             let shards: Vec<u32> = parts.keys().copied().collect();
-            let refusal = match key.cloned().map(|key| IsStored { topic: TopicRef::of(topic), key }) {
-                Some(call) => {
-                    self.call_each(&shards, call, HAND_OVER).await.into_iter().find_map(Result::err)
+            let refusal = match key {
+                Some(key) => {
+                    let used = parts.values().flatten().map(|parcel| parcel.partition).collect();
+                    let errors = self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
+                    errors.into_iter().find(|error| !matches!(error, BrokerError::Moved(_)))
                 }
                 None => self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err),
             };
             refusal.map_or(Ok(()), Err)?;
         }
-        let store = |(shard, parcels)| async move {
-            let call = Store { topic: TopicRef::of(topic), parcels, key: key.cloned(), origin };
-            if may_move {
+        let store = |(shard, parcels): (u32, Vec<Parcel>)| async move {
+            let call =
+                Store { topic: TopicRef::of(topic), parcels: parcels.clone(), key: key.cloned(), origin };
+            let stored = if may_move {
                 self.store_anywhere(topic, shard, call).await
             } else {
                 self.call(shard, call, HAND_OVER).await
+            };
+            if matches!(stored, Err(BrokerError::Moved(_)))
+                && let Some(now) = self.after_move(topic).await
+            {
+                return self.store_again(now, parcels, key, origin, may_move).await;
             }
+            stored
         };
         joined(join_all(parts.into_iter().map(store)).await)
+    }
+
+    /// Splits a part anew, because one of its partitions has moved.
+    fn store_again<'a>(
+        self: &'a Arc<Self>,
+        topic: Arc<Topic>,
+        parcels: Vec<Parcel>,
+        key: Option<&'a IdempotencyKey>,
+        origin: Origin,
+        may_move: bool,
+    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
+        Box::pin(async move { self.store_parcels(&topic, parcels, key, origin, may_move).await })
     }
 
     /// Stores messages in the shard `first`, or in the next one of their topic that is there.
@@ -91,6 +122,12 @@ impl Shards {
             (first, shards.iter().copied().cycle().skip_while(|&shard| shard != first).skip(1));
         loop {
             let error = match self.call(shard, call.clone(), patience).await {
+                // If the caller cannot find out where the partition is, another one will do.
+                Err(moved @ BrokerError::Moved(_))
+                    if doubt.is_some() || self.after_move(topic).await.is_none() =>
+                {
+                    BrokerError::Away(moved.to_string())
+                }
                 Err(error) => error,
                 stored => return stored,
             };
@@ -119,17 +156,33 @@ impl Shards {
         }
     }
 
-    /// Returns true if each of `shards` has stored its part of the request with this key.
+    /// Returns true if each shard has stored its part of the request with this key, which is for `partitions`.
     pub(crate) async fn is_stored(
         self: &Arc<Self>,
         hosted: &Hosted,
-        shards: BTreeSet<u32>,
+        partitions: BTreeSet<PartitionId>,
         key: &IdempotencyKey,
     ) -> bool {
-        let (shards, call) =
-            (Vec::from_iter(shards), IsStored { topic: TopicRef::of(&hosted.topic), key: key.clone() });
-        let answers = self.call_each(&shards, call, HAND_OVER).await;
+        let answers = self.ask_stored(&hosted.topic, partitions, key).await;
         !answers.is_empty() && answers.iter().all(|answer| matches!(answer, Ok(true)))
+    }
+
+    async fn ask_stored(
+        self: &Arc<Self>,
+        topic: &Topic,
+        partitions: BTreeSet<PartitionId>,
+        key: &IdempotencyKey,
+    ) -> Vec<Result<bool, BrokerError>> {
+        let mut parts: BTreeMap<u32, Vec<PartitionId>> = BTreeMap::new();
+        for partition in partitions {
+            parts.entry(topic.shard_of(partition)).or_default().push(partition);
+        }
+        let mut calls = Vec::new();
+        for (shard, partitions) in parts {
+            let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), partitions };
+            calls.push(self.call(shard, call, HAND_OVER));
+        }
+        join_all(calls).await
     }
 
     /// See [`ShardApi::append`].
@@ -191,6 +244,18 @@ fn joined(parts: Vec<Result<bool, BrokerError>>) -> Result<bool, BrokerError> {
     }
 }
 
+/// Fails if one of `partitions` has left the shard.
+fn check_not_moved(
+    at: &At,
+    topic: &Topic,
+    mut partitions: impl Iterator<Item = PartitionId>,
+) -> Result<(), BrokerError> {
+    partitions
+        .find_map(|partition| at.elsewhere(topic, partition))
+        .map(BrokerError::Moved)
+        .map_or(Ok(()), Err)
+}
+
 /// Stages the messages of a call, and lets them in. The guard keeps a backup from beginning.
 async fn admit<'a>(
     at: &'a At,
@@ -223,11 +288,13 @@ impl Call for Store {
 
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
         let hosted = at.topic(&self.topic).await?;
-        let Some(key) = &self.key else {
+        let partitions = self.parcels.iter().map(|parcel| parcel.partition);
+        check_not_moved(at, &hosted.topic, partitions.clone())?;
+        let Some(key) = self.key.map(|key| key.for_part(&hosted.topic, partitions)) else {
             let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
             return at.shard().store(&hosted, staged, None).await.map(|()| true);
         };
-        let Some(first_run) = at.shard().first_run(&hosted, key).await? else { return Ok(false) };
+        let Some(first_run) = at.shard().first_run(&hosted, &key).await? else { return Ok(false) };
         let (staged, _) = admit(at, &hosted, self.parcels, self.origin).await?;
         let (shard, patience) = (Arc::clone(at.shard()), at.shard().patience());
         // It runs to its end, or a repeat could be stored too.
@@ -240,6 +307,8 @@ impl Call for Store {
 pub(super) struct IsStored {
     topic: TopicRef,
     key: IdempotencyKey,
+    #[serde(default)]
+    partitions: Vec<PartitionId>,
 }
 
 impl Call for IsStored {
@@ -247,7 +316,9 @@ impl Call for IsStored {
     type Answer = bool;
 
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
-        Ok(at.shard().first_run(&*at.topic(&self.topic).await?, &self.key).await?.is_none())
+        let (hosted, partitions) = (at.topic(&self.topic).await?, self.partitions.iter().copied());
+        check_not_moved(at, &hosted.topic, partitions.clone())?;
+        Ok(at.shard().first_run(&hosted, &self.key.for_part(&hosted.topic, partitions)).await?.is_none())
     }
 }
 
@@ -262,6 +333,10 @@ impl Call for Append {
     const NAME: &'static str = "append";
     const CAN_REPEAT: bool = false;
     type Answer = Offset;
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.parcels.first()?.partition))
+    }
 
     async fn run(self, at: &At) -> Result<Offset, BrokerError> {
         let hosted = at.topic(&self.topic).await?;

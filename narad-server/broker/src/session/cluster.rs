@@ -1,11 +1,12 @@
 //! The session's calls for a cluster, which only admins may make.
 
+use narad_core::identity::PartitionId;
 use narad_security::audit::Change;
 
 use super::Session;
 use crate::{
     BrokerError,
-    cluster::{ClusterReport, Order},
+    cluster::{ClusterReport, Order, PartitionMove},
 };
 
 impl Session {
@@ -31,6 +32,50 @@ impl Session {
         self.audited(change, |session| async move {
             session.check_admin()?;
             session.parts.shards.order(order, false).await
+        })
+        .await
+    }
+
+    /// Returns the moves that are not finished, by topic and partition.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoCluster`.
+    pub async fn moves(&self) -> Result<Vec<PartitionMove>, BrokerError> {
+        self.check_admin()?;
+        self.parts.shards.moves().await
+    }
+
+    /// Orders a partition to move to `shard`. The order survives every crash, and the nodes carry it out after this
+    /// returns. The shard that has the partition cancels its move.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoCluster`; `NoTopic`; `Invalid` for the partition; `NotInCluster`
+    /// for the shard; `ClusterRefuses` while another move of the partition is switching.
+    pub async fn move_partition(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        shard: u32,
+    ) -> Result<(), BrokerError> {
+        let change = Change::new("cluster.move", topic).with("partition", partition.0).with("shard", shard);
+        let topic = topic.to_owned();
+        self.audited(change, |session| async move {
+            session.check_admin()?;
+            session.parts.shards.order_move(&topic, partition, shard).await
+        })
+        .await
+    }
+
+    /// Orders the moves that spread a topic evenly over the shards. Without `topic`, spreads all topics that were not
+    /// created to stay in one shard.
+    ///
+    /// # Errors
+    /// As [`move_partition`](Self::move_partition). The moves of some topics may have been ordered.
+    pub async fn spread(&self, topic: Option<&str>) -> Result<(), BrokerError> {
+        let (change, topic) = (Change::new("cluster.spread", topic.unwrap_or("*")), topic.map(str::to_owned));
+        self.audited(change, |session| async move {
+            session.check_admin()?;
+            session.parts.shards.spread(topic.as_deref()).await
         })
         .await
     }

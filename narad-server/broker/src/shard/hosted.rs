@@ -202,6 +202,10 @@ impl Hosted {
 
 /// Returns [`TopicSpec::here`] for the shard with `role`.
 pub(super) fn places_here(topic: &Topic, role: Role) -> Arc<[bool]> {
+    if !topic.moved.is_empty() {
+        let partitions = (0..topic.settings.partitions).map(PartitionId);
+        return partitions.map(|partition| role.number() == Some(topic.shard_of(partition))).collect();
+    }
     let places = if topic.places.is_empty() { &[0] } else { &*topic.places };
     places.iter().map(|&shard| role.number() == Some(shard)).collect()
 }

@@ -7,7 +7,7 @@
 //! A key ends with its messages: when its topic is restored, or when the loss of a partition is accepted.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -56,6 +56,9 @@ const READ_BYTES: usize = 1 << 20;
 pub struct IdempotencyKey {
     key: String,
     content: u128,
+    /// Tells this part of a request from others that have reached the same shard: see [`for_part`](Self::for_part).
+    #[serde(skip)]
+    part: Vec<u8>,
 }
 
 impl IdempotencyKey {
@@ -68,7 +71,7 @@ impl IdempotencyKey {
             let reason = format!("1 to {MAX_KEY} bytes, not {}", key.len());
             return Err(BrokerError::invalid("Idempotency-Key", reason));
         }
-        Ok(Self { key: key.to_owned(), content: digest(content) })
+        Ok(Self { key: key.to_owned(), content: digest(content), part: Vec::new() })
     }
 
     /// Returns the partition for the messages of this request that have neither key nor partition. A repeat must reach
@@ -77,10 +80,28 @@ impl IdempotencyKey {
         partitioner::of_key(self.key.as_bytes(), partitions)
     }
 
+    /// Returns the key under which a shard stores the messages of a request for these partitions.
+    ///
+    /// After a move, a repeat can bring a shard more partitions than the first attempt did. Under the same key, it
+    /// would count as stored, and their messages would be lost.
+    pub(crate) fn for_part(
+        mut self,
+        topic: &Topic,
+        partitions: impl Iterator<Item = PartitionId> + Clone,
+    ) -> Self {
+        if partitions.clone().any(|partition| topic.moved.contains_key(&partition)) {
+            let partitions: BTreeSet<PartitionId> = partitions.collect();
+            self.part = partitions.into_iter().flat_map(|partition| partition.0.to_be_bytes()).collect();
+        }
+        self
+    }
+
     fn name(&self, topic: &Topic) -> u128 {
         let adoption = topic.adoption.to_be_bytes();
         let adoption = (topic.adoption != 0).then_some(adoption.as_slice());
-        digest([topic.id.to_string().as_bytes(), self.key.as_bytes()].into_iter().chain(adoption))
+        let id = topic.id.to_string();
+        let part = (!self.part.is_empty()).then_some([b"part", self.part.as_slice()]).into_iter().flatten();
+        digest([id.as_bytes(), self.key.as_bytes()].into_iter().chain(adoption).chain(part))
     }
 }
 

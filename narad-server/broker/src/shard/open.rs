@@ -105,6 +105,15 @@ impl Shard {
         role: Role,
         metadata: Option<Arc<dyn MetaStore>>,
     ) -> Result<Arc<Self>, BrokerError> {
+        Self::open_parts(runtime, common, role, metadata).await.map(Arc::new)
+    }
+
+    pub(super) async fn open_parts(
+        runtime: Runtime,
+        common: &Arc<Common>,
+        role: Role,
+        metadata: Option<Arc<dyn MetaStore>>,
+    ) -> Result<Self, BrokerError> {
         let (startup, settings) = (Startup::begin(&runtime), &common.settings);
         let dir = role.dir(&settings.storage.data_dir);
         // Check the plugins first, so that an invalid configuration leaves the directory untouched.
@@ -153,7 +162,7 @@ impl Shard {
         let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
         store.set_followers(Arc::new(needs));
 
-        Ok(Arc::new(Self {
+        Ok(Self {
             role,
             common: Arc::clone(common),
             metastore,
@@ -171,7 +180,7 @@ impl Shard {
             startup,
             data_dir: DataDir::new(dir),
             partition_gauges: PartitionGaugeCache::default(),
-        }))
+        })
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -227,7 +236,7 @@ impl Shard {
 }
 
 /// Closes the metadata, then the store. After that, the next process can use the directory.
-async fn close_files(metastore: Option<&RedbMetaStore>, store: Store) -> Result<(), BrokerError> {
+pub(super) async fn close_files(metastore: Option<&RedbMetaStore>, store: Store) -> Result<(), BrokerError> {
     if let Some(metastore) = metastore {
         metastore.close().await;
     }

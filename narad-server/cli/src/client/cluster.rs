@@ -27,7 +27,39 @@ pub(crate) struct Reason {
     pub(crate) message: String,
 }
 
+/// The move of a partition to another shard.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PartitionMove {
+    pub(crate) topic: String,
+    pub(crate) partition: u32,
+    pub(crate) from_shard: u32,
+    pub(crate) to_shard: u32,
+    pub(crate) state: String,
+    pub(crate) blocked: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Moves {
+    moves: Vec<PartitionMove>,
+}
+
 impl Client {
+    pub(crate) async fn moves(&self) -> Result<Vec<PartitionMove>> {
+        Ok(self.json::<Moves>(self.request(Method::GET, &["cluster", "moves"])?).await?.moves)
+    }
+
+    /// Orders a partition to move to another shard.
+    pub(crate) async fn move_partition(&self, topic: &str, partition: u32, shard: u32) -> Result<()> {
+        let body = json!({ "topic": topic, "partition": partition, "shard": shard });
+        self.send(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await.map(drop)
+    }
+
+    /// Orders the moves that spread one topic or all. Returns all moves that are not finished.
+    pub(crate) async fn spread(&self, topic: Option<&str>) -> Result<Vec<PartitionMove>> {
+        let request = self.request(Method::POST, &["cluster", "spread"])?.json(&json!({ "topic": topic }));
+        Ok(self.json::<Moves>(request).await?.moves)
+    }
+
     pub(crate) async fn shards(&self) -> Result<Vec<Shard>> {
         #[derive(Deserialize)]
         struct List {

@@ -1,4 +1,4 @@
-//! `/v1/cluster`: lists nodes and shards, drains nodes, and places shards.
+//! `/v1/cluster`: lists nodes and shards, drains nodes, places shards, and moves partitions.
 
 use axum::{
     Extension, Json,
@@ -140,28 +140,40 @@ pub(crate) async fn cancel_drain(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Hands the whole shard of a partition over to a node.
+/// Hands the whole shard of a partition over to a node, or moves the partition to another shard.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewMove {
     topic: String,
     partition: u32,
-    /// The name of the node.
-    to: String,
+    /// The node that is to own the partition's shard. Give either this or `shard`.
+    to: Option<String>,
+    /// The shard that is to have the partition. The one that has it now cancels its move.
+    shard: Option<u32>,
 }
 
-/// A hand-over that has begun.
+/// A hand-over or a move that has begun.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Move {
     shard: u32,
-    to: String,
+    /// Absent for a move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<String>,
 }
 
 pub(crate) async fn begin_move(
     Extension(session): Extension<Session>,
     body: Bytes,
 ) -> Result<Response, ApiError> {
-    let NewMove { topic, partition, to } = json_body(&body)?;
+    let NewMove { topic, partition, to, shard } = json_body(&body)?;
+    let to = match (to, shard) {
+        (Some(to), None) => to,
+        (None, Some(shard)) => {
+            session.move_partition(&topic, PartitionId(partition), shard).await?;
+            return Ok((StatusCode::ACCEPTED, Json(Move { shard, to: None })).into_response());
+        }
+        _ => return Err(ApiError::bad_request("give either to, a node, or shard".to_owned())),
+    };
     session.cluster().await?;
     let topic = session.topic(&topic).await?;
     if partition >= topic.settings.partitions {
@@ -172,5 +184,63 @@ pub(crate) async fn begin_move(
     }
     let shard = topic.shard_of(PartitionId(partition));
     session.order(Order::Place { shard, node: to.clone() }).await?;
-    Ok((StatusCode::ACCEPTED, Json(Move { shard, to })).into_response())
+    Ok((StatusCode::ACCEPTED, Json(Move { shard, to: Some(to) })).into_response())
+}
+
+/// The moves that are not finished, by topic and partition.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Moves {
+    moves: Vec<PartitionMove>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct PartitionMove {
+    topic: String,
+    partition: u32,
+    from_shard: u32,
+    to_shard: u32,
+    /// The node that owns `from_shard`. Absent while none does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<String>,
+    /// The node that owns `to_shard`. Absent while none does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<String>,
+    /// `waiting`, `copying`, `switching` or `blocked`.
+    state: &'static str,
+    /// Why its last attempt has failed. Absent unless it is blocked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blocked: Option<String>,
+}
+
+pub(crate) async fn moves(Extension(session): Extension<Session>) -> Result<Json<Moves>, ApiError> {
+    let view = session.cluster().await?.view;
+    let owner = |shard| view.owner(shard).map(|owner| owner.id.to_string());
+    let moves = session.moves().await?.into_iter().map(|one| PartitionMove {
+        topic: one.topic.to_string(),
+        partition: one.partition.0,
+        from_shard: one.from,
+        to_shard: one.to,
+        from: owner(one.from),
+        to: owner(one.to),
+        state: one.state.name(),
+        blocked: one.error,
+    });
+    Ok(Json(Moves { moves: moves.collect() }))
+}
+
+/// Spreads partitions evenly over the shards.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewSpread {
+    /// If absent, all topics that were not created with `"spread": false`.
+    topic: Option<String>,
+}
+
+pub(crate) async fn spread(
+    Extension(session): Extension<Session>,
+    body: Bytes,
+) -> Result<Response, ApiError> {
+    let NewSpread { topic } = json_body(&body)?;
+    session.spread(topic.as_deref()).await?;
+    Ok((StatusCode::ACCEPTED, moves(Extension(session)).await?).into_response())
 }

@@ -290,12 +290,39 @@ pub(super) static ROUTES: &[Route] = &[
     },
     Route {
         path: "/v1/cluster/moves",
-        handlers: || post(cluster::begin_move),
+        handlers: || post(cluster::begin_move).get(cluster::moves),
+        operations: &[
+            Operation {
+                id: "beginMove",
+                summary: "Hand the shard of a partition over to a node, or move the partition to another shard",
+                body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
+                answers: &[Answer::json(202, "It has begun", |answers| {
+                    answers.subschema_for::<cluster::Move>()
+                })],
+                errors: &[404, 409],
+                ..POST
+            },
+            Operation {
+                id: "listMoves",
+                summary: "List the moves of partitions that are not finished",
+                answers: &[Answer::json(200, "The moves", |answers| {
+                    answers.subschema_for::<cluster::Moves>()
+                })],
+                errors: &[404],
+                ..GET
+            },
+        ],
+    },
+    Route {
+        path: "/v1/cluster/spread",
+        handlers: || post(cluster::spread),
         operations: &[Operation {
-            id: "beginMove",
-            summary: "Hand the shard of a partition over to a node",
-            body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
-            answers: &[Answer::json(202, "It has begun", |answers| answers.subschema_for::<cluster::Move>())],
+            id: "spreadPartitions",
+            summary: "Move partitions until they are spread evenly over the shards",
+            body: Body::Json(|requests| requests.subschema_for::<cluster::NewSpread>()),
+            answers: &[Answer::json(202, "The moves that are not finished", |answers| {
+                answers.subschema_for::<cluster::Moves>()
+            })],
             errors: &[404, 409],
             ..POST
         }],

@@ -6,8 +6,8 @@ use narad_core::identity::Incarnation;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::DeserializeOwned, ser};
 
 use crate::{
-    Group, Learned, LinkRefusal, Linked, MetaError, MetaStore, NewLink, RedbMetaStore, Topic, TopicChange,
-    User, UserChange, record, user_record,
+    Group, Learned, LinkRefusal, Linked, MetaError, MetaStore, MoveStep, NewLink, RedbMetaStore, Topic,
+    TopicChange, User, UserChange, record, user_record,
 };
 
 /// A call of [`MetaStore`] that changes something, with its arguments.
@@ -20,6 +20,7 @@ pub(super) enum Change {
     UpdateTopic(String, Incarnation, TopicChange),
     Remember(Vec<Learned>),
     NoteDefaultGroup(String, Incarnation),
+    StepMove(String, Incarnation, MoveStep),
     DeleteTopic(String, Incarnation),
     CreateGroup(String, Group),
     TouchGroups(Vec<Group>),
@@ -50,6 +51,7 @@ impl RedbMetaStore {
             }
             Change::Remember(learned) => answer(self.remember(learned).await),
             Change::NoteDefaultGroup(name, id) => answer(self.note_default_group(&name, id).await),
+            Change::StepMove(name, id, step) => answer(self.step_move(&name, id, step).await),
             Change::DeleteTopic(name, id) => answer(self.delete_topic(&name, id).await),
             Change::CreateGroup(topic, group) => answer(self.create_group(&topic, group).await),
             Change::TouchGroups(used) => answer(self.touch_groups(used).await),

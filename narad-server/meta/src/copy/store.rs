@@ -17,8 +17,8 @@ use super::{
     image::Image,
 };
 use crate::{
-    Group, Learned, Link, Linked, MetaError, MetaStore, NewLink, SchemaVersion, Topic, TopicChange, User,
-    UserChange,
+    Group, Learned, Link, Linked, MetaError, MetaStore, MoveStep, NewLink, SchemaVersion, Topic, TopicChange,
+    User, UserChange,
 };
 
 /// The way to the node that has the metastore.
@@ -143,6 +143,10 @@ impl MetaStore for MetaCopy {
 
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
         self.change(Change::NoteDefaultGroup(name.to_owned(), id)).await
+    }
+
+    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
+        self.change(Change::StepMove(name.to_owned(), id, step)).await
     }
 
     async fn delete_topic(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {

@@ -1,0 +1,146 @@
+//! Orders and lists moves, and plans those that spread topics.
+
+use std::sync::Arc;
+
+use narad_core::identity::PartitionId;
+use narad_meta::{MoveStep, Topic};
+
+use crate::{
+    BrokerError,
+    cluster::PartitionMove,
+    routing::{Shards, call::TopicRef},
+};
+
+impl Shards {
+    /// Returns the moves that are not finished, by topic and partition.
+    pub(crate) async fn moves(&self) -> Result<Vec<PartitionMove>, BrokerError> {
+        self.shard_count()?;
+        Ok(self.meta.all_topics().await?.iter().flat_map(moves_of).collect())
+    }
+
+    /// Orders a move. The partition's own shard cancels its move.
+    pub(crate) async fn order_move(
+        self: &Arc<Self>,
+        topic: &str,
+        partition: PartitionId,
+        shard: u32,
+    ) -> Result<(), BrokerError> {
+        if shard as usize >= self.shard_count()? {
+            return Err(BrokerError::NotInCluster(format!("shard {shard}")));
+        }
+        let topic = self.meta.topic(topic).await?.ok_or_else(|| BrokerError::NoTopic(topic.to_owned()))?;
+        if partition.0 >= topic.settings.partitions {
+            let reason = format!("{partition} is not there; the topic has {}", topic.settings.partitions);
+            return Err(BrokerError::invalid("partition", reason));
+        }
+        self.order_moves(vec![(TopicRef::of(&topic), vec![(partition, shard)])]).await
+    }
+
+    /// Orders the moves that spread one topic, or all that were not created to stay in one shard.
+    pub(crate) async fn spread(self: &Arc<Self>, only: Option<&str>) -> Result<(), BrokerError> {
+        let (count, topics) = (self.shard_count()?, self.meta.all_topics().await?);
+        if let Some(name) = only.filter(|&name| topics.iter().all(|topic| *topic.name != *name)) {
+            return Err(BrokerError::NoTopic(name.to_owned()));
+        }
+        let mut loads = counts(topics.iter().flat_map(planned_places), count);
+        let is_chosen = |topic: &&Topic| match only {
+            Some(name) => *topic.name == *name,
+            None => topic.places.len() != 1 || !topic.moved.is_empty(),
+        };
+        let plan = |topic| (TopicRef::of(topic), even_out(&planned_places(topic), &mut loads));
+        let orders = topics.iter().filter(is_chosen).map(plan).filter(|(_, places)| !places.is_empty());
+        self.order_moves(orders.collect()).await
+    }
+
+    async fn order_moves(self: &Arc<Self>, orders: Vec<(TopicRef, Places)>) -> Result<(), BrokerError> {
+        let meta = self.meta.clone();
+        self.change(async move {
+            for (TopicRef { name, id }, places) in orders {
+                if !meta.step_move(&name, id, MoveStep::Order(places)).await? {
+                    let reason = format!("a move of topic {name} is switching; try again in a moment");
+                    return Err(BrokerError::ClusterRefuses(reason));
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn shard_count(&self) -> Result<usize, BrokerError> {
+        Ok(self.view().ok_or(BrokerError::NoCluster)?.owners.len())
+    }
+}
+
+/// Partitions, each with its new shard.
+type Places = Vec<(PartitionId, u32)>;
+
+fn moves_of(topic: &Topic) -> Vec<PartitionMove> {
+    let mut moves: Vec<_> = (topic.moves.iter())
+        .map(|one| PartitionMove {
+            topic: Arc::clone(&topic.name),
+            partition: one.partition,
+            from: topic.shard_of(one.partition),
+            to: one.to,
+            state: one.state,
+            error: one.error.clone(),
+        })
+        .collect();
+    moves.sort_unstable_by_key(|one| one.partition);
+    moves
+}
+
+/// Returns the shard of each partition, once the topic's moves are finished.
+fn planned_places(topic: &Topic) -> Vec<u32> {
+    let place = |partition| {
+        let planned = topic.moves.iter().find(|one| one.partition == partition);
+        planned.map_or_else(|| topic.shard_of(partition), |one| one.to)
+    };
+    (0..topic.settings.partitions).map(PartitionId).map(place).collect()
+}
+
+/// Returns how often each of `shards` is among `places`.
+fn counts(places: impl IntoIterator<Item = u32>, shards: usize) -> Vec<u64> {
+    let mut counts = vec![0; shards];
+    for place in places {
+        counts.get_mut(place as usize).into_iter().for_each(|count| *count += 1);
+    }
+    counts
+}
+
+/// Returns the moves that give each shard about as many partitions of a topic. If that leaves a choice, they also even
+/// out the `loads`, the partitions of all topics in each shard.
+fn even_out(before: &[u32], loads: &mut [u64]) -> Places {
+    let mut places = before.to_vec();
+    loop {
+        let own = counts(places.iter().copied(), loads.len());
+        let ranks = || own.iter().copied().zip(loads.iter().copied()).zip(0_u32..);
+        let Some((((most, full), from), ((least, empty), to))) = ranks().max().zip(ranks().min()) else {
+            break;
+        };
+        let helps = most > least + 1 || (most > least && full > empty + 1);
+        let Some(place) = places.iter_mut().rfind(|place| helps && **place == from) else { break };
+        *place = to;
+        for (load, shard) in loads.iter_mut().zip(0..) {
+            *load = (*load + u64::from(shard == to)).saturating_sub(u64::from(shard == from));
+        }
+    }
+    let changed = (0..).map(PartitionId).zip(places).zip(before).filter(|((_, now), before)| now != *before);
+    changed.map(|(place, _)| place).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cl_25_a_spread_evens_out_each_topic_and_then_the_shards() {
+        let mut loads = [7, 0, 0];
+        assert_eq!(
+            even_out(&[0; 4], &mut loads),
+            [(1, 1), (2, 2), (3, 1)].map(|(one, to)| (PartitionId(one), to))
+        );
+        assert_eq!(even_out(&[0], &mut loads), [(PartitionId(0), 2)]);
+        assert_eq!(even_out(&[0], &mut loads), []);
+        assert_eq!(loads, [3, 2, 2]);
+    }
+}

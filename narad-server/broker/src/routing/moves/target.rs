@@ -1,0 +1,218 @@
+//! Carries out the moves to one shard, one after the other, for as long as this node owns it.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use narad_core::identity::PartitionId;
+use narad_meta::{MAX_RUNNING_MOVES, Move, MoveStep, Topic};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    copy::Copy,
+    pause::{Attempt, Pause, ended, on_files, while_owned},
+    source::{CHUNK, Freeze, Frozen, LONGEST_PAUSE, ListFiles},
+};
+use crate::{
+    BrokerError,
+    routing::{
+        Shards,
+        call::{HAND_OVER, TopicRef},
+        holds::Lock,
+        served::{Served, Tenure},
+    },
+    shard::ShardFiles,
+};
+
+/// The pause between two looks at the metadata. It is also the least time between two moves to a shard.
+const REST: Duration = Duration::from_millis(500);
+/// The longest pause between two attempts of a move.
+const LONGEST_REST: Duration = Duration::from_secs(60);
+/// The switch begins after a pass that has fetched no more than this, or after `PASSES`.
+const CAUGHT_UP: usize = 4 * CHUNK;
+const PASSES: usize = 8;
+
+struct Target {
+    shards: Arc<Shards>,
+    number: u32,
+    tenure: Arc<Tenure>,
+    files: ShardFiles,
+    /// The moves that were tried, by their [`name_of`].
+    tried: HashMap<(u64, PartitionId), Tried>,
+}
+
+/// Returns what tells a move from all others.
+fn name_of(one: &Move) -> (u64, PartitionId) {
+    (one.ordered_at, one.partition)
+}
+
+struct Tried {
+    /// `None` if the next attempt must copy everything again.
+    copy: Option<Copy>,
+    rest: Duration,
+    due: Instant,
+}
+
+impl Shards {
+    /// Begins to carry out the moves to a shard that this node has opened.
+    pub(in crate::routing) fn take_moves(self: &Arc<Self>, number: u32, served: &Served) {
+        let (tenure, files) = (Arc::clone(&served.tenure), served.shard.files());
+        tokio::spawn(Target { shards: Arc::clone(self), number, tenure, files, tried: HashMap::new() }.run());
+    }
+}
+
+impl Target {
+    async fn run(mut self) {
+        let (mut version, mut openings) = (self.shards.meta_version.clone(), self.shards.served.subscribe());
+        loop {
+            version.mark_unchanged();
+            openings.mark_unchanged();
+            let is_idle = Box::pin(self.round()).await.unwrap_or_else(|error| {
+                tracing::debug!(shard = self.number, %error, "the moves to a shard wait");
+                false
+            });
+            let wait = async {
+                sleep(REST).await;
+                // An opening may have set an old copy aside.
+                tokio::select! {
+                    _ = version.changed() => {}
+                    _ = openings.changed() => {}
+                    () = async {}, if !is_idle => {}
+                }
+                Ok(())
+            };
+            if while_owned(&self.tenure, wait).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Removes what is left of moves, and tries the next one. Returns true if there is none.
+    async fn round(&mut self) -> Result<bool, BrokerError> {
+        let topics = self.shards.meta.all_topics().await?;
+        let all = || topics.iter().flat_map(|topic| topic.moves.iter().map(move |one| (topic, one)));
+        let own: Vec<_> = all().filter(|(_, one)| one.to == self.number).collect();
+        self.tried.retain(|name, _| own.iter().any(|(_, one)| name_of(one) == *name));
+        let kept = self.tried.values().filter_map(|tried| tried.copy.as_ref());
+        let kept: Vec<String> = kept.map(|copy| copy.staging.clone()).collect();
+        on_files(&self.files, move |files| {
+            files.remove_leftovers(|name| kept.iter().any(|kept| kept == name))
+        })
+        .await?;
+
+        let has_room = all().filter(|(_, one)| one.state.is_running()).count() < MAX_RUNNING_MOVES;
+        let is_due = |one: &Move| {
+            (has_room || one.state.is_running())
+                && self.tried.get(&name_of(one)).is_none_or(|tried| tried.due <= Instant::now())
+        };
+        let due = own.iter().filter(|(_, one)| is_due(one));
+        if let Some((topic, one)) = due.min_by_key(|(_, one)| (!one.state.is_running(), one.ordered_at)) {
+            self.try_move(topic, one).await?;
+        }
+        Ok(own.is_empty())
+    }
+
+    async fn try_move(&mut self, topic: &Topic, one: &Move) -> Result<(), BrokerError> {
+        let (name, partition, from) = (name_of(one), one.partition, topic.shard_of(one.partition));
+        let attempt = Attempt { topic: TopicRef::of(topic), number: rand::random() };
+        let begin = MoveStep::Begin { partition, to: self.number, attempt: attempt.number };
+        while_owned(&self.tenure, attempt.step(&self.shards.meta, begin)).await?;
+        // The metadata now have the move that has begun. It may be a later one of this partition.
+        let now = self.shards.meta.topic(&topic.name).await?.ok_or_else(ended)?;
+        now.moves.iter().find(|now| name_of(now) == name).ok_or_else(ended)?;
+
+        let (copy, rest) =
+            self.tried.remove(&name).map_or((None, REST), |tried| (tried.copy, tried.rest * 2));
+        let new = || Copy::new(self.files.clone(), attempt.topic.clone(), from);
+        let mut copy = Some(copy.unwrap_or_else(new));
+        let job = Job { target: self, topic: &now, one, from, attempt };
+        match job.run(&mut copy).await {
+            Ok(()) => tracing::info!(topic = %topic.name, %partition, from, to = one.to, "moved a partition"),
+            Err(error) => {
+                tracing::warn!(topic = %topic.name, %partition, from, to = one.to, %error, "a move is blocked");
+                let reason = error.to_string();
+                // After a failure, the next attempt ends this one.
+                _ = while_owned(&self.tenure, job.attempt.end(&self.shards.meta, &reason)).await;
+                let (copy, rest) = (copy.filter(|copy| !copy.is_spoiled), rest.min(LONGEST_REST));
+                self.tried.insert(name, Tried { copy, rest, due: Instant::now() + rest });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An attempt that has begun.
+struct Job<'a> {
+    target: &'a Target,
+    topic: &'a Topic,
+    one: &'a Move,
+    from: u32,
+    attempt: Attempt,
+}
+
+impl Job<'_> {
+    async fn run(&self, copy: &mut Option<Copy>) -> Result<(), BrokerError> {
+        let Target { shards, number, tenure, .. } = self.target;
+        let prepare = async {
+            let copy = copy.as_mut().ok_or_else(ended)?;
+            tokio::select! {
+                caught_up = self.catch_up(copy) => caught_up?,
+                cancelled = self.until_cancelled() => cancelled?,
+            }
+            shards.served_in(*number, tenure)?.check_no_backup()?;
+            // No backup begins from now on, no other move switches, and no group or child looks for its start.
+            let held = shards.hold_at_leader(Lock::NoChanges).await?;
+            self.attempt.step(&shards.meta, MoveStep::Switch { attempt: self.attempt.number }).await?;
+            Ok(held)
+        };
+        let _held = while_owned(tenure, prepare).await?;
+        let pause = Pause::begin(shards, *number, tenure).await?;
+        let outcome = self.switch(&pause.served, copy).await;
+        pause
+            .resume(&self.attempt, &outcome.as_ref().err().map(ToString::to_string).unwrap_or_default())
+            .await;
+        outcome
+    }
+
+    /// Copies the partition while it is served, until little is left.
+    async fn catch_up(&self, copy: &mut Copy) -> Result<(), BrokerError> {
+        let shards = &self.target.shards;
+        for _ in 0..PASSES {
+            let list = ListFiles { topic: self.attempt.topic.clone(), partition: self.one.partition };
+            if copy.pass(shards, shards.call(self.from, list, HAND_OVER).await?, false).await? <= CAUGHT_UP {
+                break;
+            }
+        }
+        // A move that is sure to fail pauses nothing.
+        let (staging, topic) = (copy.staging.clone(), self.topic.clone());
+        on_files(&copy.files, move |files| files.new_plugin_files(&staging, &topic)).await.map(drop)
+    }
+
+    /// Fails once the move is cancelled, or its topic deleted.
+    async fn until_cancelled(&self) -> Result<(), BrokerError> {
+        let (meta, mut version) = (&self.target.shards.meta, self.target.shards.meta_version.clone());
+        let is_wanted = |topic: Topic| topic.moves.iter().any(|one| one.attempt == self.attempt.number);
+        while meta.topic(&self.topic.name).await?.is_some_and(is_wanted) && version.changed().await.is_ok() {}
+        Err(ended())
+    }
+
+    async fn switch(&self, served: &Served, copy: &mut Option<Copy>) -> Result<(), BrokerError> {
+        let (Target { shards, tenure, .. }, partition) = (self.target, self.one.partition);
+        let rest = async {
+            let freeze = Freeze { attempt: self.attempt.clone(), partition };
+            let Frozen { listing, has_default_group } = shards.call(self.from, freeze, HAND_OVER).await?;
+            copy.as_mut().ok_or_else(ended)?.pass(shards, listing, true).await?;
+            Ok(has_default_group)
+        };
+        let late = |_| BrokerError::Away("the last part of the copy takes too long".to_owned());
+        let has_default_group = timeout(LONGEST_PAUSE, while_owned(tenure, rest)).await.map_err(late)??;
+
+        served.pause().await;
+        served.check_no_backup()?;
+        served.shard.close_partitions().await?;
+        let (Copy { files, staging, .. }, topic) = (copy.take().ok_or_else(ended)?, self.topic.clone());
+        on_files(&files, move |files| files.install(&staging, &topic, partition)).await?;
+        // A node that takes the shard over from now on has the files.
+        served.shard.seal().await?;
+        let finish = MoveStep::Finish { attempt: self.attempt.number, has_default_group };
+        while_owned(tenure, self.attempt.step(&shards.meta, finish)).await
+    }
+}

@@ -1,0 +1,69 @@
+//! Closes a shard for the last part of a move, and opens it again on the same disk. Its metastore stays open meanwhile.
+//!
+//! A shard never gains or loses a partition while it is open. So no queue, cursor or produce log has to follow a move.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::identity::PartitionId;
+
+use super::{Hosted, Shard, ShardFiles, group_expiry, open::close_files, produce_logs::stuck};
+use crate::{BrokerError, tasks::blocking};
+
+/// How long the running copies to children may take, and how long the backlog of the produce log.
+const DEADLINE: Duration = Duration::from_secs(2);
+
+impl Shard {
+    pub(crate) fn files(&self) -> ShardFiles {
+        let root = self.role.dir(&self.common.settings.storage.data_dir);
+        ShardFiles { disk: Arc::clone(self.runtime.disk()), root }
+    }
+
+    /// Fails if a partition cannot leave now: it is damaged or missing, or the produce log would not become empty.
+    pub(crate) async fn check_may_leave(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<(), BrokerError> {
+        self.store.log_async(hosted.spec()?, hosted.check_here(partition)?).await?;
+        let failing = self.produce_logs.failing();
+        if failing.is_empty() { Ok(()) } else { Err(stuck(&failing)) }
+    }
+
+    /// Returns true if the default group has consumed from a partition of the topic in this shard.
+    pub(crate) async fn has_consumers(&self, hosted: &Hosted) -> Result<bool, BrokerError> {
+        let (store, spec) = (self.store.clone(), Arc::clone(hosted.spec()?));
+        let known = blocking(move || store.has_consumers(&spec)).await?;
+        known.ok_or_else(|| BrokerError::Missing(Arc::clone(&hosted.topic.name)))
+    }
+
+    /// Stops the copies to children, until the shard is opened again.
+    pub(crate) async fn stop_copies(&self) {
+        self.fanout.close(DEADLINE).await;
+    }
+
+    /// Like [`close`](Self::close), but leaves the metastore open.
+    pub(crate) async fn close_partitions(&self) -> Result<(), BrokerError> {
+        self.produce_logs.close(DEADLINE).await;
+        group_expiry::store_uses(self).await;
+        close_files(None, self.store.clone()).await
+    }
+
+    /// Fails unless the closed shard has all its messages in their partitions. The next open must find none in the
+    /// produce log, because their partition may be gone by then.
+    pub(crate) async fn check_drained(&self) -> Result<(), BrokerError> {
+        let is_drained = self.produce_logs.main.is_drained().await?;
+        if is_drained { Ok(()) } else { Err(stuck(&self.produce_logs.failing())) }
+    }
+
+    /// Waits until the bucket has all files, and proves that no other node had taken the shard over before this call.
+    pub(crate) async fn seal(&self) -> Result<(), BrokerError> {
+        self.bucket.settled().await?;
+        self.bucket.prove_ownership().await
+    }
+
+    /// Opens the shard again after [`close_partitions`](Self::close_partitions).
+    pub(crate) async fn reopen(&self) -> Result<Arc<Self>, BrokerError> {
+        let opened = Self::open_parts(self.runtime.clone(), &self.common, self.role, Some(self.meta.store()));
+        Ok(Arc::new(Self { metastore: self.metastore.clone(), ..opened.await? }))
+    }
+}

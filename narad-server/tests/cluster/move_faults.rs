@@ -1,0 +1,178 @@
+//! Moves that meet a dead node, a takeover or a late call, at each of their steps.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use narad_server::broker::{Consume, Consumer, GroupStart, IdempotencyKey, PartitionId, Session, Settle};
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::{
+    sim_cluster::{
+        PATIENCE, Point,
+        Point::{After, Before},
+        SimCluster,
+    },
+    support::{
+        calm, contents, create, message, partition_at, payload, produce, request, shard_at, start, until,
+        until_moved,
+    },
+};
+
+/// The steps at which the target calls the source.
+const AT_THE_SOURCE: [Point; 3] = [After("move_read"), Before("move_freeze"), After("move_freeze")];
+/// The steps at which it calls the leader.
+const AT_THE_LEADER: [Point; 3] = [Before("Switch"), Before("Finish"), After("Finish")];
+/// Longer than an ack takes to reach the bucket.
+const ACKS_ARE_DURABLE: Duration = Duration::from_secs(3);
+
+/// A partition with one acked message and one that waits, for the default group and for a named one.
+struct Scene {
+    cluster: SimCluster,
+    partition: PartitionId,
+    to: u32,
+    accepted: Vec<&'static str>,
+}
+
+fn consumers(session: &Session) -> [Consumer<'_>; 2] {
+    [session.consumer("t").unwrap(), session.consumer("t").unwrap().in_group("g", GroupStart::Earliest)]
+}
+
+impl Scene {
+    async fn new(from: &str, to: &str) -> Self {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, from);
+        produce(&session, "acked", Some(partition)).await.unwrap();
+        for consumer in consumers(&session) {
+            let deliveries = consumer.consume(request(PATIENCE)).await.unwrap();
+            consumer.settle(deliveries[0].receipt, Settle::Ack).await.unwrap();
+        }
+        produce(&session, "waits", Some(partition)).await.unwrap();
+        sleep(ACKS_ARE_DURABLE).await;
+        Self { to: shard_at(&cluster, to), cluster, partition, accepted: vec!["acked", "waits"] }
+    }
+
+    fn session(&self) -> Session {
+        self.cluster.session(self.cluster.nodes.keys().next().unwrap())
+    }
+
+    /// Orders the move, and holds it at `point` until the result is dropped.
+    async fn move_until(&self, point: Point) -> impl Sized + use<> {
+        let caught = self.cluster.snares.set(point);
+        self.session().move_partition("t", self.partition, self.to).await.unwrap();
+        caught.await
+    }
+
+    /// Kills a node, and lets the others know.
+    fn kill(&mut self, node: &'static str) {
+        self.cluster.kill(node);
+        self.cluster.etcd.expire(node);
+    }
+
+    async fn produce(&mut self, text: &'static str) {
+        let (session, partition) = (self.session(), Some(self.partition));
+        let key = || IdempotencyKey::new(text, []).unwrap();
+        let send = async || {
+            let producer = session.producer("t").unwrap().idempotent(key());
+            producer.produce(message(text, partition)).await.is_ok()
+        };
+        until("the partition takes a message", send).await;
+        self.accepted.push(text);
+    }
+
+    /// Checks that the move ends, that each message has one offset, and that each group gets all but the acked one.
+    async fn check(mut self, case: &str) {
+        until_moved(&self.cluster, "t", self.partition, self.to).await;
+        self.produce("after").await;
+        let session = self.session();
+        for consumer in consumers(&session) {
+            let mut got = Vec::new();
+            while got.last().is_none_or(|last| last != "after") {
+                let request = Consume { partition: Some(self.partition), ..request(PATIENCE) };
+                got.extend(consumer.consume(request).await.unwrap().iter().map(payload));
+            }
+            assert_eq!(got, self.accepted[1..], "{case}");
+        }
+        assert_eq!(contents(&session, "t", self.partition).await, self.accepted, "{case}");
+    }
+}
+
+/// Moves a partition between the shards of two nodes, and kills `victim` at each of `points`. `a` is the leader.
+async fn kill_at_each(points: &[Point], (from, to): (&str, &str), victim: &'static str) {
+    let case = async |&point: &Point| {
+        let mut scene = Scene::new(from, to).await;
+        let held = scene.move_until(point).await;
+        scene.kill(victim);
+        if victim == from && !matches!(point, After("Finish")) {
+            // The new owner of the source takes a message that the target's copy lacks.
+            scene.produce("during").await;
+        }
+        drop(held);
+        scene.check(&format!("from {from} to {to}, {victim} dies {point:?}")).await;
+    };
+    join_all(points.iter().map(case)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_the_source_may_die_at_each_step() {
+    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "b").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_the_target_may_die_at_each_step() {
+    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "c").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_the_leader_may_die_at_each_step() {
+    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_leader_that_is_the_source_may_die_at_each_step() {
+    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("a", "c"), "a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_leader_that_is_the_target_may_die_at_each_step() {
+    kill_at_each(&AT_THE_SOURCE, ("b", "a"), "a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_either_shard_may_be_handed_over_in_the_switch() {
+    let case = async |node: &'static str| {
+        let mut scene = Scene::new("b", "c").await;
+        let held = scene.move_until(Before("Finish")).await;
+        scene.cluster.stop(node).await;
+        scene.produce("during").await;
+        drop(held);
+        scene.check(&format!("{node} stops")).await;
+    };
+    join_all(["b", "c"].map(case)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_source_that_gives_up_serves_again_only_after_the_leader_has_ended_the_switch() {
+    let mut scene = Scene::new("b", "c").await;
+    let late = scene.move_until(Before("Finish")).await;
+
+    scene.produce("during").await;
+    drop(late);
+
+    scene.check("the last step comes late").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_target_that_is_taken_over_and_lives_on_changes_no_place() {
+    let mut scene = Scene::new("b", "c").await;
+    let late = scene.move_until(Before("Finish")).await;
+    scene.cluster.nodes["c"].to_etcd.set_cut(true);
+    scene.cluster.etcd.expire("c");
+
+    scene.produce("during").await;
+    drop(late);
+    scene.cluster.nodes["c"].to_etcd.set_cut(false);
+
+    scene.check("the old target goes on").await;
+}

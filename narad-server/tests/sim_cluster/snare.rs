@@ -1,0 +1,67 @@
+//! Holds one call between nodes back, so that a test can act at exactly that step.
+
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use narad_broker::ShardHost;
+use narad_cluster::{Network, NetworkError, testkit::SimNetwork};
+use tokio::{sync::oneshot, time::timeout};
+
+use super::PATIENCE;
+
+/// Where a call is held. The text is any part of the call, such as its name.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Point {
+    /// The other node does not have the call yet.
+    Before(&'static str),
+    /// The other node has answered.
+    After(&'static str),
+}
+
+type Loop = (Point, oneshot::Sender<oneshot::Sender<()>>);
+
+/// The snares of all nodes.
+#[derive(Clone, Default)]
+pub(crate) struct Snares(Arc<Mutex<Vec<Loop>>>);
+
+impl Snares {
+    /// Catches the next call that fits. The future ends when it is caught. The call goes on when its output is dropped.
+    pub(crate) fn set(&self, point: Point) -> impl Future<Output = oneshot::Sender<()>> + use<> {
+        let (caught, is_caught) = oneshot::channel();
+        self.0.lock().unwrap().push((point, caught));
+        async move {
+            timeout(PATIENCE, is_caught).await.unwrap_or_else(|_| panic!("no call came {point:?}")).unwrap()
+        }
+    }
+
+    async fn pass(&self, request: &[u8], is_answered: bool) {
+        let has = |text: &str| request.windows(text.len()).any(|part| part == text.as_bytes());
+        let fits = |(point, _): &mut Loop| match *point {
+            Point::Before(text) => !is_answered && has(text),
+            Point::After(text) => is_answered && has(text),
+        };
+        let Some((_, caught)) = self.0.lock().unwrap().extract_if(.., fits).next() else { return };
+        let (release, released) = oneshot::channel();
+        drop(caught.send(release));
+        _ = released.await;
+    }
+}
+
+/// The network of one node, with the snares.
+pub(super) struct Snared(pub(super) SimNetwork, pub(super) Snares);
+
+#[async_trait]
+impl Network for Snared {
+    async fn call(&self, addr: &str, request: Bytes) -> Result<Bytes, NetworkError> {
+        let Self(network, snares) = self;
+        snares.pass(&request, false).await;
+        let answer = network.call(addr, request.clone()).await;
+        snares.pass(&request, true).await;
+        answer
+    }
+
+    async fn serve(&self, host: ShardHost) {
+        self.0.serve(host).await;
+    }
+}
