@@ -145,6 +145,8 @@ def drain_a_node_and_let_it_back(cluster: Rig) -> None:
     cluster.run(*server, "cluster", "drain", node.name)
     require(node.name not in cluster.owners(), "a drained node owns nothing")
     require(re.search(f"(?m)^{node.name} .* draining", cluster.run(*server, "cluster", "members")), "the list says so")
+    detailed = cluster.run(*server, "cluster", "members", "--detail")
+    require(re.search(f"(?m)^{node.name} .* draining +0", detailed), "the node says that it has no backlog")
     cluster.run(*server, "cluster", "drain", node.name, "--cancel")
 
 

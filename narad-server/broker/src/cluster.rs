@@ -66,6 +66,16 @@ pub struct ClusterReport {
     pub partitions: Vec<u64>,
 }
 
+/// What a node says about itself.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// How many accepted messages are not in their partitions yet.
+    pub backlog: u64,
+    /// What does not work, each with the reason.
+    pub degraded: Vec<String>,
+}
+
 /// The move of a partition to another shard, from its order until it is finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

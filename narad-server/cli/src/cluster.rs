@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     client::{
         Client,
-        cluster::{PartitionMove, Shard},
+        cluster::{DetailedMember, PartitionMove, Shard},
         model::Member,
     },
     error::{CliError, Outcome},
@@ -29,7 +29,11 @@ const BLOCKED: Duration = Duration::from_secs(30);
 #[non_exhaustive]
 pub enum ClusterCommand {
     /// List the living nodes
-    Members,
+    Members {
+        /// Also ask each node for its backlog, and what does not work
+        #[arg(long)]
+        detail: bool,
+    },
     /// List the shards, with their owners
     Shards,
     /// Make a node give its shards away, and wait until it has none
@@ -81,7 +85,13 @@ pub(super) async fn run(
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
     match command {
-        ClusterCommand::Members => {
+        ClusterCommand::Members { detail: true } => {
+            client.shards().await?;
+            let names = ["NODE", "ADDRESS", "SHARDS", "PARTITIONS", "VERSION", "ROLE", "BACKLOG", "PROBLEMS"];
+            let numeric = [false, false, true, true, false, false, true, false];
+            list(out, &client.detailed_members().await?, names, numeric, detailed_row)?;
+        }
+        ClusterCommand::Members { detail: false } => {
             // This says why, if the broker is no node or the user no admin.
             client.shards().await?;
             let names = ["NODE", "ADDRESS", "SHARDS", "PARTITIONS", "VERSION", "ROLE"];
@@ -155,6 +165,15 @@ fn member_row(member: &Member) -> [String; 6] {
         member.version.clone().unwrap_or_default(),
         roles.join(", "),
     ]
+}
+
+fn detailed_row(one: &DetailedMember) -> [String; 8] {
+    let [id, addr, shards, partitions, version, role] = member_row(&one.member);
+    let (backlog, problems) = match &one.node_status {
+        Some(status) => (status.dispatch_backlog.to_string(), status.degraded.join("; ")),
+        None => ("-".to_owned(), one.status_error.clone().unwrap_or_default()),
+    };
+    [id, addr, shards, partitions, version, role, backlog, problems]
 }
 
 fn move_row(one: &PartitionMove) -> [String; 6] {

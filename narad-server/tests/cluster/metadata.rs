@@ -113,3 +113,18 @@ async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_09_each_node_that_answers_says_what_it_misses() {
+    let mut cluster = start(empty()).await;
+    let statuses = cluster.session("b").node_statuses().await.unwrap();
+    assert!(statuses.keys().map(|node| &**node).eq(NODES));
+    cluster.etcd.keep_leases();
+
+    cluster.kill("a");
+
+    until("c misses the leader", async || is_degraded(&cluster, "c", "metadata: ").await).await;
+    let statuses = cluster.session("b").node_statuses().await.unwrap();
+    assert!(!statuses.contains_key("a"));
+    assert!(statuses["c"].degraded.iter().any(|trouble| trouble.starts_with("metadata: ")), "{statuses:?}");
+}

@@ -14,7 +14,7 @@ use super::{
     changes, holds, leases, metadata, moves, reads, reports,
     served::Served,
     shards::shards_in_use,
-    snapshots,
+    snapshots, status,
     wire::{self, Header},
     writes,
 };
@@ -146,6 +146,7 @@ impl ShardHost {
             moves::ListFiles,
             moves::ReadFile,
             moves::Freeze,
+            status::Status,
             reports::Stats,
             reports::LastUse,
             reports::Lags,

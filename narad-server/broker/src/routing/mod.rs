@@ -17,6 +17,7 @@ mod reports;
 mod served;
 mod shards;
 mod snapshots;
+mod status;
 mod wire;
 mod writes;
 

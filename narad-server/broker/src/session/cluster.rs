@@ -1,12 +1,14 @@
 //! The session's calls for a cluster, which only admins may make.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use narad_core::identity::PartitionId;
 use narad_security::audit::Change;
 
 use super::Session;
 use crate::{
     BrokerError,
-    cluster::{ClusterReport, Order, PartitionMove},
+    cluster::{ClusterReport, NodeStatus, Order, PartitionMove},
 };
 
 impl Session {
@@ -17,6 +19,15 @@ impl Session {
     pub async fn cluster(&self) -> Result<ClusterReport, BrokerError> {
         self.check_admin()?;
         self.parts.shards.cluster_report().await
+    }
+
+    /// Asks each node how it is. A node that does not answer within 3 s is left out.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoCluster`.
+    pub async fn node_statuses(&self) -> Result<BTreeMap<Arc<str>, NodeStatus>, BrokerError> {
+        self.check_admin()?;
+        self.parts.shards.node_statuses().await
     }
 
     /// Gives the cluster an order. The nodes carry it out after this returns.

@@ -4,7 +4,7 @@ use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Client, Result};
+use super::{Client, Result, model::Member};
 
 /// A shard of a cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -12,6 +12,21 @@ pub(crate) struct Shard {
     pub(crate) shard: u32,
     pub(crate) owner_node: Option<String>,
     pub(crate) partitions: u64,
+}
+
+/// A node with what it says about itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DetailedMember {
+    #[serde(flatten)]
+    pub(crate) member: Member,
+    pub(crate) node_status: Option<NodeStatus>,
+    pub(crate) status_error: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeStatus {
+    pub(crate) dispatch_backlog: u64,
+    pub(crate) degraded: Vec<String>,
 }
 
 /// What a drain would do.
@@ -44,6 +59,15 @@ struct Moves {
 }
 
 impl Client {
+    pub(crate) async fn detailed_members(&self) -> Result<Vec<DetailedMember>> {
+        #[derive(Deserialize)]
+        struct List {
+            members: Vec<DetailedMember>,
+        }
+        let request = self.request(Method::GET, &["cluster", "members"])?.query(&[("detail", true)]);
+        Ok(self.json::<List>(request).await?.members)
+    }
+
     pub(crate) async fn moves(&self) -> Result<Vec<PartitionMove>> {
         Ok(self.json::<Moves>(self.request(Method::GET, &["cluster", "moves"])?).await?.moves)
     }

@@ -44,13 +44,29 @@ struct NodeFields<'a> {
     draining: bool,
     owned_shards: usize,
     owned_partitions: u64,
+    /// Only with `detail=true`, if the node answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_status: Option<NodeStatus<'a>>,
+    /// Only with `detail=true`, if the node does not answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status_error: Option<&'static str>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NodeStatus<'a> {
+    /// How many accepted messages are not in their partitions yet.
+    dispatch_backlog: u64,
+    /// What does not work, as its `/readyz` says.
+    degraded: &'a [String],
 }
 
 /// Answers with all nodes. A caller that is no admin sees only this one.
 pub(crate) async fn members(
     State(app): State<App>,
     Extension(session): Extension<Session>,
+    query: Query,
 ) -> Result<Response, ApiError> {
+    let is_detailed = query.is_true("detail")?;
     let ClusterReport { view, partitions, .. } = match session.cluster().await {
         Err(BrokerError::NoCluster | BrokerError::Forbidden(_)) => {
             let (id, version) = (app.broker().node_id(), env!("CARGO_PKG_VERSION"));
@@ -59,16 +75,21 @@ pub(crate) async fn members(
         }
         report => report?,
     };
+    let statuses = if is_detailed { session.node_statuses().await? } else { Default::default() };
     let (own, others): (Vec<_>, Vec<_>) =
         view.members.iter().partition(|member| *member.id == *app.broker().node_id());
     let members = own.into_iter().chain(others).map(|member| {
         let shards = || view.shards_of(&member.id);
+        let status = statuses.get(&member.id);
         let node = NodeFields {
             addr: &member.addr,
             leader: view.owner(0) == Some(member),
             draining: member.is_draining,
             owned_shards: shards().count(),
             owned_partitions: shards().filter_map(|shard| partitions.get(shard as usize)).sum(),
+            node_status: status
+                .map(|status| NodeStatus { dispatch_backlog: status.backlog, degraded: &status.degraded }),
+            status_error: (is_detailed && status.is_none()).then_some("the node does not answer"),
         };
         Member { id: &member.id, status: "alive", version: &member.version, node: Some(node) }
     });

@@ -240,6 +240,11 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "listMembers",
             summary: "List the living nodes",
+            query: &[Parameter::new(
+                "detail",
+                Kind::OneOf(&["true", "false"]),
+                "Also ask each node how it is",
+            )],
             answers: &[Answer::json(200, "The nodes", |answers| {
                 answers.subschema_for::<cluster::Members<'_>>()
             })],

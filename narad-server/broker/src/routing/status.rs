@@ -1,0 +1,42 @@
+//! Asks each node how it is.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Shards,
+    call::{At, Call, HAND_OVER},
+};
+use crate::{BrokerError, cluster::NodeStatus, shard::Readiness};
+
+impl Shards {
+    /// Returns the status of each node that answers in time, by its name.
+    pub(crate) async fn node_statuses(&self) -> Result<BTreeMap<Arc<str>, NodeStatus>, BrokerError> {
+        self.view().ok_or(BrokerError::NoCluster)?;
+        let (own, others) = tokio::join!(self.status(), self.call_members(Status {}, HAND_OVER));
+        let others = others.into_iter().filter_map(|(node, status)| Some((node, status.ok()?)));
+        Ok(others.chain([(self.node_id().into(), own)]).collect())
+    }
+
+    async fn status(&self) -> NodeStatus {
+        let (gauges, readiness) = tokio::join!(self.gauges(), self.readiness());
+        let degraded = match readiness {
+            Readiness::Ready { degraded } => degraded,
+            Readiness::Starting { reason } => vec![reason],
+        };
+        NodeStatus { backlog: gauges.backlog, degraded }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Status {}
+
+impl Call for Status {
+    const NAME: &'static str = "status";
+    type Answer = NodeStatus;
+
+    async fn run(self, at: &At) -> Result<NodeStatus, BrokerError> {
+        Ok(at.shards.status().await)
+    }
+}
