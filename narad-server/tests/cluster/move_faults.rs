@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use narad_core::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{Consume, Consumer, GroupStart, IdempotencyKey, PartitionId, Session, Settle};
 use serde_json::json;
 use tokio::time::sleep;
@@ -175,4 +176,22 @@ async fn cl_19_a_target_that_is_taken_over_and_lives_on_changes_no_place() {
     scene.cluster.nodes["c"].to_etcd.set_cut(false);
 
     scene.check("the old target goes on").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_new_leader_ends_the_switch_of_shard_0_before_it_serves() {
+    let mut scene = Scene::new("a", "c").await;
+    // The target installs the files, and sends its last step only after the takeover.
+    let (install, dir) = (Gate::new(), format!("p{:05}", scene.partition.0));
+    scene.cluster.disks["c"].inject(Fault::hold(CallKind::Rename, &install).named(dir));
+    scene.session().move_partition("t", scene.partition, scene.to).await.unwrap();
+    until("the target installs its copy", async || install.arrived() > 0).await;
+
+    scene.kill("a");
+    scene.produce("during").await;
+
+    let blocked = scene.session().moves().await.unwrap().remove(0);
+    install.open();
+    assert_eq!(blocked.error.as_deref(), Some("shard 0 has changed its owner"));
+    scene.check("the last step goes to the next leader").await;
 }

@@ -6,7 +6,7 @@ use narad_bucket::{BucketDisk, Local, last_owner, shards};
 use narad_core::{
     disk::{Disk, DiskExt},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
 use narad_server::{
     broker::{
@@ -168,6 +168,29 @@ async fn cl_27_cl_19_a_backup_waits_for_a_switch_and_gives_one_broker_all_shards
     };
     until("the child has all", has_all).await;
     single.close(Duration::ZERO).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_27_cl_19_a_move_waits_until_a_backup_is_written() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+    produce(&session, "first", Some(partition)).await.unwrap();
+    stored(&cluster).await;
+    let (writing, segments) = (Gate::new(), format!("p{:05}/*.log", partition.0));
+    cluster.backups.inject(Fault::hold(CallKind::Write, &writing).named(segments));
+    session.begin_backup("sim://backup").await.unwrap();
+    until("the backup writes the partition", async || writing.arrived() > 0).await;
+
+    let to = shard_at(&cluster, "c");
+    session.move_partition("t", partition, to).await.unwrap();
+
+    let reason = async || session.moves().await.unwrap().remove(0).error;
+    until("the move is blocked", async || reason().await.is_some_and(|why| why.contains("backup"))).await;
+    writing.open();
+    until_moved(&cluster, "t", partition, to).await;
+    let state = || session.backups().unwrap().remove(0).state;
+    until("the backup is done", async || matches!(state(), BackupState::Done { .. })).await;
 }
 
 /// Makes the same requests each time, each one at the next of `sessions`. Returns the answers.

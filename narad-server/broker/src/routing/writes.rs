@@ -70,8 +70,9 @@ impl Shards {
             let refusal = match key {
                 Some(key) => {
                     let used = parts.values().flatten().map(|parcel| parcel.partition).collect();
-                    let errors = self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
-                    errors.into_iter().find(|error| !matches!(error, BrokerError::Moved(_)))
+                    let mut errors =
+                        self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
+                    errors.find(|error| !matches!(error, BrokerError::Moved(_)))
                 }
                 None => self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err),
             };
