@@ -1,10 +1,12 @@
 //! Moves that meet a dead node, a takeover or a late call, at each of their steps.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use narad_core::testkit::{CallKind, Fault, Gate};
-use narad_server::broker::{Consume, Consumer, GroupStart, IdempotencyKey, PartitionId, Session, Settle};
+use narad_server::broker::{
+    Consume, Consumer, Delivery, GroupStart, IdempotencyKey, PartitionId, Session, Settle,
+};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -39,15 +41,30 @@ fn consumers(session: &Session) -> [Consumer<'_>; 2] {
     [session.consumer("t").unwrap(), session.consumer("t").unwrap().in_group("g", GroupStart::Earliest)]
 }
 
+/// Waits for messages. On a slow machine, a node can be without proof of its ownership for a moment.
+async fn next(consumer: &Consumer<'_>, partition: PartitionId) -> Vec<Delivery> {
+    let (request, begun) = (Consume { partition: Some(partition), ..request(PATIENCE) }, Instant::now());
+    loop {
+        match consumer.consume(request).await {
+            Ok(deliveries) if !deliveries.is_empty() => return deliveries,
+            other => assert!(begun.elapsed() < PATIENCE, "no message comes: {other:?}"),
+        }
+    }
+}
+
 impl Scene {
     async fn new(from: &str, to: &str) -> Self {
         let cluster = start(calm()).await;
         let session = cluster.session("a");
-        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, from);
+        let partition = partition_at(
+            &cluster,
+            &create(&session, "t", json!({"visibility_timeout_ms": 600_000})).await,
+            from,
+        );
         produce(&session, "acked", Some(partition)).await.unwrap();
         for consumer in consumers(&session) {
-            let deliveries = consumer.consume(request(PATIENCE)).await.unwrap();
-            consumer.settle(deliveries[0].receipt, Settle::Ack).await.unwrap();
+            let receipt = next(&consumer, partition).await[0].receipt;
+            until("the ack is taken", async || consumer.settle(receipt, Settle::Ack).await.is_ok()).await;
         }
         produce(&session, "waits", Some(partition)).await.unwrap();
         sleep(ACKS_ARE_DURABLE).await;
@@ -90,8 +107,7 @@ impl Scene {
         for consumer in consumers(&session) {
             let mut got = Vec::new();
             while got.last().is_none_or(|last| last != "after") {
-                let request = Consume { partition: Some(self.partition), ..request(PATIENCE) };
-                got.extend(consumer.consume(request).await.unwrap().iter().map(payload));
+                got.extend(next(&consumer, self.partition).await.iter().map(payload));
             }
             assert_eq!(got, self.accepted[1..], "{case}");
         }
