@@ -7,8 +7,8 @@ use narad_core::identity::Incarnation;
 use tokio::sync::watch;
 
 use crate::{
-    Group, Learned, Link, Linked, MetaError, NewLink, SchemaVersion, TableChange, TableRefusal, Topic,
-    TopicChange, User, UserChange,
+    Group, Learned, Link, Linked, MetaError, MoveStep, NewLink, SchemaVersion, TableChange, TableRefusal,
+    Topic, TopicChange, User, UserChange,
 };
 
 /// Keeps a broker's metadata.
@@ -120,6 +120,16 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         _ = (name, id, table, change);
         let source = io::Error::new(io::ErrorKind::Unsupported, "it keeps no tables");
         Err(MetaError::Failed { source: Arc::new(source) })
+    }
+
+    /// Takes a step of a move between shards. Returns false if the step is refused, which by default each one is.
+    ///
+    /// # Errors
+    /// `NotFound` if the topic does not exist or is another incarnation.
+    #[doc(hidden)]
+    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
+        _ = (name, id, step);
+        Ok(false)
     }
 
     /// Deletes a topic and its links. Its children become independent topics.

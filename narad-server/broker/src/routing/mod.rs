@@ -10,6 +10,7 @@ mod holds;
 mod host;
 mod leases;
 mod metadata;
+mod moves;
 mod places;
 mod queues;
 mod reads;
@@ -17,6 +18,7 @@ mod reports;
 mod served;
 mod shards;
 mod snapshots;
+mod status;
 mod wire;
 mod writes;
 

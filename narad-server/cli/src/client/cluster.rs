@@ -4,7 +4,7 @@ use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Client, Result};
+use super::{Client, Result, model::Member};
 
 /// A shard of a cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -12,6 +12,21 @@ pub(crate) struct Shard {
     pub(crate) shard: u32,
     pub(crate) owner_node: Option<String>,
     pub(crate) partitions: u64,
+}
+
+/// A node with what it says about itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DetailedMember {
+    #[serde(flatten)]
+    pub(crate) member: Member,
+    pub(crate) node_status: Option<NodeStatus>,
+    pub(crate) status_error: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeStatus {
+    pub(crate) dispatch_backlog: u64,
+    pub(crate) degraded: Vec<String>,
 }
 
 /// What a drain would do.
@@ -27,7 +42,48 @@ pub(crate) struct Reason {
     pub(crate) message: String,
 }
 
+/// The move of a partition to another shard.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PartitionMove {
+    pub(crate) topic: String,
+    pub(crate) partition: u32,
+    pub(crate) from_shard: u32,
+    pub(crate) to_shard: u32,
+    pub(crate) state: String,
+    pub(crate) blocked: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Moves {
+    moves: Vec<PartitionMove>,
+}
+
 impl Client {
+    pub(crate) async fn detailed_members(&self) -> Result<Vec<DetailedMember>> {
+        #[derive(Deserialize)]
+        struct List {
+            members: Vec<DetailedMember>,
+        }
+        let request = self.request(Method::GET, &["cluster", "members"])?.query(&[("detail", true)]);
+        Ok(self.json::<List>(request).await?.members)
+    }
+
+    pub(crate) async fn moves(&self) -> Result<Vec<PartitionMove>> {
+        Ok(self.json::<Moves>(self.request(Method::GET, &["cluster", "moves"])?).await?.moves)
+    }
+
+    /// Orders a partition to move to another shard.
+    pub(crate) async fn move_partition(&self, topic: &str, partition: u32, shard: u32) -> Result<()> {
+        let body = json!({ "topic": topic, "partition": partition, "shard": shard });
+        self.send(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await.map(drop)
+    }
+
+    /// Orders the moves that spread one topic or all. Returns all moves that are not finished.
+    pub(crate) async fn spread(&self, topic: Option<&str>) -> Result<Vec<PartitionMove>> {
+        let request = self.request(Method::POST, &["cluster", "spread"])?.json(&json!({ "topic": topic }));
+        Ok(self.json::<Moves>(request).await?.moves)
+    }
+
     pub(crate) async fn shards(&self) -> Result<Vec<Shard>> {
         #[derive(Deserialize)]
         struct List {
