@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use narad_bucket::testkit::{Faults, SimBucket};
 use narad_core::{clock::SystemClock, testkit::seed};
+use narad_server::broker::PartitionId;
 use serde_json::json;
 
 use crate::{
@@ -78,4 +79,22 @@ async fn sq_30_messages_duplicates_and_tags_survive_the_loss_of_a_machine() {
 
     assert_eq!(bodies(&other.receive(Q).await), ["a1"]);
     assert_eq!(other.at(Q, "ListQueueTags", json!({})).await, Ok(json!({ "Tags": { "team": "x" } })));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_moves_to_another_shard_keeps_its_order_and_its_handles() {
+    let (cluster, _, one, other) = start().await;
+    one.send(Q, "a1").await;
+    let run = one.receive(Q).await;
+    let session = cluster.session("a");
+    let target = (session.topic(Q).await.unwrap().shards()[0] + 1) % 3;
+
+    session.move_partition(Q, PartitionId(0), target).await.unwrap();
+    one.send(Q, "a2").await;
+    until(async || session.topic(Q).await.unwrap().shards() == [target]).await;
+    other.send(Q, "a3").await;
+
+    assert_eq!(other.counts(Q).await, [2, 1, 0]);
+    other.delete(Q, &run[0]).await.unwrap();
+    assert_eq!(bodies(&one.receive(Q).await), ["a2", "a3"]);
 }

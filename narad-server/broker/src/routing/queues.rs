@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use narad_core::identity::PartitionId;
 use narad_produce_log::Staged;
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
 use serde::{Deserialize, Serialize};
@@ -38,13 +39,13 @@ impl Shards {
         changes: &[(Receipt, Amend)],
         proof: Proof,
     ) -> Result<Vec<Amended>, BrokerError> {
-        let mut by_shard: BTreeMap<u32, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+        let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
         for (index, &(receipt, how)) in changes.iter().enumerate() {
-            let shard = hosted.topic.shard_of(hosted.check_partition(receipt.partition)?);
-            by_shard.entry(shard).or_default().extend([(index, (receipt, how))]);
+            parts.entry(hosted.check_partition(receipt.partition)?).or_default().extend([(index, (receipt, how))]);
         }
         let mut outcomes = Vec::with_capacity(changes.len());
-        for (shard, (indexes, changes)) in by_shard {
+        for (partition, (indexes, changes)) in parts {
+            let shard = hosted.topic.shard_of(partition);
             let call = AmendAll { queue: Queue::of(hosted, group), changes, proof };
             outcomes.extend(indexes.into_iter().zip(self.call(shard, call, HAND_OVER).await?));
         }
@@ -103,6 +104,10 @@ impl Call for StoreOnce {
     const CAN_REPEAT: bool = false;
     type Answer = Vec<Option<u128>>;
 
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.parcels.first()?.partition))
+    }
+
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let hosted = at.topic(&self.topic).await?;
         let (staged, _) = admit(at, &hosted, self.parcels, Origin::Producer).await?;
@@ -120,6 +125,10 @@ pub(super) struct AmendAll {
 impl Call for AmendAll {
     const NAME: &'static str = "amend";
     type Answer = Vec<Amended>;
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.queue.topic, self.changes.first()?.0.partition))
+    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         at.check_proof()?;
