@@ -9,9 +9,10 @@ use rand::RngExt;
 
 use crate::{
     history::{History, Patience, Sent},
-    model::{AUDIT, Coming, DEAD, DEFAULT, Group, Id, LEASE_MS, Name, ORDERS, Place, REDRIVEN},
+    model::{AUDIT, Coming, DEAD, DEFAULT, Group, Id, LEASE_MS, Name, ORDERS, Place},
 };
 
+pub(crate) const GROUPS: [Name; 2] = ["billing", "mail"];
 /// The longest pause before a message that was given back comes again.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 /// How long an idempotency key counts.
@@ -37,6 +38,13 @@ impl History {
         self.send(&ids).await;
     }
 
+    async fn produce_two_of_a_key(&mut self) {
+        let ids = [(); 2].map(|()| self.compose(Duration::ZERO, false));
+        ids.iter().for_each(|id| self.sent[*id as usize].message.key = "c".into());
+        self.send(&ids).await;
+        self.catch_up().await;
+    }
+
     pub(crate) fn compose(&mut self, delay: Duration, is_idempotent: bool) -> Id {
         let (id, due_ms) = (self.sent.len(), self.machine.now_ms() + delay.as_millis() as i64);
         // A repeated request would count a duration from a later time.
@@ -60,8 +68,8 @@ impl History {
         }
     }
 
-    /// Sends one request.
-    pub(crate) async fn send(&mut self, ids: &[Id]) {
+    /// Sends one request. Returns the text of the error if the broker refuses it.
+    pub(crate) async fn send(&mut self, ids: &[Id]) -> Option<String> {
         let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
         let messages: Vec<Message> = ids.iter().map(|id| self.sent[*id as usize].message.clone()).collect();
         let (mut producer, is_idempotent) =
@@ -78,7 +86,7 @@ impl History {
         let orders = self.model.topic(ORDERS);
         let breaks_schema = orders.has_schema && messages.iter().any(|one| one.payload.starts_with(b"text"));
         let remembered = orders.remembered.get(&ids[0]).copied();
-        match (answer, remembered) {
+        match (&answer, remembered) {
             (Err(error), _) => {
                 let is_late = orders.retention.has_age() && messages.iter().any(|one| one.deliver.is_some());
                 assert!(breaks_schema || is_late || orders.has_quota, "refused without a reason: {error}");
@@ -95,6 +103,7 @@ impl History {
                 orders.remembered.extend(is_idempotent.then_some((ids[0], now_ms + KEY_WINDOW_MS)));
             }
         }
+        answer.err().map(|error| error.to_string())
     }
 
     pub(crate) async fn consume_somewhere(&mut self) {
@@ -105,7 +114,7 @@ impl History {
     }
 
     /// Consumes once, or until there is a message if there must be one. Returns true if there was one.
-    async fn consume(&mut self, topic: Name, group: Name, max: usize) -> bool {
+    pub(crate) async fn consume(&mut self, topic: Name, group: Name, max: usize) -> bool {
         let (session, patience) = (self.machine.session(), Patience::new());
         loop {
             let deliveries =
@@ -158,7 +167,7 @@ impl History {
         }
     }
 
-    fn leased(&self, topic: Name, group: Name) -> Vec<Place> {
+    pub(crate) fn leased(&self, topic: Name, group: Name) -> Vec<Place> {
         let claims = &self.model.topics[topic].groups[group].claims;
         claims.iter().filter(|(_, claim)| claim.lease.is_some()).map(|(place, _)| *place).collect()
     }
@@ -191,7 +200,7 @@ impl History {
     }
 
     /// Settles a lease. `None` rejects the message.
-    async fn settle(&mut self, topic: Name, group: Name, place: Place, how: Option<Settle>) {
+    pub(crate) async fn settle(&mut self, topic: Name, group: Name, place: Place, how: Option<Settle>) {
         let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
         let receipt = self.model.topic(topic).claim(group, place).lease.take().unwrap();
         let answer = match how {
@@ -204,6 +213,10 @@ impl History {
         let claim = self.model.topic(topic).claim(group, place);
         match how {
             _ if answer.is_err() => {}
+            None if topic == DEAD => {
+                claim.is_settled = true;
+                self.check_second_death(group, place).await;
+            }
             None => claim.is_rejected = true,
             Some(Settle::Ack) => claim.is_settled = true,
             Some(Settle::Extend) => (claim.lease, claim.busy_until_ms) = (Some(receipt), now_ms + LEASE_MS),
@@ -217,6 +230,9 @@ impl History {
         let mut consumers = self.consumers();
         consumers.retain(|(topic, _)| *topic == ORDERS || self.rng.random_bool(0.4));
         let (topic, group) = self.pick(consumers);
+        if topic == ORDERS && self.model.topics[ORDERS].is_ordered && self.rng.random_bool(0.3) {
+            self.produce_two_of_a_key().await;
+        }
         while self.consume(topic, group, 100).await {}
         self.note(format!("{group:?} of {topic} waits"));
         let (session, wait) = (self.machine.session(), Duration::from_secs(3600));
@@ -229,7 +245,10 @@ impl History {
         if leased.is_empty() {
             self.produce().await;
         } else if let Some(place) = blocker.filter(|_| self.rng.random_bool(0.7)) {
-            self.settle(topic, group, place, None).await;
+            // It moves to the dead letters when its last lease ends, or by a reject.
+            let is_last = (1..=known.groups[group].claims[&place].deliveries).contains(&known.max_deliveries);
+            self.settle(topic, group, place, is_last.then_some(Settle::Release { after: Duration::ZERO }))
+                .await;
         } else {
             self.settle_any(topic, group).await;
         }
@@ -247,30 +266,13 @@ impl History {
         }
     }
 
-    pub(crate) async fn redrive(&mut self) {
-        if self.model.link_ms.is_some_and(|delay_ms| delay_ms > 0) {
-            let answer = self.machine.session().consumer(DEAD).unwrap().redrive(Some(AUDIT), 1).await;
-            assert!(answer.is_err(), "a child with a delay takes a redrive: {answer:?}");
-        }
-        // Dead letters can be older than the schema.
-        if !self.model.topics[ORDERS].has_schema && self.rng.random_bool(0.3) {
-            self.set_or_remove_schema().await;
-        }
-        let answer = self.machine.session().consumer(DEAD).unwrap().redrive(None, 1000).await;
-        self.note(format!("redrive: {answer:?}"));
-        let (orders, dead) = (&self.model.topics[ORDERS], &self.model.topics[DEAD]);
-        let must_move = dead.owed(DEFAULT).filter(|(.., letter)| {
-            letter.can_return && !letter.may_go && (letter.fits_schema() || !orders.has_schema)
-        });
-        let (moved, least) = (answer.unwrap(), must_move.count());
-        assert!(moved >= least, "a redrive moves {moved} of {least}");
-        self.model.topic(ORDERS).coming.extend(vec![Coming { id: REDRIVEN, at_ms: 0, from: None }; moved]);
-    }
-
     pub(crate) async fn create_or_delete_group(&mut self) {
-        let (topic, group) =
-            (self.pick([ORDERS, ORDERS, ORDERS, AUDIT, DEAD]), self.pick(["billing", "mail"]));
+        let (topic, group) = (self.pick([ORDERS, ORDERS, ORDERS, AUDIT, DEAD]), self.pick(GROUPS));
         let session = self.machine.session();
+        // `orders` always has a consumer.
+        if topic == ORDERS && self.consumers().iter().all(|other| other.0 != topic || other.1 == group) {
+            return;
+        }
         if self.model.topic(topic).groups.remove(group).is_some() {
             self.note(format!("delete group {group} of {topic}"));
             session.consumer(topic).unwrap().delete_group(group).await.unwrap();
@@ -280,6 +282,11 @@ impl History {
             return;
         }
         let start = self.pick([GroupStart::Earliest, GroupStart::Latest]);
+        self.create_group(topic, group, start).await;
+    }
+
+    pub(crate) async fn create_group(&mut self, topic: Name, group: Name, start: GroupStart) {
+        let session = self.machine.session();
         self.note(format!("create group {group} of {topic} at {start:?}"));
         let before = session.describe(topic, None, None).await.unwrap().partitions;
         session.consumer(topic).unwrap().create_group(group, start).await.unwrap();
@@ -293,17 +300,5 @@ impl History {
         }
         self.model.topic(topic).groups.insert(group, Group { starts, ..Group::default() });
         self.model.topic(topic).give_claims();
-    }
-
-    /// Notes that the dead letters of some groups no longer have to go back.
-    pub(crate) fn strand_dead_letters(&mut self, of: impl Fn(&str) -> bool) {
-        for letter in self.model.topic(DEAD).records.values_mut() {
-            letter.can_return &= !of(letter.died_in());
-        }
-        // After a crash, the model does not know which messages are on their way to the dead letters.
-        let orders = &self.model.topics[ORDERS];
-        let ids: Vec<Id> =
-            orders.records.values().map(|stored| stored.id).filter(|_| orders.has_crashed).collect();
-        self.model.topic(DEAD).may_come.extend(ids);
     }
 }

@@ -22,13 +22,31 @@ impl History {
         }
     }
 
-    async fn compare_figures(&self) -> Result<(), String> {
+    /// Scrapes while the disk does not give the positions of `orders`. A lag may be absent then, but not 0 instead.
+    pub(crate) async fn check_unknown_lag(&mut self) {
+        self.catch_up().await;
+        let metrics = self.machine.without_positions(self.scrape()).await;
+        self.catch_up().await;
+        for partition in 0..self.machine.session().topic(ORDERS).await.unwrap().settings.partitions {
+            let zero =
+                format!("narad_consumer_lag_messages{{topic=\"{ORDERS}\",partition=\"{partition}\"}} 0");
+            let lag = self.shown_lag(ORDERS, partition);
+            assert!(lag.contains(&0) || metrics.lines().all(|line| line != zero), "{zero}, not {lag:?}");
+        }
+    }
+
+    async fn scrape(&self) -> String {
         let mut metrics = String::new();
         for broker in self.machine.brokers() {
             let mut families = Families::default();
             broker.add_all_series(&mut families).await;
             metrics += &text::text(&families);
         }
+        metrics
+    }
+
+    async fn compare_figures(&self) -> Result<(), String> {
+        let metrics = self.scrape().await;
         let lines: Vec<_> = metrics.lines().filter(|line| line.contains("_messages{")).collect();
         let series = |name: String, expected| {
             // Each node counts its own partitions.

@@ -75,6 +75,7 @@ impl History {
         };
         history.machine.write_keys(1, 0);
         history.machine.start().await;
+        history.create_graveyard().await;
         for topic in [DEAD, AUDIT, ORDERS] {
             history.create_topic(topic).await;
         }
@@ -93,33 +94,36 @@ impl History {
         match choice {
             0..18 => self.produce().await,
             18..22 => self.resend().await,
-            22..38 => self.consume_somewhere().await,
-            38..52 => self.settle_somewhere().await,
-            52..58 => self.wait_to_be_woken().await,
-            58..61 => self.redrive().await,
-            61..66 => self.create_or_delete_group().await,
-            66..75 => self.let_time_pass().await,
-            75..76 => self.set_clock_back().await,
-            76..81 => self.edit_retention().await,
-            81..87 => self.edit_another_setting().await,
-            87..89 => self.attach_or_detach().await,
-            89..91 => self.restart().await,
-            91..93 => self.crash().await,
-            93..94 => self.try_wrong_keys().await,
-            94..96 => self.back_up(choice == 94 && self.sent.len().is_multiple_of(4)).await,
-            96..98 => self.restore().await,
-            98..99 => self.lose_partition().await,
+            22..37 => self.consume_somewhere().await,
+            37..50 => self.settle_somewhere().await,
+            50..56 => self.wait_to_be_woken().await,
+            56..59 => self.redrive().await,
+            59..60 => self.reject_dead_letter().await,
+            60..65 => self.create_or_delete_group().await,
+            65..74 => self.let_time_pass().await,
+            74..75 => self.set_clock_back().await,
+            75..80 => self.edit_retention().await,
+            80..86 => self.edit_another_setting().await,
+            86..88 => self.attach_or_detach().await,
+            88..90 => self.restart().await,
+            90..92 => self.crash().await,
+            92..93 => self.try_wrong_keys().await,
+            93..94 if self.rng.random_bool(0.5) => self.cancel_backup().await,
+            93..95 => self.back_up().await,
+            95..97 => self.restore().await,
+            97..98 => self.lose_partition().await,
+            98..99 => self.lose_end_of_log().await,
             _ => self.delete_and_create().await,
         }
         // Figures cost more than most steps. They are checked after each recovery, and now and then.
-        if choice >= 89 || self.rng.random_bool(0.1) {
+        if choice >= 88 || self.rng.random_bool(0.1) {
             self.check_figures().await;
         } else {
             self.catch_up().await;
         }
     }
 
-    /// Waits until every message is due, and consumes all that is owed.
+    /// Waits until every message is due, and consumes all that is owed. Then retention must free the space.
     pub(crate) async fn end(&mut self) {
         if self.model.topic(ORDERS).max_acked_ahead.take().is_some() {
             self.edit(ORDERS, json!({"max_acked_ahead_per_partition": 0})).await.unwrap();
@@ -134,6 +138,7 @@ impl History {
         for (topic, group) in self.consumers() {
             assert_eq!(self.model.topics[topic].owed(group).count(), 0, "{group:?} of {topic}");
         }
+        self.free_space().await;
         self.machine.stop().await;
     }
 
@@ -145,14 +150,15 @@ impl History {
         choices.into_iter().choose(&mut self.rng).unwrap()
     }
 
-    /// Returns the topics and groups that have consumers. The default group of the dead letters is left to redrives.
+    /// Returns the topics and groups that have consumers.
     pub(crate) fn consumers(&self) -> Vec<(Name, Name)> {
         let all = self
             .model
             .topics
             .iter()
             .flat_map(|(name, topic)| topic.groups.keys().map(|group| (*name, *group)));
-        all.filter(|consumer| *consumer != (DEAD, DEFAULT)).collect()
+        all.filter(|(topic, group)| *group != DEFAULT || self.model.topics[topic].uses_default_group)
+            .collect()
     }
 
     /// Waits until the broker has stored, copied and moved all that it must.

@@ -1,6 +1,12 @@
 //! The machine under a history: its disk, clock, bucket and keys, and the broker that runs on them.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use narad_bucket::{
@@ -12,7 +18,7 @@ use narad_core::{
     disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
-    testkit::{ManualClock, SimDisk, Survival},
+    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival},
 };
 use narad_server::{
     broker::{
@@ -234,18 +240,41 @@ impl Machine {
 
     /// Takes the files of a partition away from a stopped broker.
     pub(crate) fn lose_partition(&self, topic: &Topic, partition: u32) {
-        let shard = match topic.shard_of(PartitionId(partition)) {
-            0 => String::new(),
-            shard => format!("/shards/{shard}"),
-        };
         let mut names = (0..).map(|number| format!("/lost-{number}"));
         let aside = names.find(|name| self.disk.metadata(Path::new(name)).is_err()).unwrap();
+        self.disk.rename(&partition_dir(topic, partition), Path::new(&aside)).unwrap();
+    }
+
+    /// Truncates the newest segment of a partition within its last frame, if it has one. The broker is stopped.
+    pub(crate) fn lose_last_frame(&self, topic: &Topic, partition: u32) {
+        let dir = partition_dir(topic, partition);
+        let is_segment =
+            |path: &PathBuf| path.parent() == Some(&dir) && path.extension().is_some_and(|end| end == "log");
+        let newest = self.disk.paths().into_iter().rfind(is_segment).unwrap();
         self.disk
-            .rename(
-                Path::new(&format!("{DATA}{shard}/topics/{}/p{partition:05}", topic.name)),
-                Path::new(&aside),
-            )
-            .unwrap();
+            .alter(newest, |bytes| bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0)));
+    }
+
+    /// Runs `work` while the disk fails to open the positions of default groups.
+    pub(crate) async fn without_positions<T>(&self, work: impl Future<Output = T>) -> T {
+        self.disk.inject(Fault::fail(CallKind::Open, Failure::Io).named("consumer.offset").onwards());
+        let result = work.await;
+        self.disk.clear_faults();
+        result
+    }
+
+    /// Makes the target of backups hang, until the returned gate is opened.
+    pub(crate) fn hold_backups(&self) -> Gate {
+        let gate = Gate::new();
+        self.backups.clear_faults();
+        self.backups.inject(Fault::hold(CallKind::Write, &gate).onwards());
+        gate
+    }
+
+    /// Returns a file of the backup at `url`, if it has any.
+    pub(crate) fn file_of_backup(&self, url: &str) -> Option<PathBuf> {
+        let dir = backup_dir(&self.backups, url).dir;
+        self.backups.paths().into_iter().find(|path| path.starts_with(&dir))
     }
 
     /// Returns true if a restore accepts a backup whose manifest lacks one entry. The entry is put back. With `is_old`,
@@ -292,6 +321,14 @@ impl Machine {
         Box::pin(separate_topic(default_plugins().unwrap(), settings, topic)).await.unwrap();
         copy_dir(&scratch.path().join(&dir), &self.disk, &Path::new(DATA).join(dir));
     }
+}
+
+fn partition_dir(topic: &Topic, partition: u32) -> PathBuf {
+    let shard = match topic.shard_of(PartitionId(partition)) {
+        0 => String::new(),
+        shard => format!("/shards/{shard}"),
+    };
+    format!("{DATA}{shard}/topics/{}/p{partition:05}", topic.name).into()
 }
 
 fn write_keys(file: &Path, count: u8, secret: u8) {

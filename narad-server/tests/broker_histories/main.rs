@@ -1,9 +1,10 @@
 //! Seeded histories of a whole broker on the simulated disk and the manual clock, with and without a bucket, with
 //! three shards, and on three nodes.
 //!
-//! A history mixes what clients do (`clients.rs`) with what operators do (`operators.rs`, `recoveries.rs`). After each
-//! step, `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`,
-//! `retention.rs`). `figures.rs` does the same with what the broker reports.
+//! A history mixes what clients do (`clients.rs`, `dead_letters.rs`) with what operators do (`operators.rs`,
+//! `recoveries.rs`). After each step, `history.rs` reads the topics and compares them with a model of the documented
+//! rules (`model.rs`, `retention.rs`). `figures.rs` does the same with what the broker reports. At the end, `space.rs`
+//! checks that retention deletes what it must.
 //! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session`.
 //!
 //! `NARAD_HISTORIES=1000` runs more seeds, and `NARAD_SEED` names the first one. Odd seeds have a bucket. A seed fixes
@@ -12,6 +13,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod clients;
+mod dead_letters;
 mod figures;
 mod history;
 mod machine;
@@ -23,6 +25,7 @@ mod retention;
 mod scripts;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
+mod space;
 
 use std::time::Duration;
 

@@ -42,6 +42,8 @@ pub(crate) struct Model {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Topic {
     pub(crate) is_ordered: bool,
+    /// False if only named groups consume. The default group of the dead letters is left to redrives.
+    pub(crate) uses_default_group: bool,
     pub(crate) retention: Retention,
     pub(crate) has_dead_letter: bool,
     pub(crate) max_deliveries: u32,
@@ -108,7 +110,7 @@ pub(crate) struct Claim {
     pub(crate) is_uncertain: bool,
 }
 
-fn header<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
+pub(crate) fn header<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
     let found = record.headers.view().iter().find(|(other, _)| *other == name)?;
     Some(str::from_utf8(found.1?).unwrap())
 }

@@ -3,18 +3,21 @@
 use std::time::Duration;
 
 use narad_server::broker::{
-    BrokerError, Consume, DeliverTime, ErrorKind, GivenSettings, Message, NewTopic, Settle, TopicEdit,
+    BrokerError, Consume, DeliverTime, ErrorKind, GivenSettings, GroupStart, Message, NewTopic, Settle,
+    TopicEdit,
 };
 use rand::RngExt;
 use serde_json::{Value, json};
 
 use crate::{
+    clients::GROUPS,
+    dead_letters::GRAVEYARD,
     history::{History, Patience},
     model::{AUDIT, DEAD, HOUR_MS, LEASE_MS, Name, ORDERS, Topic},
     retention::Retention,
 };
 
-fn settings(json: Value) -> GivenSettings {
+pub(crate) fn settings(json: Value) -> GivenSettings {
     serde_json::from_value(json).unwrap()
 }
 
@@ -25,6 +28,11 @@ impl History {
             "partitions": self.pick([1, 2]), "ordered": topic.is_ordered, "retention": "forever",
             "visibility_timeout_ms": LEASE_MS,
         });
+        topic.uses_default_group = name != DEAD && self.rng.random_bool(0.8);
+        if name == DEAD {
+            topic.has_dead_letter = true;
+            json["dead_letter"] = GRAVEYARD.into();
+        }
         if name == ORDERS {
             (topic.has_dead_letter, topic.max_deliveries) = (true, self.pick([0, 1, 2]));
             topic.is_encrypted = self.rng.random_bool(0.4);
@@ -40,7 +48,11 @@ impl History {
         self.note(format!("create {name} with {json}"));
         let new = NewTopic { name: name.to_owned(), settings: settings(json), ..NewTopic::default() };
         self.machine.session().create_topic(new).await.unwrap();
+        let needs_group = name != DEAD && !topic.uses_default_group;
         self.model.topics.insert(name, topic);
+        if needs_group {
+            self.create_group(name, GROUPS[0], GroupStart::Earliest).await;
+        }
     }
 
     pub(crate) async fn delete_topic(&mut self, name: Name) {
@@ -72,7 +84,7 @@ impl History {
             return self.unlink();
         }
         let (parent, child) = (session.topic(ORDERS).await.unwrap(), session.topic(AUDIT).await.unwrap());
-        let delay_ms = self.pick([0, 0, 60_000]);
+        let delay_ms = self.pick([0, 0, 0, 60_000, 86_400_000]);
         let answer = session.attach(&parent, &child, delay_ms).await.map(drop);
         self.note(format!("attach with {delay_ms} ms: {answer:?}"));
         assert!(answer.is_ok() || self.model.topics[ORDERS].retention.has_age());

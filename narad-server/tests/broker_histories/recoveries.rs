@@ -10,7 +10,7 @@ use crate::{
     clients::LONGEST_PAUSE,
     history::{History, Patience},
     machine::Shape,
-    model::{AUDIT, DEAD, Id, LEASE_MS, Name, ORDERS},
+    model::{AUDIT, DEAD, Id, LEASE_MS, Name, ORDERS, Place},
     retention::Retention,
 };
 
@@ -26,6 +26,9 @@ impl History {
         self.key_count += 1;
         self.machine.write_keys(self.key_count, 0);
         self.machine.start().await;
+        if !self.machine.has_bucket() {
+            self.check_unknown_lag().await;
+        }
     }
 
     /// Tries other keys under the same numbers: in a change of the codec, and at a start.
@@ -98,15 +101,36 @@ impl History {
         }
     }
 
-    pub(crate) async fn back_up(&mut self, cancels: bool) {
-        let (session, url) = (self.machine.session(), format!("sim://backup-{}", self.trace.len()));
+    pub(crate) async fn back_up(&mut self) {
+        let url = format!("sim://backup-{}", self.trace.len());
         self.note(format!("back up to {url}"));
+        self.machine.session().begin_backup(&url).await.unwrap();
+        let state = self.end_of_backup().await;
+        assert!(matches!(state, BackupState::Done { .. }), "{state:?}");
+        self.backup = Some((url, self.model.clone()));
+    }
+
+    /// Cancels a backup whose target hangs. Its files must go once the target answers again.
+    pub(crate) async fn cancel_backup(&mut self) {
+        let (session, url) = (self.machine.session(), format!("sim://backup-{}", self.trace.len()));
+        self.note(format!("back up to {url}, and cancel"));
+        let (gate, patience) = (self.machine.hold_backups(), Patience::new());
         let id = session.begin_backup(&url).await.unwrap().id;
-        // A cancel fails if the backup is done by then.
-        let is_cancelled = cancels && session.cancel_backup(&id).await.is_ok();
-        match self.end_of_backup().await {
-            BackupState::Done { .. } => self.backup = Some((url, self.model.clone())),
-            state => assert!(is_cancelled, "{state:?}"),
+        while gate.arrived() == 0 {
+            patience.wait("the backup writes nothing").await;
+        }
+        // The cancel waits for the target a while, so the target answers as soon as the backup has ended.
+        let answers = async {
+            self.end_of_backup().await;
+            gate.open();
+        };
+        let cancels = async {
+            let state = session.cancel_backup(&id).await.unwrap().state;
+            assert_eq!(state, BackupState::Failed { error: "it was cancelled".to_owned() });
+        };
+        tokio::join!(cancels, answers);
+        while let Some(file) = self.machine.file_of_backup(&url) {
+            patience.wait(&format!("a cancelled backup leaves {}", file.display())).await;
         }
     }
 
@@ -122,7 +146,7 @@ impl History {
 
     /// Restores the newest backup, or only `orders` from it. Then producers repeat their latest requests.
     pub(crate) async fn restore(&mut self) {
-        let Some((url, _)) = &self.backup else { return self.back_up(false).await };
+        let Some((url, _)) = &self.backup else { return self.back_up().await };
         let (entry, is_old) = (self.rng.random(), self.rng.random_bool(0.3));
         assert!(!self.machine.takes_damaged_backup(url, entry, is_old), "a restore misses a file in silence");
         // A topic that is spread over shards is restored only with all others.
@@ -163,12 +187,7 @@ impl History {
 
     /// Loses the files of a partition and accepts that. Then producers repeat their latest requests.
     pub(crate) async fn lose_partition(&mut self) {
-        let newest = self.model.topics[ORDERS].records.iter().max_by_key(|(_, stored)| stored.id);
-        // A bucket would bring the files back.
-        let Some(partition) = newest.map(|(place, _)| place.partition).filter(|_| !self.machine.has_bucket())
-        else {
-            return self.crash().await;
-        };
+        let Some(partition) = self.partition_to_damage() else { return self.crash().await };
         self.note(format!("lose orders/{partition}, and accept the loss"));
         let topic = self.machine.session().topic(ORDERS).await.unwrap();
         self.stop().await;
@@ -181,19 +200,55 @@ impl History {
             matches!(&state, BackupState::Failed { error } if error.contains(&format!("orders/{partition}")));
         assert!(names_it, "a backup without a partition is {state:?}");
         session.accept_loss(&session.topic(ORDERS).await.unwrap()).await.unwrap();
-        self.model.give_up_copies(|place| place.partition == partition);
-        let orders = self.model.topic(ORDERS);
-        orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
-        let lost: Vec<_> = orders.records.extract_if(.., |place, _| place.partition == partition).collect();
-        for (place, stored) in &lost {
-            orders.groups.values_mut().for_each(|group| _ = group.claims.remove(place));
-            if orders.records.values().all(|other| other.id != stored.id) {
-                orders.remembered.remove(&stored.id);
+        self.model.topic(ORDERS).remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+        for id in self.forget_from(partition, 0) {
+            let orders = self.model.topic(ORDERS);
+            if orders.records.values().all(|other| other.id != id) {
+                orders.remembered.remove(&id);
             }
         }
-        // The stop has ended leases, so some of them may have become dead letters just before.
-        self.model.topic(DEAD).may_come.extend(lost.iter().map(|(_, stored)| stored.id));
         self.catch_up().await;
         self.resend().await;
+    }
+
+    /// Loses the last commit of a partition. New messages get its offsets, and must reach every group and the child.
+    pub(crate) async fn lose_end_of_log(&mut self) {
+        let Some(partition) = self.partition_to_damage() else { return self.produce().await };
+        let topic = self.machine.session().topic(ORDERS).await.unwrap();
+        self.stop().await;
+        self.machine.lose_last_frame(&topic, partition);
+        self.machine.start().await;
+        let partitions = self.machine.session().describe(ORDERS, None, None).await.unwrap().partitions;
+        let end = partitions[partition as usize].end().get();
+        self.note(format!("truncate orders/{partition}, which ends at {end} then"));
+        for id in self.forget_from(partition, end) {
+            // Only a restore and an accepted loss end idempotency keys, so a repeat may be stored or not.
+            self.model.topic(ORDERS).remembered.entry(id).and_modify(|until_ms| *until_ms = 0);
+        }
+        let groups = self.model.topic(ORDERS).groups.values_mut();
+        for start in groups.filter_map(|group| group.starts.get_mut(partition as usize)) {
+            *start = end.min(*start);
+        }
+        self.catch_up().await;
+        self.produce().await;
+    }
+
+    /// Returns the partition of the newest message, unless a bucket would bring its files back.
+    fn partition_to_damage(&self) -> Option<u32> {
+        let newest = self.model.topics[ORDERS].records.iter().max_by_key(|(_, stored)| stored.id);
+        newest.map(|(place, _)| place.partition).filter(|_| !self.machine.has_bucket())
+    }
+
+    /// Takes the messages of a partition of `orders` out of the model, from `offset` on. Returns their ids.
+    fn forget_from(&mut self, partition: u32, offset: u64) -> Vec<Id> {
+        let is_lost = |place: Place| place.partition == partition && place.offset >= offset;
+        self.model.give_up_copies(is_lost);
+        let orders = self.model.topic(ORDERS);
+        orders.groups.values_mut().for_each(|group| group.claims.retain(|place, _| !is_lost(*place)));
+        let lost = orders.records.extract_if(.., |place, _| is_lost(*place));
+        let ids: Vec<Id> = lost.map(|(_, stored)| stored.id).collect();
+        // The stop has ended leases, so some of them may have become dead letters just before.
+        self.model.topic(DEAD).may_come.extend(&ids);
+        ids
     }
 }

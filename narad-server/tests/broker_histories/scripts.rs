@@ -48,7 +48,7 @@ fn idempotency_keys_work_after_a_restore_to_a_new_bucket() {
     run(WITH_A_BUCKET, async |history| {
         history.make_orders_local().await;
         history.produce_with_a_key().await;
-        history.back_up(false).await;
+        history.back_up().await;
 
         history.restore_all().await;
 
@@ -62,11 +62,11 @@ fn a_topic_is_backed_up_before_and_after_its_move_to_the_bucket() {
     run(WITH_A_BUCKET, async |history| {
         history.make_orders_local().await;
         history.produce_with_a_key().await;
-        history.back_up(false).await;
+        history.back_up().await;
 
         history.edit(ORDERS, json!({"durability": "shared"})).await.unwrap();
 
-        history.back_up(false).await;
+        history.back_up().await;
     });
 }
 
@@ -90,7 +90,7 @@ fn a_crash_right_after_the_move_to_the_bucket_repeats_no_local_message() {
 fn the_metrics_forget_the_acks_that_a_restore_has_undone() {
     run(ON_A_DISK, async |history| {
         history.produce_with_a_key().await;
-        history.back_up(false).await;
+        history.back_up().await;
         history.drain(ORDERS, DEFAULT).await;
         history.restart().await;
         history.check_figures().await;
@@ -104,7 +104,7 @@ fn the_metrics_forget_the_acks_that_a_restore_has_undone() {
 #[test]
 fn a_loss_is_noticed_in_a_topic_that_was_restored_without_messages() {
     run(ON_A_DISK, async |history| {
-        history.back_up(false).await;
+        history.back_up().await;
         history.restore_orders().await;
         history.produce_with_a_key().await;
 
