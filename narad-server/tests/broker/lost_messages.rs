@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use narad_core::{
     disk::Disk,
+    metrics::{self, series::Families},
     testkit::{CallKind, Failure, Fault, SimDisk},
 };
 use narad_server::broker::{GivenSettings, GroupStart, Message, PartitionId, Settle};
@@ -121,4 +122,27 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
         until(async || narad.end("child").await >= 7 && narad.end("late").await >= 3).await;
         narad.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lag_counts_a_new_message_at_the_offset_of_an_acked_one() {
+    let lag = async |narad: &Simulated| {
+        let mut families = Families::default();
+        narad.broker.add_all_series(&mut families).await;
+        let series = "narad_consumer_lag_messages{topic=\"t\",partition=\"0\"} ";
+        metrics::text::text(&families).lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
+    };
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("lost")).await;
+    assert_eq!(narad.drain("t", "").await, ["lost"]);
+    let (disk, clock) = narad.stop().await;
+    disk.alter("/data/topics/t/p00000/00000000000000000000.log", |bytes| _ = bytes.pop());
+    let narad = Simulated::start_on(disk, clock).await;
+    until(async || lag(&narad).await == Some(0)).await;
+
+    narad.put("t", message("new")).await;
+
+    until(async || lag(&narad).await == Some(1)).await;
+    narad.stop().await;
 }

@@ -229,7 +229,7 @@ impl History {
         for start in groups.filter_map(|group| group.starts.get_mut(partition as usize)) {
             *start = end.min(*start);
         }
-        self.catch_up().await;
+        self.check_figures().await;
         self.produce().await;
     }
 

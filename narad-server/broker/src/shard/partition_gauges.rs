@@ -222,7 +222,9 @@ impl Look<'_> {
             (None, Some(stated)) => Some(stated),
             (None, None) => self.store.stated_frontier(spec, partition).ok(),
         };
-        seen.frontier = if queue.is_some() { None } else { frontier };
+        // A frontier beyond the end is not cached, because the next commit moves it back.
+        let is_beyond = stats.high_watermark.is_some_and(|end| after(frontier.flatten()) > end);
+        seen.frontier = if queue.is_some() || is_beyond { None } else { frontier };
         let known_heads = std::mem::take(&mut seen.heads);
         let mut behind = |frontier: Option<Option<Offset>>| {
             let Some((head, end)) = frontier.map(|frontier| head(frontier, &stats)).zip(stats.high_watermark)
