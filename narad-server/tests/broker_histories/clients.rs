@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_server::broker::{
-    Consume, Consumer, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, Session, Settle,
+    Amend, Amended, BrokerError, Consume, Consumer, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, Proof, Runs, Session, Settle,
 };
 use rand::RngExt;
 
@@ -28,6 +28,11 @@ fn request(max: usize, wait: Duration) -> Consume {
 }
 
 impl History {
+    /// Returns true while clients make the calls that the SQS front end makes, in the place of those of `/v1`.
+    fn is_turn_of_queue_calls(&self) -> bool {
+        self.sent.len().is_multiple_of(3)
+    }
+
     pub(crate) async fn produce(&mut self) {
         let (count, is_idempotent) = self.pick([(1, false), (1, true), (1, true), (3, false)]);
         let mut ids = Vec::new();
@@ -78,6 +83,9 @@ impl History {
             producer = producer.idempotent(IdempotencyKey::new(&ids[0].to_string(), []).unwrap());
         }
         let answer = match &messages[..] {
+            _ if !is_idempotent && self.is_turn_of_queue_calls() => {
+                producer.publish(messages.iter().cloned().map(Into::into).collect()).await.map(drop)
+            }
             [one] => producer.produce(one.clone()).await,
             _ => producer.produce_batch(messages.clone()).await.map(drop),
         };
@@ -117,8 +125,13 @@ impl History {
     pub(crate) async fn consume(&mut self, topic: Name, group: Name, max: usize) -> bool {
         let (session, patience) = (self.machine.session(), Patience::new());
         loop {
-            let deliveries =
-                match consumer(&session, topic, group).consume(request(max, Duration::ZERO)).await {
+            let (consumer, request) = (consumer(&session, topic, group), request(max, Duration::ZERO));
+            // The model knows no runs. The histories of `tests/sqs` do.
+            let answer = match self.is_turn_of_queue_calls() && (max == 1 || !self.model.topics[topic].is_ordered) {
+                true => consumer.receive(request, Runs::default()).await.map(|received| received.deliveries),
+                false => consumer.consume(request).await,
+            };
+            let deliveries = match answer {
                     // A step of the clock ends the requests to the bucket that are under way.
                     Err(error) if error.to_string().contains("no answer in time") => {
                         patience.wait(&error.to_string()).await;
@@ -203,7 +216,15 @@ impl History {
     pub(crate) async fn settle(&mut self, topic: Name, group: Name, place: Place, how: Option<Settle>) {
         let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
         let receipt = self.model.topic(topic).claim(group, place).lease.take().unwrap();
+        let amend = async |how, proof| match consumer(&session, topic, group).amend(&[(receipt, how)], proof).await?[..] {
+            [Amended::Done] => Ok(()),
+            _ => Err(BrokerError::LeaseGone),
+        };
         let answer = match how {
+            Some(Settle::Ack) if self.is_turn_of_queue_calls() => amend(Amend::Ack, Proof::Offset).await,
+            Some(Settle::Extend) if self.is_turn_of_queue_calls() => {
+                amend(Amend::Renew(Duration::from_millis(LEASE_MS as u64)), Proof::Lease).await
+            }
             Some(how) => consumer(&session, topic, group).settle(receipt, how).await,
             None => consumer(&session, topic, group).reject(receipt, None).await,
         };
