@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use narad_server::broker::{
-    Amend, Amended, BrokerError, Consume, Consumer, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, Proof, Runs, Session, Settle,
+    Amend, Amended, BrokerError, Consume, Consumer, DeliverTime, Delivery, GroupStart, IdempotencyKey,
+    Message, Proof, Runs, Session, Settle,
 };
 use rand::RngExt;
 
@@ -127,18 +128,20 @@ impl History {
         loop {
             let (consumer, request) = (consumer(&session, topic, group), request(max, Duration::ZERO));
             // The model knows no runs. The histories of `tests/sqs` do.
-            let answer = match self.is_turn_of_queue_calls() && (max == 1 || !self.model.topics[topic].is_ordered) {
+            let answer = match self.is_turn_of_queue_calls()
+                && (max == 1 || !self.model.topics[topic].is_ordered)
+            {
                 true => consumer.receive(request, Runs::default()).await.map(|received| received.deliveries),
                 false => consumer.consume(request).await,
             };
             let deliveries = match answer {
-                    // A step of the clock ends the requests to the bucket that are under way.
-                    Err(error) if error.to_string().contains("no answer in time") => {
-                        patience.wait(&error.to_string()).await;
-                        continue;
-                    }
-                    deliveries => deliveries.unwrap(),
-                };
+                // A step of the clock ends the requests to the bucket that are under way.
+                Err(error) if error.to_string().contains("no answer in time") => {
+                    patience.wait(&error.to_string()).await;
+                    continue;
+                }
+                deliveries => deliveries.unwrap(),
+            };
             self.take(topic, group, &deliveries).await;
             match self.model.topics[topic].available(group, self.machine.now_ms()) {
                 Some(id) if deliveries.is_empty() => {
@@ -216,7 +219,10 @@ impl History {
     pub(crate) async fn settle(&mut self, topic: Name, group: Name, place: Place, how: Option<Settle>) {
         let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
         let receipt = self.model.topic(topic).claim(group, place).lease.take().unwrap();
-        let amend = async |how, proof| match consumer(&session, topic, group).amend(&[(receipt, how)], proof).await?[..] {
+        let amend = async |how, proof| match consumer(&session, topic, group)
+            .amend(&[(receipt, how)], proof)
+            .await?[..]
+        {
             [Amended::Done] => Ok(()),
             _ => Err(BrokerError::LeaseGone),
         };

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use narad_cluster::Network;
 use narad_server::broker::{
     BrokerError, Consume, ErrorKind, GroupStart, IdempotencyKey, Message, NewTopic, PartitionId,
-    PartitionStatus, Settle,
+    PartitionStatus, Settle, TopicEdit,
 };
 use serde_json::{from_value, json};
 use tokio::time::sleep;
@@ -209,4 +209,25 @@ async fn cl_08_rates_count_at_each_node_and_stored_bytes_in_the_whole_cluster() 
     let partition = Some(partition_at(&cluster, &topic, "c"));
     until("c refuses too", async || is_over_quota(produce(&cluster.session("c"), "x", partition).await))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_06_a_repeat_after_a_growth_stores_what_the_first_attempt_did_not() {
+    let cluster = start(empty()).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({})).await;
+    let send = async |numbers: std::ops::Range<u32>| {
+        let messages =
+            numbers.map(|number| Message { key: number.to_string().into(), ..message(number, None) });
+        let producer = session.producer("t").unwrap().idempotent(IdempotencyKey::new("key", []).unwrap());
+        producer.produce_batch(messages.collect()).await.unwrap();
+    };
+    // As if the other parts had not been stored.
+    send(0..2).await;
+
+    let settings = serde_json::from_value(json!({ "partitions": 5 })).unwrap();
+    session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
+    send(0..30).await;
+
+    assert_eq!(stored(&cluster).await, 32);
 }

@@ -80,6 +80,8 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let (messages, partitions): (Vec<_>, _) = (messages.collect(), entry.topic.settings.partitions);
         let turn = key.partition(partitions);
+        let may_split_anew = messages.len() > 1 && messages.iter().any(|message| message.partition.is_none());
+        let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
         let used: BTreeSet<_> =
             messages.iter().map(|message| message.partition(partitions, || turn)).collect();
         let admitted = async {

@@ -41,7 +41,10 @@ impl Shards {
     ) -> Result<Vec<Amended>, BrokerError> {
         let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
         for (index, &(receipt, how)) in changes.iter().enumerate() {
-            parts.entry(hosted.check_partition(receipt.partition)?).or_default().extend([(index, (receipt, how))]);
+            parts
+                .entry(hosted.check_partition(receipt.partition)?)
+                .or_default()
+                .extend([(index, (receipt, how))]);
         }
         let mut outcomes = Vec::with_capacity(changes.len());
         for (partition, (indexes, changes)) in parts {

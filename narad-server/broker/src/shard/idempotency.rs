@@ -59,6 +59,9 @@ pub struct IdempotencyKey {
     /// Tells this part of a request from others that have reached the same shard: see [`for_part`](Self::for_part).
     #[serde(skip)]
     part: Vec<u8>,
+    /// See [`for_topic`](Self::for_topic); 0 for a topic in one shard.
+    #[serde(default)]
+    partitions: u32,
 }
 
 impl IdempotencyKey {
@@ -71,13 +74,22 @@ impl IdempotencyKey {
             let reason = format!("1 to {MAX_KEY} bytes, not {}", key.len());
             return Err(BrokerError::invalid("Idempotency-Key", reason));
         }
-        Ok(Self { key: key.to_owned(), content: digest(content), part: Vec::new() })
+        Ok(Self { key: key.to_owned(), content: digest(content), partitions: 0, part: Vec::new() })
     }
 
     /// Returns the partition for the messages of this request that have neither key nor partition. A repeat must reach
     /// the shard that knows the key.
     pub(crate) fn partition(&self, partitions: u32) -> PartitionId {
         partitioner::of_key(self.key.as_bytes(), partitions)
+    }
+
+    /// Returns the key for a request that is split by the partitions that `topic` has now.
+    ///
+    /// With more partitions, a repeat can bring a shard other messages than the first attempt did. Under the same key,
+    /// they would count as stored, and be lost.
+    pub(crate) fn for_topic(&self, topic: &Topic) -> Self {
+        let partitions = if topic.shards().len() > 1 { topic.settings.partitions } else { 0 };
+        Self { partitions, ..self.clone() }
     }
 
     /// Returns the key under which a shard stores the messages of a request for these partitions.
@@ -101,7 +113,9 @@ impl IdempotencyKey {
         let adoption = (topic.adoption != 0).then_some(adoption.as_slice());
         let id = topic.id.to_string();
         let part = (!self.part.is_empty()).then_some([b"part", self.part.as_slice()]).into_iter().flatten();
-        digest([id.as_bytes(), self.key.as_bytes()].into_iter().chain(adoption).chain(part))
+        let partitions = self.partitions.to_be_bytes();
+        let split = (self.partitions != 0).then_some([b"split", partitions.as_slice()]).into_iter().flatten();
+        digest([id.as_bytes(), self.key.as_bytes()].into_iter().chain(adoption).chain(part).chain(split))
     }
 }
 
