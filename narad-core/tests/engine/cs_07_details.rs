@@ -1,7 +1,7 @@
 //! Tests the `consumer.details` state files: what a crash can lose, and when the files do not exist.
 
 use std::sync::{
-    Arc,
+    Arc, Barrier,
     atomic::{AtomicUsize, Ordering},
 };
 
@@ -121,4 +121,40 @@ fn cs_07_no_crash_loses_details_that_were_synced() {
             break;
         }
     }
+}
+
+/// Details that stop the write of a position: it waits at the barrier twice.
+#[derive(Debug)]
+struct Stalling(Barrier);
+
+impl ConsumerDetails for Stalling {
+    fn encode(&self) -> Vec<u8> {
+        self.0.wait();
+        self.0.wait();
+        encoded(1)
+    }
+}
+
+#[test]
+fn a_slow_write_for_a_deleted_topic_does_not_reach_the_restored_one() {
+    const MARKER: &str = "/data/topics/orders/incarnation";
+    let (bench, orders) = (Bench::new(1), topic("orders", 1));
+    let (store, details) = (bench.open(), Arc::new(Stalling(Barrier::new(2))));
+    store.log(&orders, p(0)).unwrap();
+    let marker = bench.disk.contents(MARKER).unwrap();
+    store.record_position(&orders, p(0), position(3, &[]));
+    store.record_details(&orders, p(0), Arc::<Stalling>::clone(&details));
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| bench.ticks(&store, 1));
+        details.0.wait();
+        store.delete_topic("orders", orders.incarnation).unwrap();
+        bench.disk.plant_dir(DIR);
+        bench.disk.plant(MARKER, marker);
+        store.adopt(&store.directories().unwrap()[0], orders.incarnation).unwrap();
+        details.0.wait();
+    });
+
+    assert_eq!(store.consumer_position(&orders, p(0)).unwrap(), position(None, &[]));
+    assert_eq!(store.consumer_details(&orders, p(0)).unwrap(), b"");
 }

@@ -224,7 +224,7 @@ impl TrackedPosition {
     }
 
     /// Opens a file of the partition under the topic's guard, once the directory is known to belong to this
-    /// incarnation. Returns `None` if the guard is taken.
+    /// incarnation. Returns `None` if the guard is taken, or the position is retired.
     pub(super) fn access<T>(
         &self,
         step: Step<'_>,
@@ -232,6 +232,10 @@ impl TrackedPosition {
     ) -> Result<Option<T>> {
         let guarded = if step.exact { Some(step.directory.lock()) } else { step.directory.try_lock() };
         let Some(mut guarded) = guarded else { return Ok(None) };
+        // The topic may have been deleted since the step began, and restored with the same incarnation.
+        if self.memory.lock().retired {
+            return Ok(None);
+        }
         let paths = guarded.prepare(step.store, self.incarnation, self.partition)?;
         open(&paths).map(Some)
     }
