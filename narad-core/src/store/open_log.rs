@@ -94,10 +94,15 @@ impl OpenLog {
 
     /// Returns the frontier, or `Unknown`.
     pub(super) fn known_frontier(&self) -> Frontier {
-        match *self.end_at_open.lock() {
-            Some(_) => Frontier::Unknown,
-            None => Frontier::Known(self.frontier()),
+        match (self.frontier(), *self.end_at_open.lock()) {
+            (None, Some(_)) => Frontier::Unknown,
+            (frontier, _) => Frontier::Known(frontier),
         }
+    }
+
+    /// Keeps the frontier that was known while the log was closed, unless it lies beyond the log's end.
+    pub(super) fn inherit_frontier(&mut self, frontier: Frontier) {
+        *self.frontier.get_mut() = frontier.known().filter(|&known| known < self.log.high_watermark());
     }
 
     /// Stores the consumers' frontier.

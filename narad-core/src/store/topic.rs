@@ -177,7 +177,10 @@ impl Topic {
     /// Adds a log that was opened with `spec` to the map. A retention or codec that was set after `mark` was taken is
     /// applied to it. So if a change and an open overlap, the log gets the new setting, and neither waits for the
     /// other.
-    pub(super) fn install(&self, open: OpenLog, spec: &TopicSpec, mark: Mark) -> Arc<OpenLog> {
+    pub(super) fn install(&self, mut open: OpenLog, spec: &TopicSpec, mark: Mark) -> Arc<OpenLog> {
+        if let Some(cold) = self.cold.lock().get(&open.partition) {
+            open.inherit_frontier(cold.frontier);
+        }
         let open = Arc::new(open);
         self.logs.write().insert(open.partition, open.clone());
         self.cold.lock().remove(&open.partition);

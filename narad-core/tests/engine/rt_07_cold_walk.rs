@@ -240,3 +240,23 @@ fn rt_07_a_log_closed_before_its_position_was_requested_is_no_different() {
     assert_eq!((store.counts().evicted > 0, store.counts().cold_swept), (true, 1));
     assert_eq!(store.log(&spec, p(0)).unwrap().oldest_offset(), at(2));
 }
+
+#[test]
+fn rt_07_a_log_that_is_opened_again_still_knows_what_is_settled() {
+    let bench = Bench::new(1);
+    let (store, mut spec) = (bench.open(), topic("orders", 1));
+    spec.segment_bytes = 1;
+    let log = store.log(&spec, p(0)).unwrap();
+    for _ in 0..3 {
+        log.commit(Batch::of(b"key", b"payload")).unwrap();
+    }
+    store.record_position(&spec, p(0), position(1, &[]));
+    minutes(&bench, &store, 40);
+    assert!(log.is_closed());
+
+    let log = store.log(&spec, p(0)).unwrap();
+    store.set_retention("orders", Arc::new(TakeSettled));
+
+    minutes(&bench, &store, 3);
+    assert_eq!(log.oldest_offset(), at(2));
+}
