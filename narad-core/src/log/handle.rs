@@ -86,6 +86,8 @@ pub(super) struct Inner {
     pub(super) unlinking: Mutex<()>,
     /// True if the directory holds copies of tails that recovery cut off.
     pub(super) has_copies: AtomicBool,
+    /// See [`LogStats::lost_at_open`].
+    pub(super) lost_at_open: u64,
 }
 
 impl Log {
@@ -379,6 +381,7 @@ impl Inner {
             bytes: view.segments.iter().map(|entry| entry.segment.len()).sum(),
             oldest_segment_ms,
             poisoned,
+            lost_at_open: self.lost_at_open,
         }
     }
 }

@@ -61,6 +61,7 @@ impl Inner {
             tail::cut(disk, active)?;
         }
         let boundary = survey.high_watermark();
+        let lost_at_open = survey.committed.since(survey.next);
         let needs_sync = survey.stated.is_none();
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
         let mut writer = Writer::new(WatermarkFile::new(disk, dir), floor, options.prepare_segments);
@@ -103,6 +104,7 @@ impl Inner {
             unlink_again: Mutex::default(),
             unlinking: Mutex::default(),
             has_copies: AtomicBool::new(has_copies),
+            lost_at_open,
         });
         if log.retention.read().roll_age().is_some() {
             log.learn_first_write(&mut log.writer.lock());

@@ -46,4 +46,6 @@ pub struct LogStats {
     pub oldest_segment_ms: Option<i64>,
     /// The failure that poisoned the log, if it is poisoned.
     pub poisoned: Option<Error>,
+    /// How many committed records were missing at the log's end when it was opened. New records get their offsets.
+    pub lost_at_open: u64,
 }

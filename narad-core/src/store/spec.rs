@@ -163,6 +163,9 @@ pub struct PartitionStats {
     /// The failure that poisoned the log, if it is poisoned.
     #[serde(skip)]
     pub poisoned: Option<Error>,
+    /// See [`LogStats::lost_at_open`]; 0 for a closed log.
+    #[serde(skip)]
+    pub lost_at_open: u64,
 }
 
 impl PartitionStats {
@@ -183,6 +186,7 @@ impl From<LogStats> for PartitionStats {
             bytes: log.bytes,
             oldest_segment_ms: log.oldest_segment_ms,
             poisoned: log.poisoned,
+            lost_at_open: log.lost_at_open,
         }
     }
 }
@@ -198,6 +202,7 @@ impl From<ClosedStats> for PartitionStats {
             bytes: files.bytes,
             oldest_segment_ms: files.oldest_segment_ms,
             poisoned: None,
+            lost_at_open: 0,
         }
     }
 }

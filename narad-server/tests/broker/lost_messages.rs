@@ -70,6 +70,29 @@ async fn ms_70_keys_end_with_the_partition_whose_loss_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn ms_70_keys_end_once_when_a_log_has_lost_its_end() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("old")).await;
+    let narad = narad.restart().await;
+    let shorter = files(&narad.disk, "/data/topics/t");
+    narad.put_once("t", "key", message("lost")).await;
+    let (disk, clock) = narad.stop().await;
+    for (path, bytes) in shorter.into_iter().filter(|(path, _)| path.extension() == Some("log".as_ref())) {
+        disk.plant(path, bytes);
+    }
+    // The start that finds the loss gets no request.
+    let narad = Simulated::start_on(disk, clock).await.restart().await;
+
+    narad.put_once("t", "key", message("lost")).await;
+
+    let narad = narad.restart().await;
+    narad.put_once("t", "key", message("lost")).await;
+    assert_eq!(narad.drain("t", "").await, ["old", "lost"]);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
     for crashes in [false, true] {
         let narad = Simulated::start().await;

@@ -200,13 +200,7 @@ impl History {
             matches!(&state, BackupState::Failed { error } if error.contains(&format!("orders/{partition}")));
         assert!(names_it, "a backup without a partition is {state:?}");
         session.accept_loss(&session.topic(ORDERS).await.unwrap()).await.unwrap();
-        self.model.topic(ORDERS).remembered.values_mut().for_each(|until_ms| *until_ms = 0);
-        for id in self.forget_from(partition, 0) {
-            let orders = self.model.topic(ORDERS);
-            if orders.records.values().all(|other| other.id != id) {
-                orders.remembered.remove(&id);
-            }
-        }
+        self.forget_from(partition, 0);
         self.catch_up().await;
         self.resend().await;
     }
@@ -221,15 +215,13 @@ impl History {
         let partitions = self.machine.session().describe(ORDERS, None, None).await.unwrap().partitions;
         let end = partitions[partition as usize].end().get();
         self.note(format!("truncate orders/{partition}, which ends at {end} then"));
-        for id in self.forget_from(partition, end) {
-            // Only a restore and an accepted loss end idempotency keys, so a repeat may be stored or not.
-            self.model.topic(ORDERS).remembered.entry(id).and_modify(|until_ms| *until_ms = 0);
-        }
+        self.forget_from(partition, end);
         let groups = self.model.topic(ORDERS).groups.values_mut();
         for start in groups.filter_map(|group| group.starts.get_mut(partition as usize)) {
             *start = end.min(*start);
         }
         self.check_figures().await;
+        self.resend().await;
         self.produce().await;
     }
 
@@ -239,16 +231,19 @@ impl History {
         newest.map(|(place, _)| place.partition).filter(|_| !self.machine.has_bucket())
     }
 
-    /// Takes the messages of a partition of `orders` out of the model, from `offset` on. Returns their ids.
-    fn forget_from(&mut self, partition: u32, offset: u64) -> Vec<Id> {
+    /// Takes the messages of a partition of `orders` out of the model, from `offset` on. Their idempotency keys end, and
+    /// those of other messages may.
+    fn forget_from(&mut self, partition: u32, offset: u64) {
         let is_lost = |place: Place| place.partition == partition && place.offset >= offset;
         self.model.give_up_copies(is_lost);
         let orders = self.model.topic(ORDERS);
         orders.groups.values_mut().for_each(|group| group.claims.retain(|place, _| !is_lost(*place)));
         let lost = orders.records.extract_if(.., |place, _| is_lost(*place));
         let ids: Vec<Id> = lost.map(|(_, stored)| stored.id).collect();
+        let is_gone = |id: &Id| ids.contains(id) && orders.records.values().all(|other| other.id != *id);
+        orders.remembered.retain(|id, _| !is_gone(id));
+        orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
         // The stop has ended leases, so some of them may have become dead letters just before.
-        self.model.topic(DEAD).may_come.extend(&ids);
-        ids
+        self.model.topic(DEAD).may_come.extend(ids);
     }
 }

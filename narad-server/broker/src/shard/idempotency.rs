@@ -4,7 +4,8 @@
 //! The note is then dispatched like a message, to a dedicated log that is stored like a topic. The broker reads that
 //! log after a restart. Requests without a key have no overhead.
 //!
-//! A key ends with its messages: when its topic is restored, or when the loss of a partition is accepted.
+//! A key ends with its messages: when its topic is restored, when the loss of a partition is accepted, or when a start
+//! finds that a log has lost its end.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -33,7 +34,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Hosted, Shard, durability};
+use super::{Hosted, Shard, durability, reused_offsets::lost_ends};
 use crate::BrokerError;
 
 /// How long a request is remembered.
@@ -145,7 +146,7 @@ struct Note {
 struct Place {
     /// `None` if they can be in any partition.
     partition: Option<u32>,
-    /// The sum of the offsets at which the logs of these partitions began. Each accepted loss changes it.
+    /// The sum of the offsets at which the logs of these partitions began, and of [`lost_ends`]. Each loss changes it.
     starts: u64,
 }
 
@@ -155,7 +156,7 @@ impl Place {
             Some(partition) => entry.history.of(PartitionId(partition)).start.get(),
             None => entry.history.all().iter().map(|one| one.start.get()).fold(0, u64::wrapping_add),
         };
-        Self { partition, starts }
+        Self { partition, starts: starts.wrapping_add(lost_ends(&entry.topic)) }
     }
 
     fn is_lost(self, entry: &Hosted) -> bool {

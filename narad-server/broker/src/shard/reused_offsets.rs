@@ -6,13 +6,21 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_core::{identity::PartitionId, log::Log, store::TopicSpec};
-use narad_meta::Topic;
+use narad_meta::{TableChange, Topic, TopicChange};
 use narad_queue::{fanout, leases::Queues};
 
 use super::{Hosted, catalog::Catalog, groups::Groups};
+use crate::BrokerError;
 
 /// The pauses between the attempts of a cut.
 const PAUSES_MS: [u64; 3] = [10, 100, 500];
+/// The key of [`lost_ends`] in a topic's table.
+const LOST_ENDS: &str = "narad.lost-ends";
+
+/// Returns how many starts have found a log of the topic without its newest messages. Each ends its idempotency keys.
+pub(super) fn lost_ends(topic: &Topic) -> u64 {
+    topic.table.get(LOST_ENDS).and_then(|count| count.parse().ok()).unwrap_or(0)
+}
 
 /// The parts of a shard that remember offsets.
 #[derive(Debug)]
@@ -37,6 +45,22 @@ impl Hosted {
 }
 
 impl Catalog {
+    /// Raises [`lost_ends`] if a log of the topic was opened without its newest messages.
+    pub(super) async fn count_lost_end(&self, entry: &Hosted) -> Result<(), BrokerError> {
+        let (topic, Ok(spec)) = (&entry.topic, entry.spec()) else { return Ok(()) };
+        let mut logs = spec.partitions_here().filter_map(|one| self.store().open_stats(spec, one));
+        if logs.any(|stats| stats.lost_at_open > 0) {
+            let mut table = TableChange::default();
+            table.set(LOST_ENDS, Some(lost_ends(topic).wrapping_add(1).to_string()));
+            let changed =
+                self.meta().update_table(&topic.name, topic.id, table, TopicChange::default()).await?;
+            let changed = changed.map_err(|refusal| BrokerError::invalid("table", refusal.to_string()))?;
+            let version = changed.version;
+            self.adopt(changed, version).await?;
+        }
+        Ok(())
+    }
+
     /// Moves the groups and children of a partition back to the end of its log, if they are beyond it. Call it before
     /// each commit: it looks only before the first one of this process.
     pub(super) async fn cut_readers(&self, spec: &Arc<TopicSpec>, partition: PartitionId, log: &Log) {

@@ -113,6 +113,9 @@ async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
     let failures = blocking(move || store.open_all(&specs, at_once)).await?;
     shard.catalog.learn(&entries, &failures).await;
     for entry in &entries {
+        if let Err(error) = shard.catalog.count_lost_end(entry).await {
+            tracing::warn!(topic = %entry.topic.name, %error, "the idempotency keys of lost messages could not be ended");
+        }
         if matches!(shard.role, Role::Numbered(_)) {
             leases::resume_all(shard, entry).await;
         }
