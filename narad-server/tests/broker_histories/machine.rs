@@ -135,6 +135,11 @@ impl Machine {
     }
 
     pub(crate) async fn pass(&self, time: Duration) {
+        // To a copy that waits for the bucket, the step would be an outage, after which it is made again.
+        let bucket = self.running.as_ref().and_then(|running| running.bucket.as_ref());
+        if let Some(replica) = bucket.and_then(|bucket| bucket.replica()) {
+            replica.settled().await.unwrap();
+        }
         self.clock.advance(time);
         tokio::time::advance(time).await;
         if let Some(cluster) = &self.cluster {
