@@ -96,7 +96,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets no answer from its bucket, and accepts no messages for topics in it"
       - alert: NaradCertificateExpires
-        expr: narad_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        expr: >-
+          narad_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          or narad_sqs_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:

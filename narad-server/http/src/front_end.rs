@@ -90,7 +90,7 @@ impl FrontEnd for Api {
         let beside = made.fold(Router::new(), Router::merge);
         self.requests.publish(&broker);
         if let Some(tls) = &self.tls {
-            tls.publish(&broker);
+            tls.publish(&broker, narad_broker::metric_names::TLS_EXPIRY);
         }
         let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
         serve(listener, app.routes_beside(beside), self.settings, self.tls, stop)

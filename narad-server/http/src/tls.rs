@@ -7,7 +7,10 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use narad_broker::{Broker, metric_names, series::Labels};
+use narad_broker::{
+    Broker,
+    series::{Labels, Metric},
+};
 use narad_core::units::secret::Secret;
 use narad_tls::{Validity, authorities, certificates, private_key};
 use parking_lot::RwLock;
@@ -148,13 +151,13 @@ impl Tls {
         tokio::time::timeout(limit, accept).await?
     }
 
-    /// Adds the expiry of the certificate to the metrics of `broker`.
-    pub(crate) fn publish(self: &Arc<Self>, broker: &Broker) {
+    /// Adds the expiry of the certificate to the metrics of `broker`, as the gauge `metric` in Unix seconds.
+    pub fn publish(self: &Arc<Self>, broker: &Broker, metric: Metric) {
         let (tls, runtime) = (Arc::clone(self), tokio::runtime::Handle::try_current().ok());
         broker.add_series(move |out| {
             let until =
                 tls.current.read().validity.and_then(|dates| dates.until().duration_since(UNIX_EPOCH).ok());
-            out.add_known(metric_names::TLS_EXPIRY, &Labels::none(), until.map(|until| until.as_secs()));
+            out.add_known(metric, &Labels::none(), until.map(|until| until.as_secs()));
             // Otherwise only a new connection would find a renewed certificate.
             if let Some(runtime) = &runtime {
                 let tls = Arc::clone(&tls);

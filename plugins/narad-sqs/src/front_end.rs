@@ -5,12 +5,19 @@ use std::{path::PathBuf, sync::Arc};
 use narad_broker::{
     Broker,
     front_end::{Address, FrontEnd, Listener, Section, SectionError, Stop},
+    series::{Kind, Metric},
 };
 use narad_http::{Tls, protocol, settings::Http};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{actions::State, service::Service};
+
+const TLS_EXPIRY: Metric = Metric {
+    name: "narad_sqs_tls_certificate_expiry_timestamp_seconds",
+    kind: Kind::Gauge,
+    help: "When the certificate of the listener for SQS expires, in Unix seconds.",
+};
 
 /// The listener for clients of Amazon SQS.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -71,6 +78,9 @@ impl FrontEnd for Sqs {
     }
 
     async fn serve(self, listener: Listener, broker: Broker, stop: Stop) {
+        if let Some(tls) = &self.tls {
+            tls.publish(&broker, TLS_EXPIRY);
+        }
         let state = Arc::new(State::new(broker, stop.clone()));
         let service = Service::new(Arc::clone(&state), self.tls.is_some());
         protocol::serve(listener, service, Http::default(), self.tls, stop).await;
