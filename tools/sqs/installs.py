@@ -79,6 +79,24 @@ def source(name: str, version: str) -> pathlib.Path:
     return once(name, version, install) / f"{name}-{version}"
 
 
+def conda(name: str, package: str) -> pathlib.Path:
+    """Returns the directory with the programs of a package from conda-forge."""
+    create = ["micromamba", "create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"]
+    return once(name, package, lambda directory: run(*create, directory / "env")) / "env/bin"
+
+
+def aws_cli_2() -> pathlib.Path:
+    return conda("aws-cli", "awscli=2.36.47") / "aws"
+
+
+def rust_client() -> pathlib.Path:
+    """Returns the program of `rust-client/`. Only a failed download counts as missing: a failed build is an error."""
+    manifest = ["--locked", "--quiet", "--manifest-path", str(HERE / "rust-client/Cargo.toml")]
+    run("cargo", "fetch", *manifest)
+    subprocess.run(["cargo", "build", *manifest, "--target-dir", str(TARGET / "rust")], check=True)
+    return TARGET / "rust/debug/rust-client"
+
+
 def node_version() -> int:
     """Returns the major version of the machine's Node.js, or 0 if there is none."""
     return int(run("node", "--version").removeprefix("v").split(".")[0]) if shutil.which("node") else 0
@@ -104,8 +122,5 @@ def moto_server() -> list[str]:
 
 def fauxqs() -> list[str]:
     """Returns the command of fauxqs. It needs Node.js 22, which comes from conda-forge if the machine has an older one."""
-    node, package = "node", "nodejs=22.22.3"
-    if node_version() < 22:
-        create = ["micromamba", "create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"]
-        node = str(once("node22", package, lambda directory: run(*create, directory / "env")) / "env/bin/node")
+    node = "node" if node_version() >= 22 else str(conda("node22", "nodejs=22.22.3") / "node")
     return [node, str(npm("fauxqs", ["fauxqs@2.8.0"], "fauxqs.mjs"))]

@@ -4,6 +4,8 @@
   kombu   kombu's own integration tests. expected/kombu.txt lists those that fail
   boto3   our tests with boto3 (JSON protocol): under --dev, with signatures, and over TLS
   query   the same tests with botocore 1.31.80 (query protocol), and the AWS CLI 1
+  cli     the AWS CLI 2: under --dev, and with signatures over TLS
+  rust    our test with aws-sdk-sqs, with signatures
   node    our tests with @aws-sdk/client-sqs and sqs-consumer: under --dev, and with signatures over TLS
   celery  Celery does every task while workers and brokers are killed. NARAD_SEED repeats a plan of kills
 
@@ -12,6 +14,7 @@ Longer runs: `bash .ci/sqs celery --tasks 10000`, also with `--nodes 3`, which n
 
 import argparse
 import concurrent.futures
+import contextlib
 import dataclasses
 import os
 import pathlib
@@ -119,6 +122,17 @@ def query(options: argparse.Namespace) -> Result:
     return own_tests(options.narad, files, {"PYTHONPATH": str(installs.query_clients())})
 
 
+def cli(options: argparse.Namespace) -> Result:
+    return own_tests(options.narad, ["test_command.py"], {"AWS_COMMAND": str(installs.aws_cli_2())})
+
+
+def rust(options: argparse.Namespace) -> Result:
+    program = installs.rust_client()
+    with running(options.narad, security=True) as broker:
+        done = subprocess.run([program], env=client_env(broker.endpoint, broker.key("admin")), timeout=DEADLINE, check=False)
+    return Result(failed=1) if done.returncode else Result(passed=1)
+
+
 def node(options: argparse.Namespace) -> Result:
     script, result = installs.node_tests(), Result()
 
@@ -139,7 +153,7 @@ def celery(options: argparse.Namespace) -> Result:
     return Result(failed=1) if subprocess.run(command, env=env, check=False).returncode else Result(passed=1)
 
 
-PARTS = {part.__name__: part for part in (moto, kombu, boto3, query, node, celery)}
+PARTS = {part.__name__: part for part in (moto, kombu, boto3, query, cli, rust, node, celery)}
 
 
 def run_part(name: str, options: argparse.Namespace) -> Result:
@@ -166,9 +180,14 @@ def main() -> None:
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"there is no part {', '.join(unknown)}")
 
+    parts = options.parts or list(PARTS)
+    if "rust" in parts:
+        # Its build would disturb the suites that measure time. The part reports a failure.
+        with contextlib.suppress(Missing, subprocess.CalledProcessError):
+            installs.rust_client()
     # The suites mostly wait, so two run at a time. More would disturb those that measure time.
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        total = sum(pool.map(lambda name: run_part(name, options), options.parts or PARTS), Result())
+        total = sum(pool.map(lambda name: run_part(name, options), parts), Result())
     print(f"{total.passed} passed, {total.failed} failed")
     sys.exit(1 if total.failed else 0)
 

@@ -4,10 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use narad_bucket::testkit::{Faults, SimBucket};
 use narad_core::{clock::SystemClock, testkit::seed};
-use narad_server::broker::PartitionId;
+use narad_server::broker::{Action, PartitionId};
 use serde_json::json;
 
 use crate::{
+    security::{call, user_of},
     sim_cluster::SimCluster,
     support::{Sqs, bodies, config, redrive, until},
 };
@@ -97,4 +98,31 @@ async fn a_queue_that_moves_to_another_shard_keeps_its_order_and_its_handles() {
     assert_eq!(other.counts(Q).await, [2, 1, 0]);
     other.delete(Q, &run[0]).await.unwrap();
     assert_eq!(bodies(&one.receive(Q).await), ["a2", "a3"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sq_30_an_access_key_works_at_every_node_outlives_the_leader_and_ends_everywhere() {
+    let mut secured = config();
+    (secured.dev, secured.security.enabled) = (false, true);
+    secured.admin_password = Some("a-password".into());
+    let bucket = SimBucket::new(seed(), Faults::default());
+    let mut cluster = SimCluster::new(seed(), Arc::new(SystemClock::new()), bucket, secured);
+    cluster.options.lease = Duration::from_millis(1500);
+    cluster.start(&["a", "b", "c"]).await;
+    cluster.settle().await;
+    let leader = cluster.owners()[0];
+    let others: Vec<_> = cluster.nodes.keys().copied().filter(|name| *name != leader).collect();
+    let key = user_of(&cluster.session(others[0]), "ann", &[Action::Create]).await;
+    let sqs = Sqs::on(&cluster.nodes[others[1]].broker).await;
+    let list = async |key| call(sqs.addr, key, "ListQueues", json!({})).await.map_err(|refused| refused.code);
+
+    until(async || list(Some(&key)).await.is_ok()).await;
+    assert_eq!(list(None).await.unwrap_err(), "MissingAuthenticationToken");
+    cluster.kill(leader);
+    cluster.settle().await;
+    call(sqs.addr, Some(&key), "CreateQueue", json!({ "QueueName": "q" })).await.unwrap();
+
+    cluster.session(others[0]).delete_access_key("ann", &key.0).await.unwrap();
+
+    until(async || list(Some(&key)).await.is_err_and(|code| code == "InvalidClientTokenId")).await;
 }

@@ -7,7 +7,7 @@ use std::{
 
 use narad_server::{
     broker::{
-        Action, Broker, Grant, NewToken, NewUser, Secret,
+        Action, Broker, Grant, NewToken, NewUser, Secret, Session,
         front_end::{
             Address, FrontEnd, Listener, Stop,
             conformance::{self, Client, Failure, Login},
@@ -30,10 +30,14 @@ async fn secured() -> Bed {
     bed
 }
 
-/// Creates a user with these grants for all topics, and returns a key of it.
 async fn user(bed: &Bed, name: &str, actions: &[Action]) -> Key {
+    user_of(&bed.session, name, actions).await
+}
+
+/// Creates a user with these grants for all topics, and returns a key of it.
+pub(crate) async fn user_of(session: &Session, name: &str, actions: &[Action]) -> Key {
     let grants = actions.iter().map(|&action| Grant { action, patterns: vec!["*".into()] }).collect();
-    bed.session
+    session
         .create_user(NewUser {
             name: name.into(),
             password: "password".into(),
@@ -42,7 +46,7 @@ async fn user(bed: &Bed, name: &str, actions: &[Action]) -> Key {
         })
         .await
         .unwrap();
-    let (secret, record) = bed.session.create_access_key(name, NewToken::default()).await.unwrap();
+    let (secret, record) = session.create_access_key(name, NewToken::default()).await.unwrap();
     (access_key_id(name, &record), secret)
 }
 
@@ -61,7 +65,7 @@ fn signed(addr: SocketAddr, key: Option<&Key>, action: &str, parameters: &Value)
     crate::clean_env::client().post(url).headers(request.headers().clone()).body(body)
 }
 
-async fn call(
+pub(crate) async fn call(
     addr: SocketAddr,
     key: Option<&Key>,
     action: &str,

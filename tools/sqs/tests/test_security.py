@@ -3,7 +3,11 @@
 import contextlib
 import dataclasses
 import datetime
+import http.client
+import json
 import os
+import re
+import time
 import urllib.parse
 from collections.abc import Callable
 from typing import Any
@@ -145,6 +149,28 @@ def test_the_key_of_a_deleted_user_is_refused(secure: Broker) -> None:
 
     with refused("InvalidClientTokenId", 403):
         sqs.list_queues()
+
+
+def test_a_key_is_listed_without_its_secret_until_it_is_deleted(secure: Broker) -> None:
+    key, other = secure.user("holder", "consume:nothing"), secure.key("holder")
+    listed = secure.admin("user", "key", "ls", "holder")
+    assert key.access_key_id in listed
+    assert key.secret_access_key not in listed
+
+    secure.admin("user", "key", "rm", "holder", key.access_key_id)
+
+    assert json.loads(secure.admin("user", "key", "ls", "holder", "--json"))["access_key_id"] == other.access_key_id
+    client(secure, other).list_queues()
+    with refused("InvalidClientTokenId", 403):
+        client(secure, key).list_queues()
+
+
+def test_the_metrics_say_when_the_certificate_expires() -> None:
+    with running(os.environ["NARAD"], tls=True) as broker, contextlib.closing(http.client.HTTPConnection("127.0.0.1", broker.port)) as v1:
+        v1.request("GET", "/metrics")
+        [expiry] = re.findall(r"^narad_sqs_tls_certificate_expiry_timestamp_seconds (\d+)$", v1.getresponse().read().decode(), re.MULTILINE)
+
+    assert round((int(expiry) - time.time()) / 86400) == 2
 
 
 def test_a_key_survives_a_kill_and_its_secret_is_in_no_file() -> None:
