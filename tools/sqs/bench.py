@@ -1,8 +1,7 @@
-"""Measures the SQS front end: `python3 tools/sqs/bench.py target/dist/narad`. It needs Linux and wrk (`apt-get install wrk`).
+"""Measures the SQS front end: `python3 tools/sqs/bench.py target/dist/narad`. It needs Linux and cargo.
 
-Our SQS, our `/v1`, moto's server and fauxqs take turns. Each turn has a new server, one queue, and 64 connections. Each request has
-one message of 256 bytes. `send`, `receive` and `delete` fill and empty the queue, one after the other. `cycle` does all three at
-once, so its queue stays short; it counts messages, not requests. Only Narad writes to a disk: that of TMPDIR. No server checks
+Our SQS, our `/v1`, moto's server and fauxqs take turns. Each turn has a new server and one queue. Each of 64 connections sends,
+receives and deletes one message of 256 bytes after the other. Only Narad writes to a disk: that of TMPDIR. No server checks
 signatures. In the end, 1,000 long polls wait at our SQS.
 """
 
@@ -14,7 +13,6 @@ import os
 import pathlib
 import resource
 import select
-import shutil
 import statistics
 import subprocess
 import sys
@@ -26,30 +24,17 @@ import installs
 from brokers import client_env, request, running, sqs_call, sqs_headers
 from rig import Failure, Process, free_port, wait_until
 
-CONNECTIONS, POLLS = 64, 1000
-PHASES = ("send", "receive", "delete", "cycle")
-# SQS has room for 120,000 leases, and `receive` holds all of its messages.
-MOST_MESSAGES = 100_000
-# Each phase leaves this many messages of the one before it, for the requests that are in flight at its end.
-SPARE = CONNECTIONS + 2
+POLLS = 1000
+CLIENT = ["cargo", "run", "--quiet", "--release", "--locked", f"--manifest-path={installs.HERE.parent}/peer-bench/Cargo.toml"]
+CLIENT += ["--package=broker-bench", "--", "cycle"]
 
 
 @dataclasses.dataclass
 class Target:
-    """A running server, and a function that makes a queue there and returns what names it in a request."""
+    """A running server, with the URL of its queue. `/v1` has none."""
 
-    protocol: str
     port: int
-    pid: int
-    create: Callable[[str], str]
-
-
-@dataclasses.dataclass
-class Sample:
-    messages: int
-    seconds: float
-    wrk_seconds: float
-    errors: int
+    url: str | None = None
 
 
 def pid_of(server: Process) -> int:
@@ -57,22 +42,21 @@ def pid_of(server: Process) -> int:
     return server.child.pid
 
 
-def sqs_target(server: Process, port: int) -> Target:
-    def create_queue(name: str) -> str:
-        return str(sqs_call(port, "CreateQueue", QueueName=name, Attributes={"VisibilityTimeout": "600"})["QueueUrl"])
-
-    return Target("sqs", port, pid_of(server), create_queue)
+def create_queue(port: int) -> str:
+    return str(sqs_call(port, "CreateQueue", QueueName="bench", Attributes={"VisibilityTimeout": "600"})["QueueUrl"])
 
 
 @contextlib.contextmanager
-def ours(narad: str, protocol: str) -> Iterator[Target]:
-    def create_topic(name: str) -> str:
-        limits = {"max_in_flight_per_partition": 120_000, "max_acked_ahead_per_partition": 120_000}
-        request(broker.port, "POST", "/v1/topics", {"name": name, "partitions": 1, "visibility_timeout_ms": 600_000, **limits})
-        return name
-
+def our_sqs(narad: str) -> Iterator[Target]:
     with running(narad) as broker:
-        yield sqs_target(broker, broker.sqs_port) if protocol == "sqs" else Target("v1", broker.port, pid_of(broker), create_topic)
+        yield Target(broker.sqs_port, create_queue(broker.sqs_port))
+
+
+@contextlib.contextmanager
+def our_v1(narad: str) -> Iterator[Target]:
+    with running(narad) as broker:
+        request(broker.port, "POST", "/v1/topics", {"name": "bench", "partitions": 1, "visibility_timeout_ms": 600_000})
+        yield Target(broker.port)
 
 
 @contextlib.contextmanager
@@ -84,51 +68,24 @@ def other(command: list[str]) -> Iterator[Target]:
         server.start()
         try:
             wait_until(f"{command} answers", lambda: sqs_call(port, "ListQueues") is not None)
-            yield sqs_target(server, port)
+            yield Target(port, create_queue(port))
         finally:
             server.end()
 
 
-def turn(target: Target, seconds: float) -> dict[str, Sample]:
-    def phase(name: str, queue: str, least: int, most: int, duration: float = seconds) -> Sample:
-        """A slow server gets the time for `least` messages. Otherwise it could end with all of its requests half done."""
-        wait_until("the server has finished the requests of the last phase", lambda: processor_ms(target.pid, 0.3) <= 20)
-        command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{int(duration) + 300}s", "--timeout=300s", f"--script={installs.HERE}/bench.lua"]
-        command += [f"http://127.0.0.1:{target.port}", "--", target.protocol, name, queue]
-        command += [str(least), str(most), str(duration), handles.name]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if not (words := done.stdout.partition("result ")[2].split()):
-            raise Failure(f"wrk has no result for {name}: {done.stdout}{done.stderr}")
-        return Sample(int(words[0]), float(words[1]), float(words[2]), int(words[3]))
-
-    with tempfile.NamedTemporaryFile() as handles:
-        phase("cycle", target.create("warm-up"), 1, MOST_MESSAGES, 1)
-        queue = target.create("phases")
-        send = phase("send", queue, 5 * SPARE, MOST_MESSAGES)
-        receive = phase("receive", queue, 4 * SPARE, send.messages - SPARE)
-        delete = phase("delete", queue, 3 * SPARE, receive.messages - SPARE)
-        cycle = phase("cycle", target.create("cycle"), 3 * SPARE, MOST_MESSAGES)
-    return {"send": send, "receive": receive, "delete": delete, "cycle": cycle}
+def rate(target: Target, seconds: float) -> float:
+    command = [*CLIENT, str(target.port), str(seconds), *([target.url] if target.url else [])]
+    return float(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
 
 
-def report(turns: dict[str, list[dict[str, Sample]]]) -> None:
-    def rates(server: str, phase: str) -> list[float]:
-        return [samples[phase].messages / samples[phase].seconds for samples in turns[server]]
+def report(rates: dict[str, list[float]]) -> None:
+    def spread(values: list[float], form: str) -> str:
+        return f"{statistics.median(values):{form}} ({min(values):{form}} to {max(values):{form}})"
 
-    def row(name: str, *cells: str) -> None:
-        print(f"| {name} | {' | '.join(cells)} |")
-
-    print("\nMessages a second: the median (lowest to highest).\n")
-    row("", *PHASES, "errors", "most of a core that wrk used")
-    row("---", *["---"] * (len(PHASES) + 2))
-    for server, rounds in turns.items():
-        samples = [sample for phases in rounds for sample in phases.values()]
-        cells = [f"{statistics.median(each):,.0f} ({min(each):,.0f} to {max(each):,.0f})" for each in (rates(server, p) for p in PHASES)]
-        row(server, *cells, str(sum(sample.errors for sample in samples)), f"{max(s.wrk_seconds / s.seconds for s in samples):.0%}")
-    first, *others = turns
-    for server in others:
-        medians = [(statistics.median(rates(first, phase)), statistics.median(rates(server, phase))) for phase in PHASES]
-        row(f"{first} ÷ {server}", *(f"{one / two:.2f}" for one, two in medians), "", "")
+    print("\n| server | messages a second: median (lowest to highest) | our SQS against it, round by round |\n| --- | --- | --- |")
+    ours = next(iter(rates.values()))
+    for server, its in rates.items():
+        print(f"| {server} | {spread(its, ',.0f')} | {spread([one / other for one, other in zip(ours, its, strict=True)], '.2f')} |")
 
 
 def processor_ms(pid: int, seconds: float) -> float:
@@ -148,7 +105,7 @@ def long_polls(narad: str) -> None:
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     with running(narad) as broker, contextlib.ExitStack() as connections:
-        url, answers = sqs_target(broker, broker.sqs_port).create("empty"), select.poll()
+        url, answers = create_queue(broker.sqs_port), select.poll()
         time.sleep(2)
         idle = processor_ms(pid_of(broker), 10)
         for _ in range(POLLS):
@@ -171,14 +128,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("narad", type=os.path.abspath, help="the program")
     parser.add_argument("--rounds", type=int, default=5, help="how many turns each server has (5)")
-    parser.add_argument("--seconds", type=float, default=5, help="how long a phase lasts (5)")
+    parser.add_argument("--seconds", type=float, default=5, help="how long a turn is measured (5)")
     options = parser.parse_args()
-    if not shutil.which("wrk"):
-        sys.exit("there is no program `wrk`. Install it with: apt-get install wrk")
 
     servers: dict[str, Callable[[], contextlib.AbstractContextManager[Target]]] = {
-        "Narad SQS": lambda: ours(options.narad, "sqs"),
-        "Narad /v1": lambda: ours(options.narad, "v1"),
+        "Narad SQS": lambda: our_sqs(options.narad),
+        "Narad /v1": lambda: our_v1(options.narad),
         "moto": lambda: other([*installs.moto_server(), "--host", "127.0.0.1", "--port"]),
         "fauxqs": lambda: other(installs.fauxqs()),
     }
@@ -188,13 +143,15 @@ def main() -> None:
         except installs.Missing as missing:
             print(f"{name}: skipped: {missing}")
             del servers[name]
-    turns: dict[str, list[dict[str, Sample]]] = {name: [] for name in servers}
+    rates: dict[str, list[float]] = {name: [] for name in servers}
     for number in range(options.rounds):
         for name, start in servers.items():
             print(f"round {number + 1} of {options.rounds}: {name}", file=sys.stderr)
             with start() as target:
-                turns[name].append(turn(target, options.seconds))
-    report(turns)
+                # The first second warms the server up.
+                rate(target, 1)
+                rates[name].append(rate(target, options.seconds))
+    report(rates)
     long_polls(options.narad)
 
 

@@ -23,7 +23,7 @@ fn post(path: &str, body: &str) -> Request {
 }
 
 /// Returns the text from each `start` to the next `end`.
-fn values<'a>(answer: &'a [u8], start: &'static str, end: u8) -> impl Iterator<Item = &'a str> {
+pub fn values<'a>(answer: &'a [u8], start: &'static str, end: u8) -> impl Iterator<Item = &'a str> {
     memmem::find_iter(answer, start).filter_map(move |at| {
         let rest = answer.get(at + start.len()..)?;
         str::from_utf8(rest.get(..memchr::memchr(end, rest)?)?).ok()

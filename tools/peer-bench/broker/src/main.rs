@@ -1,6 +1,7 @@
 //! Measures builds of the broker and Redis Streams in turns, and prints rows of Markdown; see ../README.md.
 
 mod connection;
+mod cycle;
 mod http;
 mod jobs;
 mod load;
@@ -20,6 +21,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const USAGE: &str = "\
 broker-bench [--jobs NAME,...] [--rounds N] [--seconds S] [--dir DIR] NARAD [NARAD...]
+broker-bench cycle PORT SECONDS [QUEUE_URL]
 
   NARAD      a `narad` program. Further ones are also compared with the first
   --jobs     names of jobs, or their first words, such as `produce` (all)
@@ -36,7 +38,11 @@ struct Options {
 }
 
 fn main() -> ExitCode {
-    let Err(error) = options().and_then(|options| run(&options)) else { return ExitCode::SUCCESS };
+    let outcome = match env::args().skip(1).collect::<Vec<_>>().split_first() {
+        Some((first, arguments)) if first == "cycle" => cycle::run(arguments),
+        _ => options().and_then(|options| run(&options)),
+    };
+    let Err(error) = outcome else { return ExitCode::SUCCESS };
     eprintln!("broker-bench: {error}");
     ExitCode::FAILURE
 }
