@@ -57,7 +57,6 @@ struct Admitted {
     parts: Parts,
     body: Bytes,
     session: Session,
-    region: Option<String>,
     _held: Held,
 }
 
@@ -84,15 +83,14 @@ impl Service {
             protocol::refuse_browsers(&request, broker)?;
         }
         let (parts, mut body) = request.into_parts();
-        let signature = Signature::of(&parts);
         // Until its signature is checked, a body counts against the memory of its address.
         let session = broker.session(Caller::anybody()).at(peer.0);
         let mut read =
             async || protocol::read_body(&mut body, MAX_BODY, &self.limits, broker, &session).await;
-        let (caller, region, (body, _held)) = match guest {
-            Some(guest) => (guest, signature.ok().map(|signature| signature.region), read().await?),
+        let (caller, (body, _held)) = match guest {
+            Some(guest) => (guest, read().await?),
             None => {
-                let signature = signature?;
+                let signature = Signature::of(&parts)?;
                 signature.check_time(broker.unix_ms())?;
                 let key = async || {
                     let unknown =
@@ -104,15 +102,15 @@ impl Service {
                 // The key or its grants may have changed while the body arrived.
                 let key = key().await?;
                 signature.verify(&parts, &body, &key.secret)?;
-                (key.caller, Some(signature.region), (body, held))
+                (key.caller, (body, held))
             }
         };
-        Ok(Admitted { parts, body, session: session.with_caller(caller), region, _held })
+        Ok(Admitted { parts, body, session: session.with_caller(caller), _held })
     }
 
     /// Runs a request. Tells its action as soon as that is known.
     async fn run(&self, admitted: Admitted, link: Link, action: &mut Option<Action>) -> Result<Value> {
-        let Admitted { parts, body, session, region, _held } = admitted;
+        let Admitted { parts, body, session, _held } = admitted;
         if !matches!(parts.method, Method::GET | Method::POST) {
             return Err(
                 BAD_ACTION.says(format!("The method {} is not valid for this endpoint.", parts.method))
@@ -121,8 +119,7 @@ impl Service {
         let (name, input) = wire::read(&parts, body)?;
         let known = *action.insert(Action::named(&name)?);
         spans::routed(&Span::current(), method_name(&parts.method), known.name());
-        let context =
-            Context { state: &self.state, session, request: &parts, link, scheme: self.scheme, region };
+        let context = Context { state: &self.state, session, request: &parts, link, scheme: self.scheme };
         actions::run(known, &context, input).await
     }
 }

@@ -69,16 +69,30 @@ impl Messages {
         let opened =
             envelopes.into_iter().enumerate().map(|(index, one)| one.open().map_err(|error| error.at(index)));
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
-        let staged = self.stage_with(&entry, messages.into_iter(), None, |_| Ok(()))?;
+        let mut staged = self.stage_with(&entry, messages.into_iter(), None, |_| Ok(()))?;
         self.admit(&entry, &staged, payer).await?;
+        staged.iter_mut().for_each(|one| one.pinned = true);
+        if staged.is_sorted_by(|one, next| one.partition == next.partition) {
+            return self.publish_part(&entry, staged, names).await;
+        }
+        Box::pin(self.publish_parts(&entry, staged, names)).await
+    }
+
+    /// Stores messages for several partitions, one partition after the other.
+    async fn publish_parts(
+        &self,
+        entry: &TopicEntry,
+        staged: Vec<Staged>,
+        names: Vec<Option<Once>>,
+    ) -> Result<Vec<Option<u128>>, BrokerError> {
         let mut parts: BTreeMap<_, (Vec<usize>, Vec<Staged>)> = BTreeMap::new();
         for (index, one) in staged.into_iter().enumerate() {
-            parts.entry(one.partition).or_default().extend([(index, Staged { pinned: true, ..one })]);
+            parts.entry(one.partition).or_default().extend([(index, one)]);
         }
         let mut marks = Vec::with_capacity(names.len());
         for (indexes, staged) in parts.into_values() {
             let names = indexes.iter().map(|&index| names.get(index).copied().flatten()).collect();
-            match self.publish_part(&entry, staged, names).await {
+            match self.publish_part(entry, staged, names).await {
                 Ok(of_part) => marks.extend(indexes.into_iter().zip(of_part)),
                 Err(error) if marks.is_empty() => return Err(error),
                 Err(error) => {

@@ -39,6 +39,20 @@ impl Shards {
         changes: &[(Receipt, Amend)],
         proof: Proof,
     ) -> Result<Vec<Amended>, BrokerError> {
+        if let ([change], true) = (changes, self.is_direct(hosted)) {
+            hosted.check_partition(change.0.partition)?;
+            return Ok(vec![self.home.amend(hosted, group, *change, proof).await?]);
+        }
+        Box::pin(self.amend_by_partition(hosted, group, changes, proof)).await
+    }
+
+    async fn amend_by_partition(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        changes: &[(Receipt, Amend)],
+        proof: Proof,
+    ) -> Result<Vec<Amended>, BrokerError> {
         let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
         for (index, &(receipt, how)) in changes.iter().enumerate() {
             parts

@@ -26,7 +26,7 @@ pub(crate) struct Topics {
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: tokio::sync::Mutex<()>,
     pub(super) version: tokio::sync::watch::Receiver<u64>,
-    pub(super) senders: tokio::sync::Mutex<Senders>,
+    pub(super) senders: tokio::sync::RwLock<Senders>,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
 }
 
@@ -74,7 +74,7 @@ impl Topics {
             schemas: Schemas::new(runtime.clone(), meta.clone()),
             runtime: runtime.clone(),
             version: meta.version(),
-            senders: tokio::sync::Mutex::default(),
+            senders: tokio::sync::RwLock::default(),
             meta,
             shards,
             defaults: Defaults::of(settings),

@@ -71,7 +71,12 @@ impl Topics {
     /// Returns the names of the topics whose dead-letter topic is `target`, in order.
     pub(crate) async fn dead_letter_senders(&self, target: &str) -> Result<Arc<[Arc<str>]>, BrokerError> {
         let version = Some(*self.version.borrow());
-        let mut senders = self.senders.lock().await;
+        let of = |senders: &Senders| senders.by_target.get(target).cloned().unwrap_or_default();
+        // Each receive asks, so readers must not stand in line.
+        if let Some(current) = Some(self.senders.read().await).filter(|senders| senders.version >= version) {
+            return Ok(of(&current));
+        }
+        let mut senders = self.senders.write().await;
         if senders.version < version {
             let mut by_target: HashMap<_, Vec<_>> = HashMap::new();
             for topic in self.meta.all_topics().await? {
@@ -82,6 +87,6 @@ impl Topics {
             let by_target = by_target.into_iter().map(|(target, names)| (target, names.into())).collect();
             *senders = Senders { version, by_target };
         }
-        Ok(senders.by_target.get(target).cloned().unwrap_or_default())
+        Ok(of(&senders))
     }
 }

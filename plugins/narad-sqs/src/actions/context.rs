@@ -20,6 +20,7 @@ use crate::{
     fault::{Result, missing},
     message::Sequence,
     queue::{ACCOUNT, Queue},
+    signature::Signature,
 };
 
 const EXPIRED: Metric = Metric {
@@ -62,13 +63,13 @@ pub(crate) struct Context<'a> {
     pub(crate) request: &'a Parts,
     pub(crate) link: Link,
     pub(crate) scheme: &'static str,
-    /// The region of the signature.
-    pub(crate) region: Option<String>,
 }
 
 impl Context<'_> {
+    /// Returns the ARN of a queue, with the region of the request's signature.
     pub(crate) fn arn(&self, queue: &str) -> String {
-        format!("arn:aws:sqs:{}:{ACCOUNT}:{queue}", self.region.as_deref().unwrap_or("us-east-1"))
+        let region = Signature::of(self.request).map(|signature| signature.region);
+        format!("arn:aws:sqs:{}:{ACCOUNT}:{queue}", region.as_deref().unwrap_or("us-east-1"))
     }
 
     pub(super) fn url(&self, queue: &str) -> String {

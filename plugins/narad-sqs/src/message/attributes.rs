@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::TYPE_OF;
 use crate::{
     fault::{BAD_VALUE, Result},
-    wire::is_text,
+    wire::is_all_text,
 };
 
 const MAX_ATTRIBUTES: usize = 10;
@@ -109,7 +109,7 @@ impl Attributes {
 
 /// Returns the bytes as text, if SQS can carry them so.
 pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|text| text.chars().all(is_text))
+    str::from_utf8(bytes).ok().filter(|text| is_all_text(text))
 }
 
 fn is_reserved(name: &str, prefix: &str) -> bool {
@@ -135,8 +135,7 @@ fn check_name(name: &str) -> std::result::Result<(), String> {
 pub(super) fn check_value(name: &str, given: Given) -> std::result::Result<(String, Vec<u8>), String> {
     let data_type = given.data_type.unwrap_or_default();
     let base = data_type.split('.').next().filter(|base| [STRING, "Number", BINARY].contains(base));
-    let Some(base) = base.filter(|_| data_type.chars().count() <= MAX_NAME && data_type.chars().all(is_text))
-    else {
+    let Some(base) = base.filter(|_| data_type.chars().count() <= MAX_NAME && is_all_text(&data_type)) else {
         return Err(format!(
             "The message attribute '{name}' has an invalid message attribute type, the set of supported type prefixes is \
              Binary, Number, and String."
@@ -161,12 +160,12 @@ pub(super) fn check_value(name: &str, given: Given) -> std::result::Result<(Stri
         BINARY => STANDARD
             .decode(text)
             .map_err(|_| format!("The value of message (user) attribute '{name}' is not base64."))?,
-        STRING if !text.chars().all(is_text) => {
+        STRING if !is_all_text(&text) => {
             return Err(format!(
                 "Invalid characters found in the value of message (user) attribute '{name}'."
             ));
         }
-        "Number" if !text.trim().parse().is_ok_and(f64::is_finite) || !text.chars().all(is_text) => {
+        "Number" if !text.trim().parse().is_ok_and(f64::is_finite) || !is_all_text(&text) => {
             return Err(format!("Can't cast the value of message (user) attribute '{name}' to a number."));
         }
         _ => text.into_bytes(),

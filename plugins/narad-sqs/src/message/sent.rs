@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use md5::{Digest, Md5};
 use narad_broker::{DeliverTime, Envelope, Headers, Message, Once};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::Sha256;
 
 use super::{
@@ -16,7 +16,7 @@ use crate::{
     actions::Context,
     fault::{BAD_CONTENTS, BAD_VALUE, Fault, Result, bad_value, missing, required},
     queue::{DELAY, MAX_SIZE, Queue},
-    wire::is_text,
+    wire::is_all_text,
 };
 
 /// The most bytes of a message with its attributes, and of a batch.
@@ -54,13 +54,14 @@ impl Outgoing {
     /// Returns the answer for the message. `first` is the id of the message that it repeats, if it does.
     pub(crate) fn answer(self, first: Option<u128>) -> Value {
         let id = first.map_or(self.id, Id);
-        json!({
-            "MessageId": id.to_string(),
-            "MD5OfMessageBody": self.sums.0,
-            "MD5OfMessageAttributes": self.sums.1,
-            "MD5OfMessageSystemAttributes": self.sums.2,
-            "SequenceNumber": self.envelope.once.map(|_| id.sequence_number()),
-        })
+        let members = [
+            ("MessageId", Some(id.to_string())),
+            ("MD5OfMessageBody", Some(self.sums.0)),
+            ("MD5OfMessageAttributes", self.sums.1),
+            ("MD5OfMessageSystemAttributes", self.sums.2),
+            ("SequenceNumber", self.envelope.once.map(|_| id.sequence_number())),
+        ];
+        members.into_iter().filter_map(|(name, text)| Some((name, text?))).collect()
     }
 }
 
@@ -118,7 +119,7 @@ impl Draft {
         }
         let (delay, fifo) = (self.delay(queue)?, self.check_for_fifo(queue));
         let body = required("MessageBody", self.message_body)?;
-        if !body.chars().all(is_text) {
+        if !is_all_text(&body) {
             return Err(BAD_CONTENTS.says(
                 "Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | \
                  #x10000 to #x10FFFF",

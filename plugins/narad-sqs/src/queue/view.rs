@@ -104,7 +104,11 @@ impl Queue {
 
     /// Returns an attribute that was set.
     pub(super) fn stored(&self, name: &str) -> Option<&str> {
-        self.topic.table.get(&[ATTRIBUTE, name].concat()).map(String::as_str)
+        self.topic
+            .table
+            .iter()
+            .find(|(key, _)| key.strip_prefix(ATTRIBUTE) == Some(name))
+            .map(|(_, value)| &**value)
     }
 
     /// Returns an attribute. If it was never set, the topic's own setting or the default counts.

@@ -12,5 +12,5 @@ pub(crate) use self::{
     answer::write,
     form::pairs,
     request::{Dialect, Input, TARGET, read},
-    xml::is_text,
+    xml::is_all_text,
 };

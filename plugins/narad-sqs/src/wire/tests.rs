@@ -5,7 +5,10 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use quick_xml::{Reader, escape::unescape, events::Event};
 use serde_json::{Value, json};
 
-use super::{Input, form, is_text, read, xml};
+use super::{
+    Input, form, read,
+    xml::{self, is_text},
+};
 use crate::{message::Draft, signature::Signature};
 
 /// Names whose parts mean something to the parser.

@@ -4,8 +4,15 @@ use quick_xml::escape::escape;
 use serde_json::Value;
 
 /// Returns true if XML can carry the character. SQS takes no others in a message.
-pub(crate) fn is_text(character: char) -> bool {
+pub(super) fn is_text(character: char) -> bool {
     matches!(character, '\t' | '\n' | '\r' | ' '..='\u{FFFD}' | '\u{10000}'..)
+}
+
+/// Returns true if XML can carry all of the text.
+pub(crate) fn is_all_text(text: &str) -> bool {
+    // Only the two ends of the range of bytes can belong to other characters. This look at them needs no branch.
+    let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & (b' '..0xEF).contains(&byte));
+    is_plain || text.chars().all(is_text)
 }
 
 /// Returns a document with the element `root`, which holds the members of each of `parts` in turn.
