@@ -123,19 +123,21 @@ impl Shared {
     /// See [`Replica::exclude`](narad_core::disk::Replica::exclude).
     pub(super) fn exclude(&self, name: &str) -> io::Result<()> {
         let _names = self.names.lock();
-        let is_known = {
-            let state = self.state.lock();
-            if state.tree.is_excluded(name) {
-                return Ok(());
-            }
-            state.tree.get(name).is_some()
+        let (is_excluded, is_known) = {
+            let tree = &self.state.lock().tree;
+            (tree.is_excluded(name), tree.get(name).is_some())
         };
-        if is_known {
+        if is_known && !is_excluded {
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, format!("the bucket has {name}")));
         }
         let (path, dir) = (name.to_owned(), self.dir.join(name));
         if if_there(self.local.metadata(&dir))?.is_none() {
-            return self.record(Kind::Exclude(Exclude { path, id: 0 }));
+            return if is_excluded { Ok(()) } else { self.record(Kind::Exclude(Exclude { path, id: 0 })) };
+        }
+        // Another program may have put a directory under a name that is excluded already.
+        let recorded = self.state.lock().tree.excluded_id(name);
+        if is_excluded && (recorded.is_none() || recorded == id_of(&*self.local, &dir)?) {
+            return Ok(());
         }
         let id = self.mark(&dir)?;
         self.record(Kind::Exclude(Exclude { path, id }))?;
