@@ -231,9 +231,13 @@ impl Model {
 
     /// The child no longer has to get the messages at these places of its parent.
     pub(crate) fn give_up_copies(&mut self, which: impl Fn(Place) -> bool) {
+        // If the parent has a message twice, the model cannot tell which of the two a copy is made from.
+        let records = self.topics[ORDERS].records.iter();
+        let ids: BTreeSet<Id> = records.filter(|(place, _)| which(**place)).map(|(_, one)| one.id).collect();
         let Topic { coming, may_come, .. } = self.topic(AUDIT);
-        may_come
-            .extend(coming.extract_if(.., |coming| coming.from.is_some_and(&which)).map(|coming| coming.id));
+        let is_given_up =
+            |coming: &mut Coming| coming.from.is_some_and(|from| which(from) || ids.contains(&coming.id));
+        may_come.extend(coming.extract_if(.., is_given_up).map(|coming| coming.id));
     }
 
     /// Returns something that the broker must still do by itself.

@@ -207,7 +207,13 @@ impl History {
 
     /// Loses the last commit of a partition. New messages get its offsets, and must reach every group and the child.
     pub(crate) async fn lose_end_of_log(&mut self) {
-        let Some(partition) = self.partition_to_damage() else { return self.produce().await };
+        self.truncate_newest_partition().await;
+        self.resend().await;
+        self.produce().await;
+    }
+
+    pub(crate) async fn truncate_newest_partition(&mut self) {
+        let Some(partition) = self.partition_to_damage() else { return };
         let topic = self.machine.session().topic(ORDERS).await.unwrap();
         self.stop().await;
         self.machine.lose_last_frame(&topic, partition);
@@ -221,8 +227,6 @@ impl History {
             *start = end.min(*start);
         }
         self.check_figures().await;
-        self.resend().await;
-        self.produce().await;
     }
 
     /// Returns the partition of the newest message, unless a bucket would bring its files back.
