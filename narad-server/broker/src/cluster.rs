@@ -1,11 +1,13 @@
 //! What a broker knows of its cluster. narad-cluster finds it out, and carries the calls between nodes.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_core::identity::PartitionId;
 pub use narad_meta::MoveState;
+#[doc(hidden)]
+pub use narad_meta::is_local_shard;
 use tokio::sync::watch;
 
 /// A living node of a cluster.
@@ -37,6 +39,9 @@ pub struct View {
     pub members: Vec<Member>,
     /// The name of the owner of each shard. The owner of shard 0 is the leader.
     pub owners: Vec<Option<Arc<str>>>,
+    /// The local shards of the members, by number.
+    #[doc(hidden)]
+    pub local_shards: BTreeMap<u32, LocalShard>,
 }
 
 impl View {
@@ -47,7 +52,10 @@ impl View {
 
     /// Returns the owner of a shard.
     pub fn owner(&self, shard: u32) -> Option<&Member> {
-        self.member(self.owners.get(shard as usize)?.as_deref()?)
+        match self.owners.get(shard as usize) {
+            Some(owner) => self.member(owner.as_deref()?),
+            None => self.member(&self.local_shards.get(&shard)?.node),
+        }
     }
 
     /// Returns the shards that the member `id` owns.
@@ -64,6 +72,45 @@ pub struct ClusterReport {
     pub view: View,
     /// How many partitions each shard keeps.
     pub partitions: Vec<u64>,
+    /// The partitions that lie on the disks of nodes, by topic and partition.
+    pub local: Vec<LocalPartition>,
+}
+
+/// A shard on the disk of a member.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalShard {
+    pub node: Arc<str>,
+    /// True if an operator drains the node. One that only stops keeps its partitions.
+    pub is_drained: bool,
+    /// True if the node takes more partitions.
+    pub is_willing: bool,
+}
+
+/// A partition of a `local` topic, which lies on the disk of one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LocalPartition {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The node that has its files, or had them last.
+    pub node: Arc<str>,
+    /// True if no living node has its files.
+    pub is_away: bool,
+    /// Why it cannot leave its node now, if that is known.
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why a local partition cannot leave its node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// No node takes local partitions.
+    NoReceiver,
+    /// The last attempt of its move has failed for this reason.
+    MoveBlocked(String),
 }
 
 /// What a node says about itself.
@@ -88,6 +135,10 @@ pub struct PartitionMove {
     pub from: u32,
     /// The shard that is to have it.
     pub to: u32,
+    /// The node of `from`. `None` while a shard in the bucket has no owner.
+    pub from_node: Option<Arc<str>>,
+    /// The node of `to`. `None` while a shard in the bucket has no owner.
+    pub to_node: Option<Arc<str>>,
     /// How far it is.
     pub state: MoveState,
     /// Why it is blocked.
@@ -129,6 +180,17 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Returns true if this node knows that it owned `shard` a moment ago.
     fn has_proof(&self, shard: u32) -> bool;
+
+    /// Tells the other nodes which local shards this one has.
+    fn announce(&self, local_shards: Vec<u32>) {
+        _ = local_shards;
+    }
+
+    /// Returns a number that stays the same while this node is a member without a break. `None` unless the node knows
+    /// that it was a member a moment ago.
+    fn membership(&self) -> Option<i64> {
+        None
+    }
 
     /// Returns what does not work, in one sentence each.
     fn troubles(&self) -> Vec<String>;

@@ -1,4 +1,4 @@
-//! `narad cluster`: shows nodes and shards, drains a node, places a shard, and moves partitions.
+//! `narad cluster`: shows nodes and shards, drains or forgets a node, places a shard, and moves partitions.
 
 use std::time::Duration;
 
@@ -13,22 +13,23 @@ use crate::{
         model::Member,
     },
     error::{CliError, Outcome},
+    local_partitions,
     output::{Output, table},
 };
 
 /// How often the owners are looked at.
-const LOOK: Duration = Duration::from_millis(200);
+pub(crate) const LOOK: Duration = Duration::from_millis(200);
 /// How long a command waits for its hand-overs.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How long a command waits while all its moves that are left are blocked.
-const BLOCKED: Duration = Duration::from_secs(30);
+pub(crate) const BLOCKED: Duration = Duration::from_secs(30);
 
 /// The subcommands of `narad cluster`.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum ClusterCommand {
-    /// List the living nodes
+    /// List the living nodes, and dead ones with local partitions
     Members {
         /// Also ask each node for its backlog, and what does not work
         #[arg(long)]
@@ -36,7 +37,7 @@ pub enum ClusterCommand {
     },
     /// List the shards, with their owners
     Shards,
-    /// Make a node give its shards away, and wait until it has none
+    /// Make a node give its shards and local partitions away, and wait until it has none
     #[command(
         after_help = "The node still answers requests. It takes no shards, even after a restart, until you cancel the drain."
     )]
@@ -50,10 +51,22 @@ pub enum ClusterCommand {
         #[arg(long, conflicts_with = "dry_run")]
         cancel: bool,
     },
+    /// Forget a node that is gone, or the disk that it has lost
+    #[command(
+        after_help = "Without --accept-loss, this names the node's local partitions and changes nothing, if it has any."
+    )]
+    Forget {
+        /// The name of the node
+        node: String,
+        /// Give up the messages of its local partitions, which begin anew on other nodes
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Hand the shard of a partition over to a node, or move the partition to another shard
     #[command(
         group = clap::ArgGroup::new("where").args(["to", "shard"]).required(true),
         after_help = "With --to, nothing is copied, and the shard stays there until that node is drained or ends.\n\
+                      A partition of a local topic is copied to that node instead.\n\
                       With --shard, the move goes on if this command ends. The partition's own shard cancels it."
     )]
     Move {
@@ -61,7 +74,7 @@ pub enum ClusterCommand {
         topic: String,
         /// Its partition, counted from 0
         partition: u32,
-        /// The node that is to own the whole shard
+        /// The node that is to own the whole shard, or to have the local partition
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
         /// The shard that is to have the partition
@@ -125,7 +138,11 @@ pub(super) async fn run(
         ClusterCommand::Drain { node, .. } => {
             client.set_draining(&node, true).await?;
             wait_for(client, |shard| shard.owner_node.as_ref() != Some(&node)).await?;
+            local_partitions::wait_for_drain(client, &node).await?;
             say(out, format!("node {node} owns no shards"), json!({ "node": node, "draining": true }))?;
+        }
+        ClusterCommand::Forget { node, accept_loss } => {
+            local_partitions::forget(client, out, &node, accept_loss).await?;
         }
         ClusterCommand::Moves => {
             let names = ["TOPIC", "PARTITION", "FROM", "TO", "STATE", "REASON"];
@@ -145,7 +162,12 @@ pub(super) async fn run(
         }
         ClusterCommand::Move { topic, partition, to, shard: None } => {
             let to = to.ok_or_else(|| CliError::Other("give --to or --shard".into()))?;
-            let moved = client.begin_move(&topic, partition, &to).await?;
+            let Some(moved) = client.begin_move(&topic, partition, &to).await? else {
+                wait_for_moves(client, |one| one.topic == topic && one.partition == partition).await?;
+                let object = json!({ "topic": topic, "partition": partition, "owner_node": to });
+                say(out, format!("node {to} has partition {partition} of {topic}"), object)?;
+                return Ok(Outcome::Complete);
+            };
             wait_for(client, |shard| shard.shard != moved || shard.owner_node.as_ref() == Some(&to)).await?;
             say(out, format!("node {to} owns shard {moved}"), json!({ "shard": moved, "owner_node": to }))?;
         }
@@ -154,9 +176,15 @@ pub(super) async fn run(
 }
 
 fn member_row(member: &Member) -> [String; 6] {
-    let roles = [("leader", member.leader), ("draining", member.draining)];
+    let roles = [
+        ("leader", member.leader),
+        ("draining", member.draining),
+        ("dead", member.status == "dead"),
+        ("lacks local partitions", member.status != "dead" && member.away_partitions > 0),
+    ];
     let roles: Vec<_> = roles.into_iter().filter(|(_, has)| *has).map(|(role, _)| role).collect();
-    let (shards, partitions) = (member.owned_shards.to_string(), member.owned_partitions.to_string());
+    let (shards, partitions) =
+        (member.owned_shards.to_string(), (member.owned_partitions + member.away_partitions).to_string());
     [
         member.id.clone(),
         member.addr.clone(),
@@ -177,8 +205,11 @@ fn detailed_row(one: &DetailedMember) -> [String; 8] {
 }
 
 fn move_row(one: &PartitionMove) -> [String; 6] {
-    let [partition, from, to] =
-        [one.partition, one.from_shard, one.to_shard].map(|number| number.to_string());
+    let place = |shard: Option<u32>, node: Option<&str>| {
+        shard.map_or_else(|| format!("node {}", node.unwrap_or("-")), |shard| shard.to_string())
+    };
+    let (from, to) = (place(one.from_shard, one.from.as_deref()), place(one.to_shard, one.to.as_deref()));
+    let partition = one.partition.to_string();
     [one.topic.clone(), partition, from, to, one.state.clone(), one.blocked.clone().unwrap_or_default()]
 }
 
@@ -216,7 +247,10 @@ async fn wait_for(client: &Client, is_right: impl Fn(&Shard) -> bool) -> Result<
 }
 
 /// Waits until the moves that `is_own` selects are finished. A copy may take any time, but a blocked move may not.
-async fn wait_for_moves(client: &Client, is_own: impl Fn(&PartitionMove) -> bool) -> Result<(), CliError> {
+pub(crate) async fn wait_for_moves(
+    client: &Client,
+    is_own: impl Fn(&PartitionMove) -> bool,
+) -> Result<(), CliError> {
     let (mut left, mut blocked_for) = (usize::MAX, Duration::ZERO);
     loop {
         let moves: Vec<_> = client.moves().await?.into_iter().filter(&is_own).collect();

@@ -16,6 +16,7 @@ mod gaps;
 mod groups;
 mod lines;
 mod links;
+mod local_partitions;
 mod log;
 mod output;
 mod password;

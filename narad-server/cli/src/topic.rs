@@ -401,6 +401,10 @@ fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
                 stats.index,
                 escaped(if node.is_empty() { "no node" } else { node })
             ))?;
+        } else if let Some(node) =
+            stats.rest.get("owner_addr").and(stats.rest.get("owner_node")).and_then(Value::as_str)
+        {
+            out.line(format_args!("partition {}: on the disk of {}", stats.index, escaped(node)))?;
         }
         if let Some(reason) = stats.rest.get("reason").and_then(Value::as_str) {
             out.line(format_args!("partition {}: {}", stats.index, escaped(reason)))?;

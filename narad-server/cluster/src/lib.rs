@@ -11,6 +11,7 @@
 //! | `own` | the life of one shard on this node |
 //! | `plan` | decides which node should get which shard, without I/O |
 //! | `lease` | keeps this node's lease alive, which proves its ownership |
+//! | `local` | the shards that lie on the disks of the members |
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
 //! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |
 
@@ -19,6 +20,7 @@ mod error;
 mod etcd;
 mod http2;
 mod lease;
+mod local;
 mod network;
 mod node;
 mod own;

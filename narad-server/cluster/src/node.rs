@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use crate::{
-    Error, NetworkError, Options, Services,
+    Error, NetworkError, Options, Services, local,
     shared::Shared,
     state::{MAX_SHARDS, PROTOCOL, Phase, State},
     supervise::Supervisor,
@@ -104,6 +104,8 @@ impl Node {
                 format!("the leader cannot call this node: {why}. Check cluster.addr and the firewall too");
             return Err(Error::Setting { key: "cluster.advertise", reason });
         }
+        local::refuse_copied_disk(&self.shared).await?;
+        host.serve_local_shards();
         // An empty etcd does not know how many shards there were.
         self.shared.shards.fetch_max(host.shards_in_use().await, Relaxed);
         self.shared.phase.send_replace(Phase::Ready);

@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_broker::{
-    cluster::{CallError, Cluster, Order, View},
+    cluster::{CallError, Cluster, Order, View, is_local_shard},
     metric_names,
     series::{Families, Labels},
 };
@@ -100,6 +100,8 @@ pub(crate) struct Shared {
     /// The highest number of shards that this node has heard of.
     pub(crate) shards: AtomicU32,
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
+    /// The shards that lie on this node's disk.
+    pub(crate) local_shards: Mutex<Vec<u32>>,
     /// Why shards that this node owns are not open.
     pub(crate) failing: Mutex<BTreeMap<u32, String>>,
     /// When this node last gave a shard away because it could not open it, and why.
@@ -122,6 +124,7 @@ impl Shared {
             lease: Lease::new(options.lease),
             shards: options.shards.into(),
             serving: Mutex::default(),
+            local_shards: Mutex::default(),
             failing: Mutex::default(),
             unfit: Mutex::default(),
             fatal: Mutex::default(),
@@ -146,7 +149,8 @@ impl Shared {
             Phase::Ready if self.why_unfit().is_some() => Phase::Joining,
             phase => phase,
         };
-        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase }
+        let local_shards = self.local_shards.lock().clone();
+        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase, local_shards }
     }
 
     fn why_unfit(&self) -> Option<String> {
@@ -228,8 +232,20 @@ impl Cluster for Shared {
 
     fn has_proof(&self, shard: u32) -> bool {
         let is_fresh = |stamp: Stamp| stamp.age() < self.lease.proof_time();
-        self.proved_by_lease(shard).is_some_and(is_fresh)
+        // No node takes a local shard over.
+        is_local_shard(shard)
+            || self.proved_by_lease(shard).is_some_and(is_fresh)
             || self.serving.lock().get(&shard).and_then(|serving| serving.proved).is_some_and(is_fresh)
+    }
+
+    fn announce(&self, local_shards: Vec<u32>) {
+        *self.local_shards.lock() = local_shards;
+    }
+
+    fn membership(&self) -> Option<i64> {
+        let (lease, sent) = self.lease.last_answer()?;
+        let is_member = self.state.borrow().members.get(self.name()).is_some_and(|own| own.lease == lease);
+        (is_member && sent.age() < self.lease.proof_time()).then_some(lease)
     }
 
     fn troubles(&self) -> Vec<String> {

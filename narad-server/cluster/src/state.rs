@@ -63,6 +63,8 @@ pub(crate) struct Record {
     /// The oldest and the newest protocol that it speaks.
     pub(crate) protocols: (u32, u32),
     pub(crate) phase: Phase,
+    /// The shards that lie on its disk.
+    pub(crate) local_shards: Vec<u32>,
 }
 
 /// A value with the lease and the revision of its key.
@@ -131,6 +133,7 @@ impl State {
         };
         let mut view = View::default();
         view.members = self.members.iter().map(member).collect();
+        view.local_shards = crate::local::owners(self);
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
         view

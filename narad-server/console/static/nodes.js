@@ -5,7 +5,9 @@ import { h } from "./dom.js"
 import { count } from "./format.js"
 import { table } from "./topic.js"
 
-const role = ({ leader, draining }) => [leader && "leader", draining && "draining"].filter(Boolean).join(", ") || "–"
+const role = ({ leader, draining, status, away_partitions: away }) =>
+  [leader && "leader", draining && "draining", status === "dead" && "dead", away > 0 && `local partitions away: ${count(away)}`]
+    .filter(Boolean).join(", ") || "–"
 const nodeRow = (node) => [node.id, node.addr, count(node.owned_shards), count(node.owned_partitions), node.version, role(node)]
 const shardRow = ({ shard, owner_node, partitions }) =>
   [`Shard ${shard}`, owner_node ?? h("strong", { class: "bad" }, "no owner"), count(partitions)]

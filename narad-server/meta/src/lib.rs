@@ -19,6 +19,7 @@ mod group;
 mod history;
 mod link;
 mod linking;
+mod local;
 mod moves;
 mod names;
 mod record;
@@ -44,6 +45,7 @@ pub use link::{
     ChildLink, Link, LinkRefusal, Linked, MAX_CHILDREN, MAX_DELAY_MS, NewLink, ParentLink,
     RETENTION_MARGIN_MS,
 };
+pub use local::{FIRST_LOCAL_SHARD, LocalPlace, LocalStep, is_local_shard};
 pub use moves::{MAX_RUNNING_MOVES, Move, MoveState, MoveStep};
 pub use store::MetaStore;
 pub use table::{Table, TableChange, TableRefusal};

@@ -10,10 +10,10 @@ use redb::{ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Topic,
+    LocalStep, Topic,
     failure::Failure,
     linking::{expect_topic, put},
-    record,
+    local, record,
     tables::TOPICS,
 };
 
@@ -83,6 +83,8 @@ pub enum MoveStep {
     Finish { attempt: u64, has_default_group: bool },
     /// Ends the attempt, unless it has finished.
     Fail { attempt: u64, reason: String },
+    /// Changes what the topic has in local shards.
+    Local(LocalStep),
 }
 
 /// Takes a step. Returns false if it is refused.
@@ -127,13 +129,18 @@ impl MoveStep {
             Self::Finish { attempt, has_default_group } => {
                 let one = running_attempt(topic, attempt).filter(|one| one.state == MoveState::Switching)?;
                 let (partition, to) = (one.partition, one.to);
+                let from = topic.shard_of(partition);
                 topic.moves.retain(|one| one.partition != partition);
                 Arc::make_mut(&mut topic.moved).insert(partition, to);
                 topic.has_default_group |= has_default_group;
                 if topic.places.is_empty() {
                     topic.places = [0].into();
                 }
+                if local::is_local_shard(from) {
+                    local::finish_move(topic, partition, from);
+                }
             }
+            Self::Local(ref step) => return step.apply(topic, version),
             Self::Fail { attempt, ref reason } => {
                 let one = running_attempt(topic, attempt)?;
                 (one.state, one.error) = (MoveState::Blocked, Some(reason.clone()));
@@ -147,7 +154,7 @@ fn running_attempt(topic: &mut Topic, attempt: u64) -> Option<&mut Move> {
     topic.moves.iter_mut().find(|one| one.attempt == attempt && one.state.is_running())
 }
 
-fn order(topic: &mut Topic, partition: PartitionId, to: u32, version: u64) -> Option<()> {
+pub(super) fn order(topic: &mut Topic, partition: PartitionId, to: u32, version: u64) -> Option<()> {
     match topic.moves.iter().find(|one| one.partition == partition) {
         Some(known) if known.to == to => return Some(()),
         Some(known) if known.state == MoveState::Switching => return None,

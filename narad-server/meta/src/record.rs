@@ -8,11 +8,14 @@ use narad_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{ChildLink, MetaError, Move, ParentLink, Table, Topic, TopicSettings};
+use crate::{ChildLink, LocalPlace, MetaError, Move, ParentLink, Table, Topic, TopicSettings};
 
-/// The newest layout that this program reads: a topic with partitions that move or have moved. Programs that do not
-/// know moves would look for them in their old shards.
-const LAYOUT: u32 = 5;
+/// The newest layout that this program reads: a topic with local shards. Programs that do not know them would look for
+/// them in the bucket.
+const LAYOUT: u32 = 6;
+/// The layout of a topic with partitions that move or have moved. Programs that do not know moves would look for them in
+/// their old shards.
+const WITHOUT_NODES: u32 = 5;
 /// The layout of a topic with partitions in other shards than the first. Programs that do not know shards would take
 /// these partitions for empty.
 const WITHOUT_MOVES: u32 = 4;
@@ -57,6 +60,8 @@ struct Stored {
     moved: Vec<(PartitionId, u32)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     moves: Vec<Move>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    nodes: Vec<(u32, LocalPlace)>,
     #[serde(default, skip_serializing_if = "is_zero")]
     default_group: bool,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -123,6 +128,7 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         places: topic.places.to_vec(),
         moved: topic.moved.iter().map(|(&partition, &shard)| (partition, shard)).collect(),
         moves: topic.moves.clone(),
+        nodes: topic.nodes.clone().into_iter().collect(),
         default_group: topic.has_default_group,
         table: Table::clone(&topic.table),
         version: topic.version,
@@ -131,8 +137,10 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
 }
 
 fn layout_of(topic: &Topic) -> u32 {
-    if !topic.moved.is_empty() || !topic.moves.is_empty() {
+    if !topic.nodes.is_empty() {
         LAYOUT
+    } else if !topic.moved.is_empty() || !topic.moves.is_empty() {
+        WITHOUT_NODES
     } else if !topic.places.is_empty() {
         WITHOUT_MOVES
     } else if topic.settings.retention.is_some() || topic.settings.codec.is_some() {
@@ -166,6 +174,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         places: stored.places.into(),
         moved: std::sync::Arc::new(stored.moved.into_iter().collect()),
         moves: stored.moves,
+        nodes: stored.nodes.into_iter().collect(),
         has_default_group: stored.default_group,
         table: stored.table,
         version: stored.version,
@@ -263,7 +272,7 @@ mod tests {
         let stored = encode(&spread).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":6");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":7");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

@@ -12,7 +12,9 @@ use narad_core::{
 };
 use serde_json::Value;
 
-use crate::{ChildLink, GivenSettings, Move, ParentLink, Table, TopicSettings, names::is_name};
+use crate::{
+    ChildLink, Durability, GivenSettings, LocalPlace, Move, ParentLink, Table, TopicSettings, names::is_name,
+};
 
 /// A topic's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +57,9 @@ pub struct Topic {
     /// The moves that are not finished. They change without a new `version`.
     #[doc(hidden)]
     pub moves: Vec<Move>,
+    /// The local shards among its places and the targets of its moves. They change without a new `version`.
+    #[doc(hidden)]
+    pub nodes: BTreeMap<u32, LocalPlace>,
     /// True if the topic is spread over shards, and its default group has consumed from one of them.
     pub has_default_group: bool,
     /// What front ends keep of their own about this topic.
@@ -83,6 +88,7 @@ impl Topic {
             places: Arc::default(),
             moved: Arc::default(),
             moves: Vec::new(),
+            nodes: BTreeMap::new(),
             has_default_group: false,
             table: Table::default(),
             version: 0,
@@ -90,7 +96,7 @@ impl Topic {
     }
 
     /// Returns the shard that keeps a partition. The list of places repeats, so a partition that is added later has its
-    /// place already.
+    /// place already. A number from 1,000,000,000 on stands for the disk of a node.
     pub fn shard_of(&self, partition: PartitionId) -> u32 {
         let index = (partition.0 as usize).checked_rem(self.places.len());
         self.moved.get(&partition).or_else(|| self.places.get(index?)).copied().unwrap_or(0)
@@ -194,7 +200,11 @@ impl TopicChange {
         }
         topic.record_version = self.record_version.unwrap_or_default().max(topic.record_version);
         let partitions = topic.settings.partitions;
-        topic.settings.set(self.settings.clone());
+        // In a cluster, only the move of its last local partition changes the durability of a topic.
+        let durability = self.settings.durability.filter(|&given| {
+            topic.places.is_empty() || (given == Durability::Local) == topic.settings.is_local()
+        });
+        topic.settings.set(GivenSettings { durability, ..self.settings.clone() });
         topic.settings.partitions = topic.settings.partitions.max(partitions);
         if let Some(schema) = &self.schema {
             topic.schema_version = schema.version();

@@ -8,9 +8,7 @@ use narad_broker::{
 };
 use narad_core::units::{duration::WithUnits, secret::MAX_PASSWORD_BYTES};
 use narad_http::settings::Http;
-use narad_meta::{
-    Durability, MAX_CAP, MAX_PARTITIONS, MAX_TOPIC_MS, MIN_RETENTION_MS, MIN_VISIBILITY_TIMEOUT_MS,
-};
+use narad_meta::{MAX_CAP, MAX_PARTITIONS, MAX_TOPIC_MS, MIN_RETENTION_MS, MIN_VISIBILITY_TIMEOUT_MS};
 use narad_telemetry::settings::{Telemetry, unusable_collector};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
@@ -118,11 +116,6 @@ fn cluster(config: &Config, check: &mut Check<'_>) {
         !config.dev || cluster.addr.is_loopback(),
         "cluster.addr",
         || "can be reached from elsewhere, and --dev listens only on 127.0.0.1",
-    );
-    check.require(
-        config.storage.durability != Durability::Local,
-        "storage.durability",
-        || "a cluster has no local topics",
     );
     let files = [
         ("cluster.tls_cert_file", &cluster.tls_cert_file),

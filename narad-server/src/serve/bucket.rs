@@ -212,6 +212,9 @@ impl Bucket {
     }
 
     async fn open_shard(self, shard: u32, dir: PathBuf) -> io::Result<Arc<dyn Disk>> {
+        if narad_broker::cluster::is_local_shard(shard) {
+            return Ok(Arc::new(OsDisk));
+        }
         let (local, prefix) = (Local { disk: Arc::new(OsDisk), dir }, shards::prefix_of(&self.prefix, shard));
         let open = || async {
             Ok(BucketDisk::open(local.clone(), Arc::clone(&self.store), &prefix, self.options.clone())

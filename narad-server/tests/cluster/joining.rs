@@ -74,8 +74,6 @@ async fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
     let session = cluster.session("a");
     let refusal = session.create_topic(new(json!({"retention": "mine"}))).await.unwrap_err().to_string();
     assert!(refusal.contains("at node b") && refusal.contains("mine"), "{refusal}");
-    let refusal = session.create_topic(new(json!({"durability": "local"}))).await.unwrap_err().to_string();
-    assert_eq!(refusal, "durability: a cluster has no local topics");
 
     cluster.stop("b").await;
     cluster.settle().await;

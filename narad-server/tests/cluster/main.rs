@@ -3,9 +3,14 @@
 #![cfg(feature = "cluster")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+#[path = "../clean_env/mod.rs"]
+mod clean_env;
 mod clients;
 mod joining;
 mod listener;
+mod local_commands;
+mod local_faults;
+mod local_topics;
 mod metadata;
 mod move_faults;
 mod moves;

@@ -12,6 +12,7 @@ use narad_server::{
     broker::{
         Broker, BrokerError, Consume, GroupStart, NewTopic, PartitionId, Session, Settle,
         backup::{BackupState, Manifest, restore},
+        cluster::is_local_shard,
         default_plugins,
     },
     security::Caller,
@@ -26,14 +27,14 @@ use crate::{
     },
 };
 
-fn runtime_on(disk: Arc<dyn Disk>) -> Runtime {
+pub(crate) fn runtime_on(disk: Arc<dyn Disk>) -> Runtime {
     let mut options = RuntimeOptions::default();
     options.disk = disk;
     Runtime::new(options)
 }
 
 /// Starts a single broker on the cluster's bucket, as with `--take-over`. Also returns the disk of shard 0.
-async fn take_over(cluster: &SimCluster) -> (Broker, Arc<BucketDisk>) {
+pub(crate) async fn take_over(cluster: &SimCluster) -> (Broker, Arc<BucketDisk>) {
     let (disk, store) = (Arc::new(SimDisk::new(seed())), Arc::new(cluster.bucket.clone()));
     let open = |shard, dir| {
         let (local, store) = (Local { disk: disk.clone(), dir }, store.clone());
@@ -42,6 +43,9 @@ async fn take_over(cluster: &SimCluster) -> (Broker, Arc<BucketDisk>) {
     };
     let first = open(0, "/data".into()).await;
     let others = |shard, dir| -> Pin<Box<dyn Future<Output = _> + Send>> {
+        if is_local_shard(shard) {
+            return Box::pin(std::future::ready(Ok(disk.clone() as Arc<dyn Disk>)));
+        }
         let opened = open(shard, dir);
         Box::pin(async move { Ok(opened.await as Arc<dyn Disk>) })
     };

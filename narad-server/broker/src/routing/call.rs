@@ -270,7 +270,7 @@ impl Shards {
             {
                 let version = self.version();
                 let at = At { shards: Arc::clone(self), served: Arc::clone(&served), from: None, version };
-                let Some(to) = at.moved_to(&call).await else { return (0, call.run(&at).await) };
+                let Some(to) = at.moved_to(&call).await else { return (0, at.run(call).await) };
                 shard = to;
                 continue;
             }
@@ -315,7 +315,7 @@ impl Shards {
                 }
             };
             if Instant::now() >= until || timeout_at(until, changed).await.is_err() {
-                return (0, Err(BrokerError::Away(format!("shard {shard} is away: {why}"))));
+                return (0, Err(Box::pin(self.away(shard, &why)).await));
             }
         }
     }

@@ -80,12 +80,9 @@ impl Shards {
 
     /// See [`ShardApi::prepare`]. Users put directories only into shard 0.
     pub(crate) async fn prepare(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
-        self.call(
-            0,
-            Prepare { name: Arc::clone(&topic.name), durability: topic.settings.durability },
-            TAKEOVER,
-        )
-        .await
+        // The bucket must keep the directory of a cluster's local topic: a partition may move there later.
+        let durability = topic.settings.durability.filter(|_| topic.nodes.is_empty());
+        self.call(0, Prepare { name: Arc::clone(&topic.name), durability }, TAKEOVER).await
     }
 
     /// See [`ShardApi::accept_loss`].

@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End, HAND_OVER, Ping},
-    changes, holds, leases, metadata, moves, queues, reads, reports,
+    changes, holds, leases, local, metadata, moves, queues, reads, reports,
     served::Served,
     shards::shards_in_use,
     snapshots, status,
@@ -91,6 +91,11 @@ impl ShardHost {
         unserved
     }
 
+    /// Begins to serve the local shards on this node's disk. No other member may have one of them.
+    pub fn serve_local_shards(&self) {
+        self.0.tend_local_shards();
+    }
+
     /// Returns why the leader cannot call this node, if it says so.
     pub async fn why_unreachable(&self) -> Option<String> {
         self.0.call(0, CallBack {}, HAND_OVER).await.ok().flatten()
@@ -146,6 +151,7 @@ impl ShardHost {
             changes::AcceptLoss,
             changes::RemoveFiles,
             holds::Hold,
+            local::Version,
             metadata::Fetch,
             metadata::Change,
             metadata::Confirm,
@@ -181,7 +187,7 @@ impl ShardHost {
                 At { shards: Arc::clone(shards), served: Arc::clone(&served), from, version: header.version };
             Some(match at.moved_to(&call).await {
                 Some(shard) => Err(BrokerError::Moved(shard)),
-                None => call.run(&at).await,
+                None => at.run(call).await,
             })
         };
         let span = header

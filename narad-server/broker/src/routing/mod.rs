@@ -9,6 +9,7 @@ mod changes;
 mod holds;
 mod host;
 mod leases;
+mod local;
 mod metadata;
 mod moves;
 mod places;

@@ -9,7 +9,7 @@ use crate::{BrokerError, cluster::View, shard::ShardApi};
 
 impl Shards {
     /// Returns [`Topic::places`] for a new topic. Unless it `is_spread`, one shard gets all partitions.
-    pub(crate) async fn places(&self, topic: &Topic, is_spread: bool) -> Result<Arc<[u32]>, BrokerError> {
+    pub(super) async fn places(&self, topic: &Topic, is_spread: bool) -> Result<Arc<[u32]>, BrokerError> {
         let view = self.view();
         let count = view.as_ref().map_or(self.common.settings.shards as usize, |view| view.owners.len());
         if count <= 1 || topic.settings.is_local() {
@@ -59,7 +59,10 @@ mod tests {
         let members = ["a", "b"].map(|id| Member::new(id, "", "", false)).to_vec();
         let owners =
             [Some("a"), Some("a"), Some("a"), Some("b"), None].map(|owner| owner.map(Arc::from)).to_vec();
-        assert_eq!(in_order(&[5, 1, 2, 9, 0], Some(&View { members, owners })), [1, 3, 2, 0, 4]);
+        assert_eq!(
+            in_order(&[5, 1, 2, 9, 0], Some(&View { members, owners, ..View::default() })),
+            [1, 3, 2, 0, 4]
+        );
         assert_eq!(in_order(&[5, 1, 2], None), [1, 2, 0]);
     }
 }

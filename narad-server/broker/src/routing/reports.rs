@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use narad_core::identity::{Incarnation, PartitionId};
-use narad_meta::{Group, Topic};
+use narad_meta::{Group, Topic, is_local_shard};
 use narad_queue::fanout::Lag;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -89,7 +89,7 @@ impl Shards {
             None => topic.shards(),
         };
         let call = Stats { topic: TopicRef::of(topic), only, group: group.map(str::to_owned) };
-        let (answers, view) = (self.call_each(&shards, call, SPREAD).await, self.view());
+        let answers = self.call_each(&shards, call, SPREAD).await;
         let mut all = Vec::new();
         for (shard, answer) in shards.into_iter().zip(answers) {
             let reports = match answer {
@@ -102,10 +102,10 @@ impl Shards {
                 }
                 answer => answer?,
             };
-            let owner = view.as_ref().and_then(|view| view.owner(shard));
+            let owner = self.owner_of(shard).await;
             all.extend(reports.into_iter().map(|report| PartitionReport {
-                shard: Some(shard),
-                owner: owner.cloned(),
+                shard: (!is_local_shard(shard)).then_some(shard),
+                owner: owner.clone(),
                 ..report
             }));
         }
@@ -201,7 +201,7 @@ impl Shards {
             if !node.following.is_loaded() {
                 return Readiness::Starting { reason: "this node waits for the leader".to_owned() };
             }
-            degraded = node.cluster.troubles();
+            degraded = [node.cluster.troubles(), self.local.troubles()].concat();
             for (shard, _) in self.served.borrow().iter().filter(|(_, served)| served.is_paused()) {
                 degraded.push(format!("shard {shard}: it is paused for a move"));
             }
@@ -245,7 +245,12 @@ impl Shards {
 
     pub(crate) async fn cluster_report(&self) -> Result<ClusterReport, BrokerError> {
         let view = View::clone(&*self.view().ok_or(BrokerError::NoCluster)?);
-        Ok(ClusterReport { partitions: loads(&self.meta.all_topics().await?, view.owners.len()), view })
+        let topics = self.meta.all_topics().await?;
+        Ok(ClusterReport {
+            partitions: loads(&topics, view.owners.len()),
+            local: view.local_partitions(&topics),
+            view,
+        })
     }
 
     /// Checks an order, and passes it on unless it `is_trial`.

@@ -12,6 +12,7 @@ use std::{
 use dashmap::DashMap;
 use futures_util::future::join_all;
 use narad_core::{disk::Disk, runtime::Runtime};
+use narad_meta::is_local_shard;
 use narad_queue::leases::DeadLetters;
 use parking_lot::Mutex;
 use tokio::{
@@ -19,20 +20,27 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Counts, metadata::Following, reports::CallCounts, served::Served, snapshots::Parts};
+use super::{
+    Counts,
+    local::{self, LocalShards},
+    metadata::Following,
+    reports::CallCounts,
+    served::Served,
+    snapshots::Parts,
+};
 use crate::{
     BrokerError,
     cluster::{Cluster, View},
     shard::{Common, Hosted, Metadata, Role, Shard, ShardFiles},
 };
 
-/// Opens the disk of a shard of a single broker, given its number and its directory.
+/// Opens the disk of a shard of a single broker, given its number and its directory. That of a local shard has no bucket.
 pub(crate) type OpenDisk<'a> =
     &'a (dyn Fn(u32, PathBuf) -> Pin<Box<dyn Future<Output = io::Result<Arc<dyn Disk>>> + Send>> + Sync);
 
 /// All shards of a broker.
 pub(crate) struct Shards {
-    /// Looks topics up and stages messages. It is shard 0 of a single broker, and the local shard of a node.
+    /// Looks topics up and stages messages. It is shard 0 of a single broker, and has no partitions on a node.
     pub(crate) home: Arc<Shard>,
     pub(crate) meta: Metadata,
     pub(super) meta_version: watch::Receiver<u64>,
@@ -45,6 +53,7 @@ pub(crate) struct Shards {
     /// The numbered shards that this process serves.
     pub(super) served: watch::Sender<BTreeMap<u32, Arc<Served>>>,
     pub(super) node: Option<Node>,
+    pub(super) local: LocalShards,
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
@@ -73,7 +82,8 @@ impl Shards {
         let home = Shard::open(runtime.clone(), &common, Role::First, None).await?;
         // If the topics cannot be read, the start says so, and those of other shards are not served.
         let count = shards_in_use(home.metadata()).await.max(common.settings.shards);
-        let shards = Self::new(runtime, common, home, None, count <= 1);
+        let local = local::in_use(&home.metadata().all_topics().await.unwrap_or_default());
+        let shards = Self::new(runtime, common, home, None, count <= 1 && local.is_empty());
         shards.served.send_modify(|served| drop(served.insert(0, Arc::clone(&shards.at_home))));
         let open = async |number| {
             let dir = shards.dir_of(number);
@@ -84,14 +94,18 @@ impl Shards {
             };
             shards.open_shard(number, disk.map_err(|error| narad_core::Error::io("open", dir, error))?).await
         };
-        if let Err(error) = join_all((1..count).map(open)).await.into_iter().collect::<Result<(), _>>() {
+        let mut opened = join_all((1..count).map(open)).await.into_iter().collect::<Result<(), _>>();
+        if opened.is_ok() {
+            opened = shards.open_local_shards(local, open_disk).await;
+        }
+        if let Err(error) = opened {
             shards.abandon().await;
             return Err(error);
         }
         Ok(shards)
     }
 
-    /// Opens the local shard of a node. The other shards come and go through [`ShardHost`](super::ShardHost).
+    /// Opens the home of a node. The other shards come and go through [`ShardHost`](super::ShardHost).
     pub(crate) async fn open_node(
         runtime: Runtime,
         common: Arc<Common>,
@@ -107,6 +121,10 @@ impl Shards {
             calls: CallCounts::default(),
         };
         let shards = Self::new(runtime, common, home, Some(node), false);
+        if let Err(error) = shards.find_local_shards().await {
+            shards.abandon().await;
+            return Err(error);
+        }
         shards.follow_leader();
         Ok(shards)
     }
@@ -128,6 +146,7 @@ impl Shards {
             is_alone,
             served: watch::Sender::default(),
             node,
+            local: LocalShards::default(),
             counts: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),
@@ -204,6 +223,7 @@ impl Shards {
         if self.is_alone {
             return self.home.close(deadline).await;
         }
+        self.local.stop().await;
         let numbers: Vec<u32> = self.served.borrow().keys().copied().filter(|&number| number != 0).collect();
         let mut outcomes =
             join_all(numbers.into_iter().map(|number| self.close_shard(number, deadline / 2))).await;
@@ -267,29 +287,30 @@ impl Shards {
     }
 }
 
-/// Returns how many shards the topics need.
+/// Returns how many shards the topics need in the bucket.
 pub(super) async fn shards_in_use(meta: &Metadata) -> u32 {
     let topics = meta.all_topics().await.unwrap_or_default();
     topics
         .iter()
         .flat_map(|topic| topic.places.iter().chain(topic.moved.values()))
+        .filter(|&&shard| !is_local_shard(shard))
         .max()
         .map_or(1, |last| last.saturating_add(1))
 }
 
-/// Fails if the metastore of a cluster has topics that the bucket does not keep.
+/// Fails if the metastore of a cluster has the local topics of a single broker. Their files lie on its disk.
 async fn refuse_local_topics(shard: &Shard) -> Result<(), BrokerError> {
     if shard.metastore().is_none() {
         return Ok(());
     }
     let topics = shard.metadata().all_topics().await?;
     let local: Vec<&str> =
-        topics.iter().filter(|topic| topic.settings.is_local()).map(|topic| &*topic.name).collect();
+        topics.iter().filter(|topic| topic.is_beside_bucket()).map(|topic| &*topic.name).collect();
     if local.is_empty() {
         return Ok(());
     }
     let reason = format!(
-        "a cluster has no local topics: start a single broker with --take-over, and make these shared: {}",
+        "a cluster cannot take over the local topics of a single broker: start a single broker with --take-over, and make these shared: {}",
         local.join(", ")
     );
     Err(BrokerError::invalid("durability", reason))

@@ -22,6 +22,7 @@ use super::{
     Shards,
     call::{At, Call, HAND_OVER},
     holds::Lock,
+    local,
 };
 use crate::{
     BrokerError,
@@ -93,8 +94,10 @@ impl Shards {
         to: &str,
         reserve: u64,
     ) -> Result<(Vec<Part>, Duration), BrokerError> {
-        let shards = self.numbers();
         let no_changes = self.hold_at_leader(Lock::NoChanges).await?;
+        let mut shards = local::in_use(&self.meta.all_topics().await?);
+        shards.extend(self.numbers());
+        let shards = Vec::from_iter(shards);
         let (no_copies, held) = self.hold_each(&shards, Lock::NoCopies).await;
         held?;
         let ids: Vec<(u32, u64)> = shards.iter().map(|&shard| (shard, rand::random())).collect();

@@ -61,7 +61,7 @@ impl Session {
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin; `NoCluster`; `NoTopic`; `Invalid` for the partition; `NotInCluster`
-    /// for the shard; `ClusterRefuses` while another move of the partition is switching.
+    /// for the shard; `ClusterRefuses` for a local partition, and while another move of it is switching.
     pub async fn move_partition(
         &self,
         topic: &str,

@@ -7,6 +7,7 @@ mod audit;
 mod caller;
 mod cluster;
 mod consumer;
+mod local_partitions;
 mod producer;
 mod queues;
 mod table;

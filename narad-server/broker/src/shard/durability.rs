@@ -94,7 +94,7 @@ async fn require_all_files(shard: &Shard, entry: &Hosted) -> Result<(), BrokerEr
 /// Corrects a topic that is stored as local although the bucket has it. Either the broker died while it moved the
 /// topic, or a data directory with local topics was copied to a new bucket.
 pub(super) async fn correct(shard: &Shard, topic: Topic) -> Result<Topic, BrokerError> {
-    if !topic.settings.is_local() || shard.bucket.replica().is_none() || shard.role != Role::First {
+    if !topic.is_beside_bucket() || shard.bucket.replica().is_none() || shard.role != Role::First {
         return Ok(topic);
     }
     match place(shard, &topic.name, topic.settings.durability).await {

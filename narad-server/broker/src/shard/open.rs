@@ -12,7 +12,7 @@ use narad_core::{
     runtime::Runtime,
     store::{Store, StoreOptions},
 };
-use narad_meta::{MetaStore, RedbMetaStore};
+use narad_meta::{MetaStore, RedbMetaStore, is_local_shard};
 use narad_produce_log::partitions::Partitions;
 use narad_queue::{
     fanout::{self, Fanout},
@@ -68,9 +68,9 @@ impl Common {
 pub(crate) enum Role {
     /// Shard 0 of a single broker: its data directory itself.
     First,
-    /// A shard below `shards/`. Shard 0 has the metastore.
+    /// A shard below `shards/`. Shard 0 has the metastore, and a local shard has no bucket.
     Numbered(u32),
-    /// The shard that never leaves a node. It knows all topics and keeps no partition.
+    /// The home of a node. It knows all topics and keeps no partition.
     Local,
 }
 
@@ -87,6 +87,9 @@ impl Role {
     pub(crate) fn dir(self, data_dir: &Path) -> PathBuf {
         match self {
             Self::First => data_dir.to_owned(),
+            Self::Numbered(number) if is_local_shard(number) => {
+                data_dir.join(format!("shards/local-{number}"))
+            }
             Self::Numbered(number) => data_dir.join(format!("shards/{number}")),
             Self::Local => data_dir.join("shards/local"),
         }

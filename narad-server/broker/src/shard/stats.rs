@@ -42,10 +42,10 @@ pub struct PartitionReport {
     pub status: PartitionStatus,
     /// Why the partition is not served, and what to do about it, if that is known.
     pub reason: Option<String>,
-    /// The shard that keeps it; `None` if the broker has only one.
+    /// The shard that keeps it; `None` if the broker has only one, and for a local partition of a cluster.
     #[serde(skip)]
     pub shard: Option<u32>,
-    /// The node of the cluster that owns that shard, if one does.
+    /// The node of the cluster that has it, if one does. One that is away with a local partition has no address.
     #[serde(skip)]
     pub owner: Option<Member>,
 }

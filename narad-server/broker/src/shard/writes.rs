@@ -85,7 +85,7 @@ impl<'a> Write<'a> {
                 let turn = hosted.state.turns.read().await;
                 // The topic may have moved to the bucket since the caller looked it up.
                 let now = shard.catalog.same(&hosted.topic).await?;
-                (Some(turn), now.topic.settings.is_local().then_some(log))
+                (Some(turn), now.topic.is_beside_bucket().then_some(log))
             }
             None => (None, None),
         };

@@ -92,7 +92,7 @@ impl Topics {
         self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
         let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
         topic.table = table.applied_to(&topic.table)?;
-        topic.places = self.shards.places(&topic, is_spread).await?;
+        self.shards.place(&mut topic, is_spread).await?;
         self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
         if let Some(parent) = parent {
             return self.create_child(topic, schema, parent).await;
@@ -208,9 +208,14 @@ impl Topics {
         entry: Arc<TopicEntry>,
         change: TopicChange,
     ) -> Result<Topic, BrokerError> {
+        let is_shared = change.settings.durability == Some(Durability::Shared);
+        if is_shared && !entry.topic.nodes.is_empty() {
+            // A move cannot switch while a change runs.
+            Box::pin(self.shards.share(&entry.topic)).await?;
+        }
         self.change(|topics| async move {
             let topic = &entry.topic;
-            let moves = topic.settings.is_local() && change.settings.durability == Some(Durability::Shared);
+            let moves = is_shared && topic.is_beside_bucket();
             let _last_turn = if moves { Some(topics.shards.home.move_to_bucket(topic).await?) } else { None };
             let topic = topics.meta.update_topic(&topic.name, topic.id, change).await?;
             topics.shards.catch_up(&entry.hosted).await?;

@@ -142,12 +142,6 @@ impl Topics {
                 "durability",
                 "shared needs a broker with a bucket: narad serve --bucket URL",
             )),
-            _ if self.shards.is_node()
-                && given.unwrap_or(self.defaults.durability) == Durability::Local
-                && topic.is_none() =>
-            {
-                Err(BrokerError::invalid("durability", "a cluster has no local topics"))
-            }
             // If a bucket is configured later, the topic is stored in it.
             _ if !has_bucket => Ok(None),
             (Some(Durability::Local), Some(topic)) if !topic.settings.is_local() => {

@@ -47,10 +47,25 @@ pub(crate) struct Reason {
 pub(crate) struct PartitionMove {
     pub(crate) topic: String,
     pub(crate) partition: u32,
-    pub(crate) from_shard: u32,
-    pub(crate) to_shard: u32,
+    pub(crate) from_shard: Option<u32>,
+    pub(crate) to_shard: Option<u32>,
+    pub(crate) from: Option<String>,
+    pub(crate) to: Option<String>,
     pub(crate) state: String,
     pub(crate) blocked: Option<String>,
+}
+
+/// A node that was forgotten.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Forgotten {
+    pub(crate) id: String,
+    pub(crate) lost_partitions: Vec<LostPartition>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LostPartition {
+    pub(crate) topic: String,
+    pub(crate) partition: u32,
 }
 
 #[derive(Deserialize)]
@@ -103,11 +118,16 @@ impl Client {
         self.json(request.query(&[("dry_run", true)])).await
     }
 
-    /// Hands the shard of a partition over to a node. Returns the shard.
-    pub(crate) async fn begin_move(&self, topic: &str, partition: u32, to: &str) -> Result<u32> {
+    pub(crate) async fn forget(&self, node: &str, accepts_loss: bool) -> Result<Forgotten> {
+        let request = self.request(Method::POST, &["cluster", "members", node, "forget"])?;
+        self.json(request.query(&[("accept_loss", accepts_loss)])).await
+    }
+
+    /// Hands the shard of a partition over to a node, and returns the shard. A local partition has none, and moves.
+    pub(crate) async fn begin_move(&self, topic: &str, partition: u32, to: &str) -> Result<Option<u32>> {
         #[derive(Deserialize)]
         struct Move {
-            shard: u32,
+            shard: Option<u32>,
         }
         let body = json!({ "topic": topic, "partition": partition, "to": to });
         Ok(self.json::<Move>(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await?.shard)

@@ -275,8 +275,16 @@ pub(crate) struct Member {
     pub(crate) draining: bool,
     /// How many shards it owns.
     pub(crate) owned_shards: u32,
-    /// How many partitions these have.
+    /// How many partitions it serves.
     pub(crate) owned_partitions: u64,
+    /// How many of them lie only on its disk.
+    pub(crate) local_partitions: u64,
+    /// How many local partitions it had, and no living node has.
+    pub(crate) away_partitions: u64,
+    /// Why a drain cannot move its local partitions.
+    pub(crate) decommission_blocked: Vec<super::cluster::Reason>,
+    /// `alive` or `dead`.
+    pub(crate) status: String,
     /// Its name.
     pub(crate) id: String,
     /// Its version of narad, if it reports one.

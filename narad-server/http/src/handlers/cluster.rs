@@ -1,5 +1,7 @@
 //! `/v1/cluster`: lists nodes and shards, drains nodes, places shards, and moves partitions.
 
+use std::collections::BTreeSet;
+
 use axum::{
     Extension, Json,
     extract::State,
@@ -9,17 +11,18 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{
     BrokerError, PartitionId, Session,
-    cluster::{ClusterReport, Order},
+    cluster::{ClusterReport, Order, is_local_shard},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::local_partitions::LocalFields;
 use crate::{
     ApiError, App,
     requests::params::{NamePath, Query, json_body},
 };
 
-/// The living nodes: the one that answers, and then the others by name.
+/// The living nodes: the one that answers, and then the others by name. Dead nodes with local partitions follow.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Members<'a> {
     members: Vec<Member<'a>>,
@@ -28,6 +31,7 @@ pub(crate) struct Members<'a> {
 #[derive(Serialize, JsonSchema)]
 struct Member<'a> {
     id: &'a str,
+    /// `alive` or `dead`.
     status: &'static str,
     version: &'a str,
     /// Absent for a single broker, and unless the caller is an admin.
@@ -44,6 +48,8 @@ struct NodeFields<'a> {
     draining: bool,
     owned_shards: usize,
     owned_partitions: u64,
+    #[serde(flatten)]
+    local: LocalFields,
     /// Only with `detail=true`, if the node answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     node_status: Option<NodeStatus<'a>>,
@@ -67,7 +73,7 @@ pub(crate) async fn members(
     query: Query,
 ) -> Result<Response, ApiError> {
     let is_detailed = query.is_true("detail")?;
-    let ClusterReport { view, partitions, .. } = match session.cluster().await {
+    let ClusterReport { view, partitions, local, .. } = match session.cluster().await {
         Err(BrokerError::NoCluster | BrokerError::Forbidden(_)) => {
             let (id, version) = (app.broker().node_id(), env!("CARGO_PKG_VERSION"));
             return Ok(Json(Members { members: vec![Member { id, status: "alive", version, node: None }] })
@@ -81,19 +87,37 @@ pub(crate) async fn members(
     let members = own.into_iter().chain(others).map(|member| {
         let shards = || view.shards_of(&member.id);
         let status = statuses.get(&member.id);
+        let local = LocalFields::of(&member.id, member.is_draining, &local);
         let node = NodeFields {
             addr: &member.addr,
             leader: view.owner(0) == Some(member),
             draining: member.is_draining,
             owned_shards: shards().count(),
-            owned_partitions: shards().filter_map(|shard| partitions.get(shard as usize)).sum(),
+            owned_partitions: shards().filter_map(|shard| partitions.get(shard as usize)).sum::<u64>()
+                + local.local_partitions,
+            local,
             node_status: status
                 .map(|status| NodeStatus { dispatch_backlog: status.backlog, degraded: &status.degraded }),
             status_error: (is_detailed && status.is_none()).then_some("the node does not answer"),
         };
         Member { id: &member.id, status: "alive", version: &member.version, node: Some(node) }
     });
-    Ok(Json(Members { members: members.collect() }).into_response())
+    let dead: BTreeSet<&str> =
+        local.iter().map(|one| &*one.node).filter(|id| view.member(id).is_none()).collect();
+    let dead = dead.into_iter().map(|id| {
+        let node = NodeFields {
+            addr: "",
+            leader: false,
+            draining: false,
+            owned_shards: 0,
+            owned_partitions: 0,
+            local: LocalFields::of(id, false, &local),
+            node_status: None,
+            status_error: is_detailed.then_some("the node is away"),
+        };
+        Member { id, status: "dead", version: "", node: Some(node) }
+    });
+    Ok(Json(Members { members: members.chain(dead).collect() }).into_response())
 }
 
 /// The shards of the cluster, by number.
@@ -131,9 +155,9 @@ pub(crate) struct Trial {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Reason {
-    code: &'static str,
-    message: String,
+pub(super) struct Reason {
+    pub(super) code: &'static str,
+    pub(super) message: String,
 }
 
 pub(crate) async fn drain(
@@ -167,7 +191,7 @@ pub(crate) async fn cancel_drain(
 pub(crate) struct NewMove {
     topic: String,
     partition: u32,
-    /// The node that is to own the partition's shard. Give either this or `shard`.
+    /// The node that is to own the partition's shard, or to have a local partition. Give either this or `shard`.
     to: Option<String>,
     /// The shard that is to have the partition. The one that has it now cancels its move.
     shard: Option<u32>,
@@ -176,8 +200,10 @@ pub(crate) struct NewMove {
 /// A hand-over or a move that has begun.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Move {
-    shard: u32,
-    /// Absent for a move.
+    /// Absent for a local partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<u32>,
+    /// Absent for a move to a shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     to: Option<String>,
 }
@@ -191,7 +217,7 @@ pub(crate) async fn begin_move(
         (Some(to), None) => to,
         (None, Some(shard)) => {
             session.move_partition(&topic, PartitionId(partition), shard).await?;
-            return Ok((StatusCode::ACCEPTED, Json(Move { shard, to: None })).into_response());
+            return Ok((StatusCode::ACCEPTED, Json(Move { shard: Some(shard), to: None })).into_response());
         }
         _ => return Err(ApiError::bad_request("give either to, a node, or shard".to_owned())),
     };
@@ -203,9 +229,17 @@ pub(crate) async fn begin_move(
             topic.settings.partitions
         )));
     }
-    let shard = topic.shard_of(PartitionId(partition));
-    session.order(Order::Place { shard, node: to.clone() }).await?;
+    let shard = in_bucket(topic.shard_of(PartitionId(partition)));
+    match shard {
+        Some(shard) => session.order(Order::Place { shard, node: to.clone() }).await?,
+        None => session.move_local_partition(&topic.name, PartitionId(partition), &to).await?,
+    }
     Ok((StatusCode::ACCEPTED, Json(Move { shard, to: Some(to) })).into_response())
+}
+
+/// Returns `shard`, unless it stands for the disk of a node.
+fn in_bucket(shard: u32) -> Option<u32> {
+    (!is_local_shard(shard)).then_some(shard)
 }
 
 /// The moves that are not finished, by topic and partition.
@@ -218,12 +252,16 @@ pub(crate) struct Moves {
 struct PartitionMove {
     topic: String,
     partition: u32,
-    from_shard: u32,
-    to_shard: u32,
-    /// The node that owns `from_shard`. Absent while none does.
+    /// Absent for a local partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from_shard: Option<u32>,
+    /// Absent if it goes to the disk of a node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to_shard: Option<u32>,
+    /// The node that has the partition. Absent while none does.
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<String>,
-    /// The node that owns `to_shard`. Absent while none does.
+    /// The node that is to have it. Absent while no node owns `to_shard`.
     #[serde(skip_serializing_if = "Option::is_none")]
     to: Option<String>,
     /// `waiting`, `copying`, `switching` or `blocked`.
@@ -234,15 +272,13 @@ struct PartitionMove {
 }
 
 pub(crate) async fn moves(Extension(session): Extension<Session>) -> Result<Json<Moves>, ApiError> {
-    let view = session.cluster().await?.view;
-    let owner = |shard| view.owner(shard).map(|owner| owner.id.to_string());
     let moves = session.moves().await?.into_iter().map(|one| PartitionMove {
         topic: one.topic.to_string(),
         partition: one.partition.0,
-        from_shard: one.from,
-        to_shard: one.to,
-        from: owner(one.from),
-        to: owner(one.to),
+        from_shard: in_bucket(one.from),
+        to_shard: in_bucket(one.to),
+        from: one.from_node.as_deref().map(str::to_owned),
+        to: one.to_node.as_deref().map(str::to_owned),
         state: one.state.name(),
         blocked: one.error,
     });

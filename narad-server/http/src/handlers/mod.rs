@@ -10,6 +10,7 @@ pub(crate) mod console;
 pub(crate) mod directories;
 pub(crate) mod groups;
 pub(crate) mod health;
+pub(crate) mod local_partitions;
 pub(crate) mod message_json;
 pub(crate) mod messages;
 pub(crate) mod redrive;

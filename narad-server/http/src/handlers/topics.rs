@@ -173,10 +173,10 @@ pub(crate) struct PartitionObject<'a> {
     content: Option<ContentFields>,
     /// Empty while no node owns its shard.
     owner_node: &'a str,
-    /// In a cluster: where clients reach that node.
+    /// In a cluster: where clients reach that node, unless it is away.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner_addr: Option<&'a str>,
-    /// Absent if the broker has only one shard.
+    /// Absent if the broker has only one shard, and for a local partition of a cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<u32>,
     #[schemars(extend("enum" = ["ok", "poisoned", "unavailable"]))]
@@ -219,7 +219,7 @@ impl<'a> PartitionObject<'a> {
             index: report.partition.0,
             content,
             owner_node: report.owner.as_ref().map_or(owner_node, |owner| &owner.id),
-            owner_addr: report.owner.as_ref().map(|owner| &*owner.addr),
+            owner_addr: report.owner.as_ref().map(|owner| &*owner.addr).filter(|addr| !addr.is_empty()),
             shard: report.shard,
             status: match report.status {
                 PartitionStatus::Ok => "ok",

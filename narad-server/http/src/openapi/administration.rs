@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     METRICS, OPENAPI,
-    handlers::{access_keys, activity, backups, cluster, directories, health, tokens, topics, users},
+    handlers::{
+        access_keys, activity, backups, cluster, directories, health, local_partitions, tokens, topics, users,
+    },
 };
 
 const NEW_USER: &[(&str, &str)] = &[("user", "$response.body#/username")];
@@ -274,7 +276,7 @@ pub(super) static ROUTES: &[Route] = &[
         handlers: || get(cluster::members),
         operations: &[Operation {
             id: "listMembers",
-            summary: "List the living nodes",
+            summary: "List the living nodes, and dead ones with local partitions",
             query: &[Parameter::new(
                 "detail",
                 Kind::OneOf(&["true", "false"]),
@@ -292,7 +294,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[
             Operation {
                 id: "drainMember",
-                summary: "Make a node give its shards away",
+                summary: "Make a node give its shards and local partitions away",
                 query: &[Parameter::new(
                     "dry_run",
                     Kind::OneOf(&["true", "false"]),
@@ -316,6 +318,24 @@ pub(super) static ROUTES: &[Route] = &[
         ],
     },
     Route {
+        path: "/v1/cluster/members/{member}/forget",
+        handlers: || post(local_partitions::forget),
+        operations: &[Operation {
+            id: "forgetMember",
+            summary: "Forget a node that is gone, or the disk that it has lost",
+            query: &[Parameter::new(
+                "accept_loss",
+                Kind::OneOf(&["true", "false"]),
+                "Give up the messages of its local partitions",
+            )],
+            answers: &[Answer::json(200, "It is forgotten", |answers| {
+                answers.subschema_for::<local_partitions::Forgotten>()
+            })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+    Route {
         path: "/v1/cluster/shards",
         handlers: || get(cluster::shards),
         operations: &[Operation {
@@ -334,7 +354,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[
             Operation {
                 id: "beginMove",
-                summary: "Hand the shard of a partition over to a node, or move the partition to another shard",
+                summary: "Hand the shard of a partition over to a node, or move the partition to another shard or node",
                 body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
                 answers: &[Answer::json(202, "It has begun", |answers| {
                     answers.subschema_for::<cluster::Move>()

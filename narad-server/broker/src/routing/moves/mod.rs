@@ -17,4 +17,7 @@ mod pause;
 mod source;
 mod target;
 
-pub(super) use self::source::{Freeze, ListFiles, ReadFile};
+pub(super) use self::{
+    orders::planned_places,
+    source::{Freeze, ListFiles, ReadFile},
+};

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
-use narad_meta::{MoveStep, Topic};
+use narad_meta::{MoveStep, Topic, is_local_shard};
 
 use crate::{
     BrokerError,
-    cluster::PartitionMove,
+    cluster::{PartitionMove, View},
     routing::{Shards, call::TopicRef},
 };
 
 impl Shards {
     /// Returns the moves that are not finished, by topic and partition.
     pub(crate) async fn moves(&self) -> Result<Vec<PartitionMove>, BrokerError> {
-        self.shard_count()?;
-        Ok(self.meta.all_topics().await?.iter().flat_map(moves_of).collect())
+        let view = self.view().ok_or(BrokerError::NoCluster)?;
+        Ok(self.meta.all_topics().await?.iter().flat_map(|topic| moves_of(topic, &view)).collect())
     }
 
     /// Orders a move. The partition's own shard cancels its move.
@@ -33,6 +33,9 @@ impl Shards {
             let reason = format!("{partition} is not there; the topic has {}", topic.settings.partitions);
             return Err(BrokerError::invalid("partition", reason));
         }
+        if is_local_shard(topic.shard_of(partition)) {
+            return Err(is_local(&topic));
+        }
         self.order_moves(vec![(TopicRef::of(&topic), vec![(partition, shard)])]).await
     }
 
@@ -42,10 +45,15 @@ impl Shards {
         if let Some(name) = only.filter(|&name| topics.iter().all(|topic| *topic.name != *name)) {
             return Err(BrokerError::NoTopic(name.to_owned()));
         }
+        if let Some(topic) =
+            topics.iter().find(|topic| only == Some(&*topic.name) && topic.settings.is_local())
+        {
+            return Err(is_local(topic));
+        }
         let mut loads = counts(topics.iter().flat_map(planned_places), count);
         let is_chosen = |topic: &&Topic| match only {
             Some(name) => *topic.name == *name,
-            None => topic.places.len() != 1 || !topic.moved.is_empty(),
+            None => !topic.settings.is_local() && (topic.places.len() != 1 || !topic.moved.is_empty()),
         };
         let plan = |topic| (TopicRef::of(topic), even_out(&planned_places(topic), &mut loads));
         let orders = topics.iter().filter(is_chosen).map(plan).filter(|(_, places)| !places.is_empty());
@@ -74,13 +82,26 @@ impl Shards {
 /// Partitions, each with its new shard.
 type Places = Vec<(PartitionId, u32)>;
 
-fn moves_of(topic: &Topic) -> Vec<PartitionMove> {
+fn is_local(topic: &Topic) -> BrokerError {
+    let name = &topic.name;
+    BrokerError::ClusterRefuses(format!(
+        "topic {name} is local: move its partitions to nodes, or change its durability to shared"
+    ))
+}
+
+fn moves_of(topic: &Topic, view: &View) -> Vec<PartitionMove> {
+    let node = |shard| {
+        let owner = view.owner(shard).map(|owner| &owner.id);
+        owner.or(topic.nodes.get(&shard).map(|place| &place.node)).cloned()
+    };
     let mut moves: Vec<_> = (topic.moves.iter())
         .map(|one| PartitionMove {
             topic: Arc::clone(&topic.name),
             partition: one.partition,
             from: topic.shard_of(one.partition),
             to: one.to,
+            from_node: node(topic.shard_of(one.partition)),
+            to_node: node(one.to),
             state: one.state,
             error: one.error.clone(),
         })
@@ -90,7 +111,7 @@ fn moves_of(topic: &Topic) -> Vec<PartitionMove> {
 }
 
 /// Returns the shard of each partition, once the topic's moves are finished.
-fn planned_places(topic: &Topic) -> Vec<u32> {
+pub(in crate::routing) fn planned_places(topic: &Topic) -> Vec<u32> {
     let place = |partition| {
         let planned = topic.moves.iter().find(|one| one.partition == partition);
         planned.map_or_else(|| topic.shard_of(partition), |one| one.to)

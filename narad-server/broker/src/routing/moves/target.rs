@@ -122,7 +122,7 @@ impl Target {
         let (copy, rest) =
             self.tried.remove(&name).map_or((None, REST), |tried| (tried.copy, tried.rest * 2));
         let new = || Copy::new(self.files.clone(), attempt.topic.clone(), from);
-        let mut copy = Some(copy.unwrap_or_else(new));
+        let mut copy = Some(copy.filter(|_| !now.is_forgotten(from)).unwrap_or_else(new));
         let job = Job { target: self, topic: &now, one, from, attempt };
         match job.run(&mut copy).await {
             Ok(()) => tracing::info!(topic = %topic.name, %partition, from, to = one.to, "moved a partition"),
@@ -175,7 +175,9 @@ impl Job<'_> {
     /// Copies the partition while it is served, until little is left.
     async fn catch_up(&self, copy: &mut Copy) -> Result<(), BrokerError> {
         let shards = &self.target.shards;
-        for _ in 0..PASSES {
+        // A partition that was given up arrives empty.
+        let passes = if self.topic.is_forgotten(self.from) { 0 } else { PASSES };
+        for _ in 0..passes {
             let list = ListFiles { topic: self.attempt.topic.clone(), partition: self.one.partition };
             if copy.pass(shards, shards.call(self.from, list, HAND_OVER).await?, false).await? <= CAUGHT_UP {
                 break;
@@ -197,6 +199,9 @@ impl Job<'_> {
     async fn switch(&self, served: &Served, copy: &mut Option<Copy>) -> Result<(), BrokerError> {
         let (Target { shards, tenure, .. }, partition) = (self.target, self.one.partition);
         let rest = async {
+            if self.topic.is_forgotten(self.from) {
+                return Ok(false);
+            }
             let freeze = Freeze { attempt: self.attempt.clone(), partition };
             let Frozen { listing, has_default_group } = shards.call(self.from, freeze, HAND_OVER).await?;
             copy.as_mut().ok_or_else(ended)?.pass(shards, listing, true).await?;

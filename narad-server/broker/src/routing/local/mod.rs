@@ -1,0 +1,27 @@
+//! The `local` topics of a cluster. Their partitions lie in local shards.
+//!
+//! A local shard is a shard without a bucket, in the directory `shards/local-<number>` of one node. The number is drawn
+//! with the directory, and the node announces it. So a node with another name serves the same partitions, and one with an
+//! empty disk serves none of them. Calls, moves and backups treat it as any other shard.
+//!
+//! Only `forget` takes partitions from a local shard that is not there. They then move without their messages. A shard
+//! that was forgotten is never opened again, and none of its files is removed.
+//!
+//! | file | what it does |
+//! | --- | --- |
+//! | `own.rs` | finds, opens and closes the local shards of this process |
+//! | `places.rs` | names the node of a local shard, and chooses shards for partitions |
+//! | `proof.rs` | keeps a shard that was forgotten from accepting messages |
+//! | `orders.rs` | moves a partition to a node, makes a topic shared, and forgets a node |
+//! | `plan.rs` | at the leader: empties the shards that are drained or forgotten |
+
+mod orders;
+mod own;
+mod places;
+mod plan;
+mod proof;
+
+pub(super) use self::{
+    own::{LocalShards, in_use},
+    proof::Version,
+};
