@@ -109,6 +109,11 @@ impl Node {
         // An empty etcd does not know how many shards there were.
         self.shared.shards.fetch_max(host.shards_in_use().await, Relaxed);
         self.shared.phase.send_replace(Phase::Ready);
+        // A local topic that is created right after the start should get a partition here. That needs the phase in etcd.
+        let (mut state, name) = (self.shared.state.subscribe(), self.shared.name());
+        let is_known =
+            |state: &Arc<State>| state.members.get(name).is_some_and(|own| own.value.phase == Phase::Ready);
+        _ = timeout(self.shared.lease.beat(), state.wait_for(is_known)).await;
         Ok(())
     }
 
