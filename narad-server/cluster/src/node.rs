@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use crate::{
-    Error, NetworkError, Options, Services,
+    Error, NetworkError, Options, Services, local,
     shared::Shared,
     state::{MAX_SHARDS, PROTOCOL, Phase, State},
     supervise::Supervisor,
@@ -104,9 +104,16 @@ impl Node {
                 format!("the leader cannot call this node: {why}. Check cluster.addr and the firewall too");
             return Err(Error::Setting { key: "cluster.advertise", reason });
         }
+        local::refuse_copied_disk(&self.shared).await?;
+        host.serve_local_shards();
         // An empty etcd does not know how many shards there were.
         self.shared.shards.fetch_max(host.shards_in_use().await, Relaxed);
         self.shared.phase.send_replace(Phase::Ready);
+        // A local topic that is created right after the start should get a partition here. That needs the phase in etcd.
+        let (mut state, name) = (self.shared.state.subscribe(), self.shared.name());
+        let is_known =
+            |state: &Arc<State>| state.members.get(name).is_some_and(|own| own.value.phase == Phase::Ready);
+        _ = timeout(self.shared.lease.beat(), state.wait_for(is_known)).await;
         Ok(())
     }
 
