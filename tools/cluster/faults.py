@@ -5,6 +5,8 @@ broker. Every message that was answered 202 must be delivered, and no offset may
 before the first failure.
 """
 
+import concurrent.futures
+import contextlib
 import http.server
 import json
 import re
@@ -19,10 +21,12 @@ import urllib.request
 from collections.abc import Callable
 
 from load import LEASE_MS, TOPIC, Load
+from relays import Relays
 from rig import BUCKET, Failure, Node, Process, Rig, rig, wait_until
 
 WARM_UP = float(sys.argv[2]) if len(sys.argv) > 2 else 2
 TAKEOVERS: list[float] = []
+RELAYS = Relays()
 
 
 def require(holds: object, what: str) -> None:
@@ -171,12 +175,59 @@ def move_a_partition_and_spread_the_topics(cluster: Rig) -> None:
     require("load" not in cluster.run(*command, "moves"), "no move is left")
 
 
-def restart_all_nodes_in_turn(cluster: Rig) -> None:
+def restart_all_nodes_in_turn(cluster: Rig, meanwhile: Callable[[Node], None] = lambda _: None) -> None:
     for node in cluster.nodes:
         node.is_up = False
         require(node.end(signal.SIGTERM) == 0, f"{node.name} ends with 0")
+        meanwhile(node)
         node.start()
         cluster.settle()
+
+
+def restart_all_nodes_behind_relays(cluster: Rig) -> None:
+    restart_all_nodes_in_turn(cluster, lambda node: RELAYS.put_around(cluster, node))
+
+
+def partition_at(node: Node) -> int:
+    return next(int(stats["index"]) for stats in node.call("GET", TOPIC)["partition_stats"] if stats["owner_node"] == node.name)
+
+
+def status_of_produce(node: Node, partition: int) -> int:
+    """Returns 0 if there is no answer."""
+    with contextlib.suppress(TimeoutError), contextlib.closing(node.connect()) as connection:
+        connection.request("POST", f"{TOPIC}/produce?partition={partition}", "probe")
+        return connection.getresponse().status
+    return 0
+
+
+def cut_a_node_off_from_etcd(cluster: Rig) -> None:
+    node = follower(cluster)
+    partition, node.is_up = partition_at(node), False
+    with RELAYS.cut(node, "etcd"):
+        wait_until("the others serve all shards", cluster.is_served)
+        # It still believes that it is the owner.
+        require(status_of_produce(node, partition) != 202, "the replaced node accepts nothing for its old shard")
+
+
+def cut_a_node_off_from_the_bucket(cluster: Rig) -> None:
+    leader, node = owner_of(cluster, 0), follower(cluster)
+    own, other = partition_at(node), partition_at(leader)
+    with RELAYS.cut(node, "bucket"):
+        require(status_of_produce(node, own) != 202, "its partitions accept nothing")
+        wait_until("it says what it misses", lambda: "bucket: no answer" in str(node.call("GET", "/readyz")))
+        wait_until("it passes other messages on", lambda: status_of_produce(node, other) == 202)
+
+
+def cut_a_node_off_from_the_others(cluster: Rig) -> None:
+    sides = {node: partition_at(node) for node in (owner_of(cluster, 0), follower(cluster))}
+
+    def answers() -> list[bool]:
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            asked = [pool.submit(status_of_produce, node, partition) for node in sides for partition in sides.values()]
+        return [answer.result() == 202 for answer in asked]
+
+    with RELAYS.cut(list(sides)[1], "nodes"):
+        wait_until("each side serves its own partitions, and no others", lambda: answers() == [True, False, False, True])
 
 
 # No client may notice these.
@@ -197,6 +248,11 @@ FAILURES = [
     delete_and_create_a_topic_while_its_node_is_away,
     freeze_the_bucket,
     kill_the_leader,
+    # The relays slow everything down, so these come last.
+    restart_all_nodes_behind_relays,
+    cut_a_node_off_from_etcd,
+    cut_a_node_off_from_the_bucket,
+    cut_a_node_off_from_the_others,
 ]
 
 

@@ -1,0 +1,105 @@
+"""Puts TCP relays between the processes of a rig, so that one node can be cut off. Needs Linux. All relays listen on loopback."""
+
+import contextlib
+import functools
+import os
+import pathlib
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+
+from rig import Node, Rig, free_port
+
+# A node listens here for other nodes. They call it at 127.0.0.1, where its relay has the same port.
+HIDDEN = "127.0.0.2"
+# Says whether the bytes of one connection are held back now.
+IsHeld = Callable[[], bool]
+
+
+def spawn(work: Callable[[], None]) -> None:
+    threading.Thread(target=work, daemon=True).start()
+
+
+def pump(source: socket.socket, sink: socket.socket, is_held: IsHeld) -> None:
+    """Passes bytes on until `source` ends. Like a broken network, a cut delays them and closes nothing."""
+    with contextlib.suppress(OSError):
+        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := source.recv(1 << 16):
+            while is_held():
+                time.sleep(0.05)
+            sink.sendall(data)
+    with contextlib.suppress(OSError):
+        sink.shutdown(socket.SHUT_RDWR)
+
+
+def relay(port: int, target: tuple[str, int], watch: Callable[[int], IsHeld]) -> None:
+    """Passes the connections to `port` on to `target`. `watch` gets the port of each caller."""
+    listener = socket.create_server(("127.0.0.1", port), backlog=512)
+
+    def connect(caller: socket.socket, is_held: IsHeld) -> None:
+        with contextlib.suppress(OSError), caller, socket.create_connection(target) as callee:
+            back = threading.Thread(target=pump, args=(callee, caller, is_held), daemon=True)
+            back.start()
+            pump(caller, callee, is_held)
+            back.join()
+
+    def accept() -> None:
+        while True:
+            with contextlib.suppress(OSError):
+                caller, (_, its_port) = listener.accept()
+                spawn(functools.partial(connect, caller, watch(its_port)))
+
+    spawn(accept)
+
+
+def has_connection(node: Node, ports: tuple[int, int]) -> bool | None:
+    """Returns true if `node` has opened the connection between these ports, and `None` if the kernel does not list it now."""
+    rows = (line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
+    names = {f"socket:[{row[9]}]" for row in rows if tuple(int(end.split(":")[1], 16) for end in row[1:3]) == ports}
+    files = set[str]()
+    for file in pathlib.Path(f"/proc/{node.child and node.child.pid}/fd").iterdir():
+        with contextlib.suppress(OSError):
+            files.add(os.readlink(file))
+    return bool(names & files) if names else None
+
+
+class Relays:
+    """The relays of all nodes of a rig."""
+
+    def __init__(self) -> None:
+        # The node that is cut off, and from what: "etcd", "bucket" or "nodes".
+        self.now_cut: tuple[Node, str] | None = None
+
+    def put_around(self, rig: Rig, node: Node) -> None:
+        """Sends all connections of a stopped node through relays from its next start on, except those of its clients."""
+        node.command[node.command.index("--etcd") + 1] = ",".join(self.way_to(url, node, "etcd") for url in rig.etcd_urls)
+        node.env["AWS_ENDPOINT_URL"] = self.way_to(node.env["AWS_ENDPOINT_URL"], node, "bucket")
+        port = int(node.env["NARAD_CLUSTER_ADDR"].rpartition(":")[2])
+        node.env["NARAD_CLUSTER_ADDR"] = f"{HIDDEN}:{port}"
+        relay(port, (HIDDEN, port), lambda caller: self.watch_call(node, (caller, port)))
+
+    def way_to(self, url: str, node: Node, what: str) -> str:
+        port = free_port()
+        relay(port, ("127.0.0.1", int(url.rpartition(":")[2])), lambda _: lambda: self.now_cut == (node, what))
+        return f"http://127.0.0.1:{port}"
+
+    def watch_call(self, callee: Node, ports: tuple[int, int]) -> IsHeld:
+        """All nodes call a node at the same address, so only the kernel can tell who the caller is."""
+        is_caller = dict[Node, bool | None]()
+
+        def is_held() -> bool:
+            node, what = self.now_cut or (callee, "")
+            if what == "nodes" and node is not callee and is_caller.get(node) is None:
+                is_caller[node] = has_connection(node, ports)
+            return what == "nodes" and (node is callee or is_caller[node] is not False)
+
+        return is_held
+
+    @contextlib.contextmanager
+    def cut(self, node: Node, what: str) -> Iterator[None]:
+        self.now_cut = node, what
+        try:
+            yield
+        finally:
+            self.now_cut = None
