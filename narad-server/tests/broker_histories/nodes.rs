@@ -4,13 +4,14 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_bucket::{BucketDisk, Local, Options, shards::prefix_of};
 use narad_core::testkit::SimDisk;
-use narad_server::broker::cluster::Order;
+use narad_server::broker::{PartitionId, cluster::Order};
 use rand::RngExt;
 use tokio::time::{advance, sleep};
 
 use crate::{
     history::{History, Patience},
     machine::DATA,
+    model::{AUDIT, DEAD, Name, ORDERS},
     sim_cluster::{PREFIX, SimCluster},
 };
 
@@ -80,8 +81,42 @@ impl SimCluster {
 }
 
 impl History {
-    /// Disturbs the cluster in a way that no client may notice, so the model stays as it is.
+    /// Moves partitions, changes the owners of shards, or does both at once.
     pub(crate) async fn disturb_cluster(&mut self) {
+        let (moves, changes_owners) = self.pick([(true, false), (true, true), (false, true), (false, true)]);
+        for _ in 0..if moves { self.rng.random_range(1..=2) } else { 0 } {
+            let topic = self.pick([ORDERS, ORDERS, AUDIT, DEAD]);
+            self.order_move(topic).await;
+        }
+        if changes_owners {
+            self.change_owners().await;
+        }
+        let (cluster, patience) = (self.machine.cluster.as_ref().unwrap(), Patience::new());
+        for node in NODES {
+            while let Some(one) = cluster.session(node).moves().await.unwrap().first() {
+                patience.wait(&format!("a move does not end: {one:?}")).await;
+            }
+        }
+        cluster.settle().await;
+    }
+
+    /// Sends a partition to another shard, unless it is on its way already.
+    async fn order_move(&mut self, name: Name) {
+        let session = self.machine.session();
+        let topic = session.topic(name).await.unwrap();
+        let partition = PartitionId(self.rng.random_range(0..topic.settings.partitions));
+        let shards = self.machine.cluster.as_ref().unwrap().options.shards;
+        let to = (topic.shard_of(partition) + self.rng.random_range(1..shards)) % shards;
+        if topic.moves.iter().all(|one| one.partition != partition) {
+            self.note(format!("move {name}/{partition} to shard {to}"));
+            session.move_partition(name, partition, to).await.unwrap();
+            // Idempotency keys stay in the old shard, so a repeat may be stored again.
+            self.model.topic(name).remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+        }
+    }
+
+    /// Changes owners in a way that no client may notice, so the model stays as it is.
+    async fn change_owners(&mut self) {
         let (name, choice) = (self.pick(NODES), self.rng.random_range(0..3));
         self.note(format!(
             "disturb the cluster: {}",
