@@ -71,7 +71,7 @@ def change_owners(cluster: Rig) -> None:
         node.end()
         takeovers.append(wait_until("the others serve all shards", cluster.is_served))
         node.start()
-        cluster.settle()
+        cluster.settle(is_even=False)
     for node in cluster.nodes * 2:
         load.slowest = 0
         partition = next(one["index"] for one in node.call("GET", TOPIC)["partition_stats"] if one["owner_node"] != node.name)

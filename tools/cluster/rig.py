@@ -181,12 +181,15 @@ class Rig:
         names = {node.name for node in self.up()}
         return set(self.owners()) <= names and not any(node.call("GET", "/readyz").get("degraded") for node in self.up())
 
-    def settle(self) -> None:
-        """Waits until all nodes are up, and each serves its share."""
+    def settle(self, is_even: bool = True) -> None:
+        """Waits until all nodes are up, and each serves its share. Under a heavy load, the shares need not be even."""
         for node in self.nodes:
             node.wait_until_ready()
         shares = sorted(node.name for node in self.nodes for _ in range(2))
-        wait_until("each node serves two shards", lambda: sorted(self.owners()) == shares and self.is_served())
+        if is_even:
+            wait_until("each node serves two shards", lambda: sorted(self.owners()) == shares and self.is_served())
+        else:
+            wait_until("each node serves a shard", lambda: set(self.owners()) == set(shares) and self.is_served())
 
 
 @contextlib.contextmanager

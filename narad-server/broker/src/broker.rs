@@ -111,6 +111,12 @@ impl Broker {
         self.0.shards.view()
     }
 
+    /// Tells all members where clients reach a front end of this one. The server calls it for each that listens.
+    #[doc(hidden)]
+    pub fn advertise(&self, front_end: &str, addr: &str) {
+        self.0.shards.advertise(front_end, addr);
+    }
+
     /// Returns a session for `caller`.
     pub fn session(&self, caller: Caller) -> Session {
         Session::new(Arc::clone(&self.0), caller)

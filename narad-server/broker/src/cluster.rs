@@ -1,11 +1,12 @@
 //! What a broker knows of its cluster. narad-cluster finds it out, and carries the calls between nodes.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_core::identity::PartitionId;
 pub use narad_meta::MoveState;
+use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 /// A living node of a cluster.
@@ -14,8 +15,13 @@ use tokio::sync::watch;
 pub struct Member {
     /// Its name.
     pub id: Arc<str>,
-    /// Where clients reach its API.
+    /// A number below 2^31 that follows from its name alone. No other member has it.
+    pub number: u32,
+    /// Where clients reach its API. Empty for a single broker.
     pub addr: Arc<str>,
+    /// Where clients reach each of its other front ends that listens, by name: `HOST:PORT`. A single broker that
+    /// listens on every interface has `:PORT`, unless the front end advertises an address.
+    pub front_ends: BTreeMap<String, String>,
     /// Its version of Narad.
     pub version: Arc<str>,
     /// True if it gives its shards away and takes no others.
@@ -25,8 +31,26 @@ pub struct Member {
 impl Member {
     #[doc(hidden)]
     pub fn new(id: &str, addr: &str, version: &str, is_draining: bool) -> Self {
-        Self { id: id.into(), addr: addr.into(), version: version.into(), is_draining }
+        let (number, front_ends) = (Self::number_of(id), BTreeMap::new());
+        Self { id: id.into(), number, addr: addr.into(), front_ends, version: version.into(), is_draining }
     }
+
+    /// Returns the number of the member called `id`. Clients remember it, so this must never change.
+    #[doc(hidden)]
+    pub fn number_of(id: &str) -> u32 {
+        Sha256::digest(id).first_chunk().map_or(0, |&bytes| u32::from_be_bytes(bytes) >> 1)
+    }
+}
+
+/// The member that serves a partition, or coordinates a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Owner {
+    /// The member.
+    pub member: Member,
+    /// Grows with each hand-over, takeover and move. The upper 32 bits count the moves of the partition. The lower ones
+    /// are the epoch of its shard, which is 0 in a single broker.
+    pub epoch: u64,
 }
 
 /// A cluster as one node sees it.
@@ -37,6 +61,8 @@ pub struct View {
     pub members: Vec<Member>,
     /// The name of the owner of each shard. The owner of shard 0 is the leader.
     pub owners: Vec<Option<Arc<str>>>,
+    /// The epoch of each shard, while its owner serves it.
+    pub epochs: Vec<Option<u64>>,
 }
 
 impl View {
@@ -129,6 +155,11 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Returns true if this node knows that it owned `shard` a moment ago.
     fn has_proof(&self, shard: u32) -> bool;
+
+    /// Tells all nodes where clients reach a front end of this one.
+    fn advertise(&self, front_end: &str, addr: &str) {
+        _ = (front_end, addr);
+    }
 
     /// Returns what does not work, in one sentence each.
     fn troubles(&self) -> Vec<String>;

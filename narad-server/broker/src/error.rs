@@ -64,7 +64,7 @@ pub enum BrokerError {
         /// The id of the key.
         id: String,
     },
-    /// The topic's table cannot be changed like this.
+    /// The table cannot be changed like this.
     #[error(transparent)]
     Table(#[from] TableRefusal),
     /// The user already has the maximum number of API tokens.
@@ -281,6 +281,12 @@ pub enum BrokerError {
     /// The partition lies in this shard by now. Nothing was changed.
     #[error("the partition has moved to shard {0}")]
     Moved(u32),
+    /// The call is never passed on, and this node does not have its partition or name. Nothing was changed.
+    #[error("this node is not the owner; {} is", owner.as_deref().unwrap_or("no node"))]
+    NotOwner {
+        /// The name of the member that is the owner, if there is one.
+        owner: Option<Arc<str>>,
+    },
     /// Another node did not answer, or only some shards took their part of a batch. The request may have taken effect.
     #[error("{0}")]
     InDoubt(String),
@@ -293,7 +299,7 @@ pub enum BrokerError {
     /// The cluster cannot do that in its present state.
     #[error("{0}")]
     ClusterRefuses(String),
-    /// Another node has answered with an error that has no variant here.
+    /// An error of another node that has no variant here, or the failure of a commit that many requests share.
     #[error("{text}")]
     Remote {
         /// The error as that node describes it.

@@ -66,7 +66,7 @@ pub use self::{
     },
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
     routing::{Leave, ShardHost},
-    session::{Consumer, Producer, Received, Session},
+    session::{Consumer, Coordinator, OwnerWatch, Producer, Received, Session},
     shard::{
         Gauges, IdempotencyKey, Once, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,
         check_plugins,

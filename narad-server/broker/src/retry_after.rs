@@ -21,6 +21,7 @@ impl BrokerError {
             | Self::ReplicaAway
             | Self::Away(_)
             | Self::Moved(_)
+            | Self::NotOwner { .. }
             | Self::Waiting(_) => 1,
             Self::Meta(MetaError::Unavailable { .. } | MetaError::CannotOpen { .. }) => 1,
             // File descriptors become free as connections end and idle logs close.

@@ -10,6 +10,7 @@
 //! | `supervise` | compares etcd with what this node serves: claims shards, and starts hand-overs |
 //! | `own` | the life of one shard on this node |
 //! | `plan` | decides which node should get which shard, without I/O |
+//! | `meter` | measures the load of each shard, for `plan` |
 //! | `lease` | keeps this node's lease alive, which proves its ownership |
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
 //! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |
@@ -19,6 +20,7 @@ mod error;
 mod etcd;
 mod http2;
 mod lease;
+mod meter;
 mod network;
 mod node;
 mod own;

@@ -6,7 +6,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_broker::{Broker, BrokerError, ShardHost, cluster::Cluster};
+use narad_broker::{
+    Broker, BrokerError, ShardHost,
+    cluster::{Cluster, Member},
+};
 use narad_bucket::{BucketDisk, last_owner, shards};
 use tokio::{
     task::JoinSet,
@@ -197,6 +200,10 @@ async fn check(shared: &Shared, on_wait: &mut impl FnMut(String)) -> Result<(), 
     let until = Instant::now() + options.lease / 2;
     for (name, member) in state.members.iter().filter(|(name, _)| *name != shared.name()) {
         let (record, name) = (&member.value, name.clone());
+        if Member::number_of(&name) == Member::number_of(shared.name()) {
+            let reason = format!("it gives this node the same number as node {name} has; choose another");
+            return Err(Error::Setting { key: "node.id", reason });
+        }
         if !(record.protocols.0..=record.protocols.1).contains(&PROTOCOL) {
             return Err(Error::OtherVersion { name, version: record.version.clone() });
         }

@@ -148,6 +148,7 @@ impl Ownership {
     async fn serve(&self, disk: Arc<BucketDisk>) -> Option<GiveAway> {
         let (shared, shard) = (&self.shared, self.shard);
         shared.serving.lock().insert(shard, Serving { disk: Arc::clone(&disk), proved: None });
+        shared.has_news.notify_one();
         let wish = tokio::select! {
             biased;
             () = self.until_other_owner() => None,

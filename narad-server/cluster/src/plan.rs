@@ -1,12 +1,31 @@
 //! Decides which node should get which shard. All nodes reach the same decisions from the same keys, so each can carry
 //! out its own part.
+//!
+//! Each shard has a weight. A balancing hand-over brings the weights of two nodes closer, so the shards come to rest
+//! while the weights stay. A margin and a time of rest keep a changing load from sending them back and forth.
 
 use std::collections::BTreeMap;
 
 use crate::state::{Phase, State};
 
-/// The nodes that take shards, each with the number that it owns.
-struct Takers<'a>(BTreeMap<&'a str, usize>);
+/// So many partitions weigh as much as an empty shard.
+const PARTITIONS: u64 = 16;
+/// So much [load](crate::state::Report::load) weighs as much as an empty shard.
+const LOAD: u64 = 1000;
+/// A hand-over must gain more than this part of what load and partitions weigh at the node that gives.
+const MARGIN: u64 = 8;
+
+fn weight(state: &State, shard: u32) -> u64 {
+    let report = state.last_report(shard);
+    1 + report.partitions / PARTITIONS + report.load / LOAD
+}
+
+fn shards_of<'a>(state: &'a State, node: &'a str) -> impl Iterator<Item = u32> + 'a {
+    state.owners.iter().filter(move |(_, owner)| owner.value == node).map(|(&shard, _)| shard)
+}
+
+/// The nodes that take shards, each with the weight of those that it owns.
+struct Takers<'a>(BTreeMap<&'a str, u64>);
 
 impl<'a> Takers<'a> {
     fn of(state: &'a State, takes: impl Fn(&str, Phase) -> bool) -> Self {
@@ -17,7 +36,7 @@ impl<'a> Takers<'a> {
             .map(|(name, _)| &**name);
         Self(
             names
-                .map(|name| (name, state.owners.values().filter(|owner| owner.value == name).count()))
+                .map(|name| (name, shards_of(state, name).map(|shard| weight(state, shard)).sum()))
                 .collect(),
         )
     }
@@ -27,14 +46,14 @@ impl<'a> Takers<'a> {
         Self::of(state, |name, phase| phase == Phase::Ready && !state.drains.contains(name))
     }
 
-    /// Gives a shard to the node that an operator has chosen, or else to the one with the fewest.
+    /// Gives a shard to the node that an operator has chosen, or else to the lightest.
     fn give(&mut self, state: &State, shard: u32) -> Option<&'a str> {
         let chosen = state.places.get(&shard);
         let (name, load) = self
             .0
             .iter_mut()
             .min_by_key(|(name, load)| (chosen.is_none_or(|chosen| chosen != **name), **load))?;
-        *load += 1;
+        *load += weight(state, shard);
         Some(name)
     }
 }
@@ -56,8 +75,7 @@ pub(crate) fn claims(state: &State) -> Vec<(u32, &str)> {
 /// there is none.
 pub(crate) fn hand_overs<'a>(state: &'a State, node: &str) -> Vec<(u32, Option<&'a str>)> {
     let mut takers = Takers::willing(state);
-    let mut own: Vec<u32> =
-        state.owners.iter().filter(|(_, owner)| owner.value == node).map(|(&shard, _)| shard).collect();
+    let mut own: Vec<u32> = shards_of(state, node).collect();
     let is_leaving = state.members.get(node).is_some_and(|member| member.value.phase == Phase::Leaving);
     if is_leaving || state.drains.contains(node) {
         // Shard 0 goes last: the next owners of the others need the leader.
@@ -75,13 +93,33 @@ pub(crate) fn hand_overs<'a>(state: &'a State, node: &str) -> Vec<(u32, Option<&
     step.map(|(shard, next)| (shard, Some(next))).into_iter().collect()
 }
 
-/// Returns the one hand-over that evens the nodes out, if any does. It waits while a shard has no owner.
+/// Returns the one hand-over that evens the nodes out best, if any does. It waits until every shard is served, and so for
+/// the hand-over before it.
 fn next_step<'a>(state: &State, takers: &Takers<'a>) -> Option<(u32, &'a str)> {
-    let (emptiest, least) = takers.0.iter().min_by_key(|(_, load)| **load)?;
-    let movable = state.owners.iter().filter(|(shard, _)| !state.places.contains_key(shard));
-    let (most, shard) =
-        movable.filter_map(|(&shard, owner)| Some((*takers.0.get(&*owner.value)?, shard))).max()?;
-    (most > least + 1 && state.owners.len() >= state.shards.value as usize).then_some((shard, emptiest))
+    if (0..state.shards.value).any(|shard| state.served(shard).is_none()) {
+        return None;
+    }
+    let count = |node| shards_of(state, node).count() as u64;
+    let is_rested = |node| shards_of(state, node).all(|shard| state.last_report(shard).is_rested);
+    let (&lightest, &least) = takers.0.iter().min_by_key(|(_, load)| **load)?;
+    let (fewest, may_take) = (count(lightest), is_rested(lightest));
+    let mut best = None;
+    for (&node, &load) in &takers.0 {
+        let count = count(node);
+        // A node that has just joined must not wait for its share.
+        if count <= fewest + 1 && !(may_take && is_rested(node)) {
+            continue;
+        }
+        for shard in shards_of(state, node).filter(|shard| !state.places.contains_key(shard)) {
+            let weight = weight(state, shard);
+            let gain = load.saturating_sub(least + weight);
+            if gain > (load - count) / MARGIN {
+                // The sum of the squares of the nodes' weights falls by twice this product.
+                best = best.max(Some((gain.saturating_mul(weight), shard)));
+            }
+        }
+    }
+    best.map(|(_, shard)| (shard, lightest))
 }
 
 /// Returns the next owner of a shard that `node` has closed: `wanted`, if that still takes shards.
@@ -102,7 +140,7 @@ pub(crate) fn next_owner<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Kept, Record};
+    use crate::state::{Kept, Record, Report};
 
     /// `owners` has a letter for each shard, or a dash. All `members` are ready.
     fn state(members: &str, owners: &str) -> State {
@@ -113,6 +151,18 @@ mod tests {
         let owned = (0..).zip(owners.chars()).filter(|(_, name)| *name != '-');
         state.owners =
             owned.map(|(shard, name)| (shard, Kept { value: name.to_string(), ..Kept::default() })).collect();
+        let value = Report { epoch: Some(1), is_rested: true, ..Report::default() };
+        state.reports =
+            (0..state.shards.value).map(|shard| (shard, Kept { value, lease: 0, revision: 1 })).collect();
+        state
+    }
+
+    fn report(state: &mut State, shard: u32) -> &mut Report {
+        &mut state.reports.get_mut(&shard).unwrap().value
+    }
+
+    fn with_loads(mut state: State, loads: &[u64]) -> State {
+        (0..).zip(loads).for_each(|(shard, load)| report(&mut state, shard).load = load * LOAD);
         state
     }
 
@@ -157,6 +207,42 @@ mod tests {
         assert_eq!(settle(joined), ("aacbbc".to_owned(), 2));
         assert_eq!(settle(state("abcd", "aabbcc")), ("aabbcd".to_owned(), 1));
         assert_eq!(hand_overs(&state("ab", "aaa-"), "a"), []);
+    }
+
+    #[test]
+    fn cl_15_busy_shards_and_those_with_many_partitions_go_to_different_nodes() {
+        assert_eq!(settle(with_loads(state("ab", "aabb"), &[50, 50, 0, 0])), ("abbb".to_owned(), 1));
+        assert_eq!(claims(&with_loads(state("ab", "abb-"), &[50, 0, 0, 0])), [(3, "b")]);
+        let mut large = state("ab", "aabb");
+        (0..2).for_each(|shard| report(&mut large, shard).partitions = 200);
+        assert_eq!(settle(large), ("abbb".to_owned(), 1));
+    }
+
+    #[test]
+    fn cl_15_no_shard_goes_for_a_small_gain_or_while_another_is_on_its_way() {
+        assert_eq!(settle(with_loads(state("ab", "aabb"), &[50, 2, 24, 24])).1, 0);
+        assert_eq!(settle(with_loads(state("ab", "ab"), &[500, 0])).1, 0);
+        let mut joined = state("abc", "aaabbb");
+        report(&mut joined, 0).epoch = None;
+        assert_eq!(settle(joined).1, 0);
+    }
+
+    #[test]
+    fn cl_15_only_a_node_with_too_few_shards_gets_one_before_the_rest_is_over() {
+        for (owners, shard, hand_overs) in [("aabb", 0, 0), ("aabb", 3, 0), ("aaaa", 0, 1)] {
+            let mut state = with_loads(state("ab", owners), &[50, 50, 0, 0]);
+            report(&mut state, shard).is_rested = false;
+            assert_eq!(settle(state).1.min(1), hand_overs, "{owners}, shard {shard} is new");
+        }
+    }
+
+    #[test]
+    fn cl_15_the_shards_come_to_rest_under_any_load() {
+        for number in 0..4_usize.pow(6) {
+            let loads = [0, 1, 2, 3, 4, 5].map(|shard| [0, 1, 7, 40][(number >> (2 * shard)) & 3]);
+            let (owners, hand_overs) = settle(with_loads(state("abc", "aaabbb"), &loads));
+            assert!(owners.contains('c') && hand_overs <= 6, "{loads:?}: {owners} after {hand_overs}");
+        }
     }
 
     #[test]

@@ -70,16 +70,20 @@ pub struct Options {
     pub lease: Duration,
     /// How long a single broker on the bucket must be silent until the cluster takes over.
     pub takeover_after: Duration,
+    /// How long a node keeps its shards before their load can take one away or bring another. The load is an average
+    /// over about a fifth of this.
+    pub rest: Duration,
     /// The options of each shard in the bucket. The shards of a node share `keep_local_bytes`.
     pub bucket: narad_bucket::Options,
 }
 
 impl Default for Options {
-    /// 6 shards, a lease of 5 seconds, and no names.
+    /// 6 shards, a lease of 5 seconds, a rest of 5 minutes, and no names.
     fn default() -> Self {
         let (name, bucket_url, advertise, addr, bucket) = Default::default();
         let (lease, takeover_after) = (Duration::from_secs(5), Duration::from_secs(6));
-        Self { name, bucket_url, advertise, addr, shards: 6, lease, takeover_after, bucket }
+        let rest = Duration::from_secs(300);
+        Self { name, bucket_url, advertise, addr, shards: 6, lease, takeover_after, rest, bucket }
     }
 }
 
@@ -100,6 +104,9 @@ pub(crate) struct Shared {
     /// The highest number of shards that this node has heard of.
     pub(crate) shards: AtomicU32,
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
+    /// Wakes the supervisor, because etcd lacks a new epoch or the address of a front end.
+    pub(crate) has_news: Notify,
+    front_ends: Mutex<BTreeMap<String, String>>,
     /// Why shards that this node owns are not open.
     pub(crate) failing: Mutex<BTreeMap<u32, String>>,
     /// When this node last gave a shard away because it could not open it, and why.
@@ -122,6 +129,8 @@ impl Shared {
             lease: Lease::new(options.lease),
             shards: options.shards.into(),
             serving: Mutex::default(),
+            has_news: Notify::new(),
+            front_ends: Mutex::default(),
             failing: Mutex::default(),
             unfit: Mutex::default(),
             fatal: Mutex::default(),
@@ -146,7 +155,8 @@ impl Shared {
             Phase::Ready if self.why_unfit().is_some() => Phase::Joining,
             phase => phase,
         };
-        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase }
+        let front_ends = self.front_ends.lock().clone();
+        Record { advertise, front_ends, addr, version, protocols: (PROTOCOL, PROTOCOL), phase }
     }
 
     fn why_unfit(&self) -> Option<String> {
@@ -230,6 +240,11 @@ impl Cluster for Shared {
         let is_fresh = |stamp: Stamp| stamp.age() < self.lease.proof_time();
         self.proved_by_lease(shard).is_some_and(is_fresh)
             || self.serving.lock().get(&shard).and_then(|serving| serving.proved).is_some_and(is_fresh)
+    }
+
+    fn advertise(&self, front_end: &str, addr: &str) {
+        self.front_ends.lock().insert(front_end.to_owned(), addr.to_owned());
+        self.has_news.notify_one();
     }
 
     fn troubles(&self) -> Vec<String> {

@@ -5,6 +5,7 @@
 //! | `member/<node>` | a [`Record`] | with the node's lease |
 //! | `owner/<shard>` | the owner's name | with the owner's lease |
 //! | `place/<shard>` | the node that an operator has chosen | with that node's lease |
+//! | `report/<shard>` | a [`Report`] | never, so that the next owner knows the load |
 //! | `drain/<node>` | nothing | when the drain is cancelled |
 //! | `bucket` | its URL | never |
 //! | `shards` | their number | never |
@@ -35,6 +36,10 @@ pub(crate) fn place_key(shard: u32) -> String {
     format!("place/{shard}")
 }
 
+pub(crate) fn report_key(shard: u32) -> String {
+    format!("report/{shard}")
+}
+
 pub(crate) fn drain_key(node: &str) -> String {
     format!("drain/{node}")
 }
@@ -57,12 +62,27 @@ pub(crate) enum Phase {
 pub(crate) struct Record {
     /// Where clients reach it.
     pub(crate) advertise: String,
+    /// Where clients reach its other front ends, by name.
+    pub(crate) front_ends: BTreeMap<String, String>,
     /// Where other nodes reach it.
     pub(crate) addr: String,
     pub(crate) version: String,
     /// The oldest and the newest protocol that it speaks.
     pub(crate) protocols: (u32, u32),
     pub(crate) phase: Phase,
+}
+
+/// What the last owner of a shard says about it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    /// `None` once the owner has begun to give the shard away.
+    pub(crate) epoch: Option<u64>,
+    /// Its calls and the KiB that it writes to the bucket, in a second.
+    pub(crate) load: u64,
+    pub(crate) partitions: u64,
+    /// True if the owner has had it for `Options::rest`.
+    pub(crate) is_rested: bool,
 }
 
 /// A value with the lease and the revision of its key.
@@ -82,6 +102,7 @@ pub(crate) struct State {
     pub(crate) members: BTreeMap<String, Kept<Record>>,
     pub(crate) owners: BTreeMap<u32, Kept<String>>,
     pub(crate) places: BTreeMap<u32, String>,
+    pub(crate) reports: BTreeMap<u32, Kept<Report>>,
     pub(crate) drains: BTreeSet<String>,
 }
 
@@ -102,6 +123,10 @@ impl State {
                 }
                 ("owner", Ok(shard)) => drop(state.owners.insert(shard, Kept { value, lease, revision })),
                 ("place", Ok(shard)) => drop(state.places.insert(shard, value)),
+                ("report", Ok(shard)) => {
+                    let value = serde_json::from_str(&value).unwrap_or_default();
+                    state.reports.insert(shard, Kept { value, lease, revision });
+                }
                 ("drain", _) => drop(state.drains.insert(name.to_owned())),
                 _ => {}
             }
@@ -111,6 +136,17 @@ impl State {
 
     pub(crate) fn owner(&self, shard: u32) -> Option<&str> {
         self.owners.get(&shard).map(|owner| &*owner.value)
+    }
+
+    /// Returns the report on a shard if it comes from the present owner, and that serves the shard.
+    pub(crate) fn served(&self, shard: u32) -> Option<Report> {
+        let (owner, report) = (self.owners.get(&shard)?, self.reports.get(&shard)?);
+        (report.revision > owner.revision && report.value.epoch.is_some()).then_some(report.value)
+    }
+
+    /// Returns the last report on a shard, from any owner.
+    pub(crate) fn last_report(&self, shard: u32) -> Report {
+        self.reports.get(&shard).map(|report| report.value).unwrap_or_default()
     }
 
     /// Returns the condition that a member is still as it is here.
@@ -127,12 +163,15 @@ impl State {
     pub(crate) fn view(&self, shards: u32) -> View {
         let member = |(name, Kept { value: record, .. }): (&String, &Kept<Record>)| {
             let is_draining = self.drains.contains(name) || record.phase == Phase::Leaving;
-            Member::new(name, &record.advertise, &record.version, is_draining)
+            let mut member = Member::new(name, &record.advertise, &record.version, is_draining);
+            member.front_ends.clone_from(&record.front_ends);
+            member
         };
         let mut view = View::default();
         view.members = self.members.iter().map(member).collect();
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
+        view.epochs = (0..).take(view.owners.len()).map(|shard| self.served(shard)?.epoch).collect();
         view
     }
 }

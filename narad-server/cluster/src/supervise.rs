@@ -1,5 +1,5 @@
 //! Compares etcd with what this node serves, after each change and once a second. Writes the keys that are missing, claims
-//! free shards, and starts and ends the [ownership](Ownership) of each shard.
+//! free shards, starts and ends the [ownership](Ownership) of each shard, and reports on those that it serves.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -15,10 +15,11 @@ use tokio::{
 
 use crate::{
     Write,
+    meter::{Meter, Meters, Sample},
     own::{GiveAway, Ownership, remove_copy},
     plan,
     shared::Shared,
-    state::{BUCKET, Phase, SHARDS, State, member_key, owner_key},
+    state::{BUCKET, Phase, Report, SHARDS, State, member_key, owner_key, report_key},
 };
 
 /// How many owners one transaction names. etcd takes 128 operations by default.
@@ -36,12 +37,13 @@ pub(crate) struct Supervisor {
     /// The shards of which this node is known to have no local copy.
     without_copy: BTreeSet<u32>,
     free_since: BTreeMap<u32, Instant>,
+    meters: Meters,
 }
 
 impl Supervisor {
     pub(crate) fn new(shared: Arc<Shared>, host: ShardHost) -> Self {
-        let (tasks, shard_of, owned, claimed, without_copy, free_since) = Default::default();
-        Self { shared, host, tasks, shard_of, owned, claimed, without_copy, free_since }
+        let (tasks, shard_of, owned, claimed, without_copy, free_since, meters) = Default::default();
+        Self { shared, host, tasks, shard_of, owned, claimed, without_copy, free_since, meters }
     }
 
     /// Runs until this node is leaving and has no shards.
@@ -72,6 +74,7 @@ impl Supervisor {
             tokio::select! {
                 () = changed => {}
                 () = sleep(shared.lease.beat()) => {}
+                () = shared.has_news.notified() => {}
                 _ = phase.changed() => {}
                 _ = lease.changed() => {}
                 Some(ended) = self.tasks.join_next_with_id() => self.forget(ended.map_or_else(|error| error.id(), |(id, ())| id)),
@@ -98,8 +101,53 @@ impl Supervisor {
                 };
                 wish.send_replace(Some(GiveAway { to: next.map(str::to_owned) }));
             }
+            self.measure(&state).await;
+            self.report(&state).await;
         }
         Ok(state)
+    }
+
+    /// Keeps a meter for each shard that is served, and gives it a sample when one is due.
+    async fn measure(&mut self, state: &State) {
+        let (now, rest) = (Instant::now(), self.shared.options.rest);
+        let disks: BTreeMap<_, _> =
+            self.shared.serving.lock().iter().map(|(&shard, one)| (shard, Arc::clone(&one.disk))).collect();
+        let epoch = |shard: &u32| disks.get(shard).map(|disk| disk.log().session());
+        self.meters.retain(|shard, meter| meter.report.epoch == epoch(shard));
+        for (&shard, disk) in &disks {
+            let new = || Meter::new(disk.log().session(), state.last_report(shard), now);
+            self.meters.entry(shard).or_insert_with(new);
+        }
+        if !self.meters.values().any(|meter| meter.is_due(rest, now)) {
+            return;
+        }
+        for (shard, calls, partitions) in self.host.loads().await {
+            if let Some((meter, disk)) = self.meters.get_mut(&shard).zip(disks.get(&shard)) {
+                let work = calls + disk.figures().written_bytes / 1024;
+                meter.add(Sample { work, partitions }, rest, now);
+            }
+        }
+    }
+
+    /// Writes the reports on this node's shards that etcd lacks. After a failure, the next round does.
+    async fn report(&self, state: &State) {
+        let (mut unchanged, mut writes) = (Vec::new(), Vec::new());
+        for (&shard, wish) in &self.owned {
+            let own = self.meters.get(&shard).filter(|_| wish.borrow().is_none()).map(|meter| meter.report);
+            let is_owner = state.owner(shard) == Some(self.shared.name());
+            if is_owner && own != state.served(shard) && writes.len() < MOST_WRITES {
+                let report = own.unwrap_or(Report { epoch: None, ..state.last_report(shard) });
+                unchanged.push(state.owner_unchanged(shard));
+                writes.push(Write::Put(
+                    report_key(shard),
+                    serde_json::to_string(&report).unwrap_or_default(),
+                    0,
+                ));
+            }
+        }
+        if !writes.is_empty() {
+            _ = self.shared.services.coordinator.write(unchanged, writes).await;
+        }
     }
 
     /// Writes what etcd lacks about this node, its shards and the cluster. Returns true if that was nothing.

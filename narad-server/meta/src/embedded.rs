@@ -1,8 +1,11 @@
 //! The metastore of a single node: a redb file in the data directory.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_trait::async_trait;
@@ -12,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::{
     Group, Learned, Link, Linked, MetaError, MetaStore, MoveStep, NewLink, RedbMetaStore, SchemaVersion,
-    TableChange, TableRefusal, Topic, TopicChange, User, UserChange,
+    TableChange, TableRefusal, Topic, TopicChange, User, UserChange, coordinators,
     failure::Failure,
     group, history,
     link::check_retention,
@@ -295,6 +298,14 @@ impl MetaStore for RedbMetaStore {
             Ok(deleted.get(id.to_string().as_str())?.is_some())
         })
         .await
+    }
+
+    async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError> {
+        self.reading(coordinators::all).await
+    }
+
+    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
+        self.writing(move |transaction, _| coordinators::pick(transaction, slot, shard)).await
     }
 
     async fn create_user(&self, user: User) -> Result<User, MetaError> {

@@ -9,6 +9,7 @@
 
 mod backend;
 mod compat;
+mod coordinators;
 pub mod copy;
 mod database;
 mod embedded;

@@ -75,6 +75,8 @@ pub struct Move {
 pub enum MoveStep {
     /// Each partition is to go to this shard. Its own shard cancels its move. Refused while one of them is switching.
     Order(Vec<(PartitionId, u32)>),
+    /// Cancels the move of a partition to this shard. Refused if there is none, and while it is switching.
+    Abort { partition: PartitionId, to: u32 },
     /// Begins an attempt, which ends the one before. Refused while too many other moves run.
     Begin { partition: PartitionId, to: u32, attempt: u64 },
     /// The attempt is about to pause the shards.
@@ -118,6 +120,10 @@ impl MoveStep {
             Self::Order(ref places) => {
                 return places.iter().try_for_each(|&(partition, to)| order(topic, partition, to, version));
             }
+            Self::Abort { partition, to } => {
+                topic.moves.iter().find(|one| (one.partition, one.to) == (partition, to))?;
+                return order(topic, partition, topic.shard_of(partition), version);
+            }
             Self::Begin { partition, to, attempt } => {
                 let one = topic.moves.iter_mut().find(|one| (one.partition, one.to) == (partition, to));
                 let one = one.filter(|one| one.state.is_running() || running < MAX_RUNNING_MOVES)?;
@@ -129,6 +135,7 @@ impl MoveStep {
                 let (partition, to) = (one.partition, one.to);
                 topic.moves.retain(|one| one.partition != partition);
                 Arc::make_mut(&mut topic.moved).insert(partition, to);
+                *Arc::make_mut(&mut topic.times_moved).entry(partition).or_default() += 1;
                 topic.has_default_group |= has_default_group;
                 if topic.places.is_empty() {
                     topic.places = [0].into();

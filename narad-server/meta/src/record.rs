@@ -56,6 +56,8 @@ struct Stored {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     moved: Vec<(PartitionId, u32)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    times_moved: Vec<(PartitionId, u32)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     moves: Vec<Move>,
     #[serde(default, skip_serializing_if = "is_zero")]
     default_group: bool,
@@ -122,6 +124,7 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         adopted: topic.is_adopted,
         places: topic.places.to_vec(),
         moved: topic.moved.iter().map(|(&partition, &shard)| (partition, shard)).collect(),
+        times_moved: topic.times_moved.iter().map(|(&partition, &times)| (partition, times)).collect(),
         moves: topic.moves.clone(),
         default_group: topic.has_default_group,
         table: Table::clone(&topic.table),
@@ -165,6 +168,7 @@ pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
         is_adopted: stored.adopted,
         places: stored.places.into(),
         moved: std::sync::Arc::new(stored.moved.into_iter().collect()),
+        times_moved: std::sync::Arc::new(stored.times_moved.into_iter().collect()),
         moves: stored.moves,
         has_default_group: stored.default_group,
         table: stored.table,

@@ -1,6 +1,6 @@
 //! The trait `MetaStore`, which keeps topics and users.
 
-use std::{fmt::Debug, io, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, io, sync::Arc};
 
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
@@ -181,6 +181,19 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     /// Returns true if a topic with this incarnation existed and was deleted. Its data may then be removed. Returns
     /// false if it never existed.
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError>;
+
+    /// Returns the shard that coordinates the names of each slot, as far as one is picked.
+    #[doc(hidden)]
+    async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Gives `slot` to `shard`, unless it has one. Returns the shard that it has, which by default is always shard 0.
+    #[doc(hidden)]
+    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
+        _ = (slot, shard);
+        Ok(0)
+    }
 
     /// Adds a user and returns it with its version.
     ///

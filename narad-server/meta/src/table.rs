@@ -10,7 +10,7 @@ const MAX_TABLE_BYTES: usize = 64 << 10;
 /// Texts by key. A front end begins its keys with its name and a dot.
 pub type Table = Arc<BTreeMap<String, String>>;
 
-/// A change of a topic's table. It is made whole or not at all.
+/// A change of a table. It is made whole or not at all.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableChange {
     expected: Vec<(String, Option<String>)>,
@@ -22,10 +22,10 @@ pub struct TableChange {
 #[non_exhaustive]
 pub enum TableRefusal {
     /// A key does not have the expected value.
-    #[error("the key {0} of the topic's table was changed meanwhile")]
+    #[error("the key {0} of the table was changed meanwhile")]
     Changed(String),
     /// The table would be too large.
-    #[error("the topic's table would have {0} bytes; at most {MAX_TABLE_BYTES} are kept")]
+    #[error("the table would have {0} bytes; at most {MAX_TABLE_BYTES} are kept")]
     TooLarge(usize),
 }
 

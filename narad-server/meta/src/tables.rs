@@ -30,5 +30,7 @@ pub(super) const NUMBERS: TableDefinition<'_, &str, u64> = TableDefinition::new(
 pub(super) const SCHEMAS: TableDefinition<'_, (&str, u32), &str> = TableDefinition::new("topic_schemas");
 /// Consumer groups by hexadecimal incarnation of the topic and by name. Missing in old files.
 pub(super) const GROUPS: TableDefinition<'_, (&str, &str), &[u8]> = TableDefinition::new("consumer_groups");
+/// The shard that coordinates the names of each slot. Missing until the first pick.
+pub(super) const COORDINATORS: TableDefinition<'_, u32, u32> = TableDefinition::new("coordinators");
 /// The parent's name by the child's name. Missing in old files.
 pub(super) const LINKS: TableDefinition<'_, &str, &str> = TableDefinition::new("links");

@@ -52,6 +52,9 @@ pub struct Topic {
     /// The shards of the partitions that have moved. They count instead of `places`.
     #[doc(hidden)]
     pub moved: Arc<BTreeMap<PartitionId, u32>>,
+    /// How often each of these partitions has moved.
+    #[doc(hidden)]
+    pub times_moved: Arc<BTreeMap<PartitionId, u32>>,
     /// The moves that are not finished. They change without a new `version`.
     #[doc(hidden)]
     pub moves: Vec<Move>,
@@ -82,6 +85,7 @@ impl Topic {
             is_adopted: false,
             places: Arc::default(),
             moved: Arc::default(),
+            times_moved: Arc::default(),
             moves: Vec::new(),
             has_default_group: false,
             table: Table::default(),

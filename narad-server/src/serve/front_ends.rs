@@ -20,6 +20,7 @@ type Serving = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub(super) struct AnyFrontEnd {
     name: String,
     addr: Address,
+    advertise: Option<String>,
     max_connections: u32,
     serve: Box<dyn FnOnce(Listener, Broker, Stop) -> Serving + Send>,
 }
@@ -52,6 +53,7 @@ impl AnyFrontEnd {
         Self {
             name: front_end.name().to_owned(),
             addr: front_end.addr().clone(),
+            advertise: front_end.advertise().map(str::to_owned),
             max_connections: front_end.max_connections(),
             serve: Box::new(|listener, broker, stop| Box::pin(front_end.serve(listener, broker, stop))),
         }
@@ -121,22 +123,38 @@ impl Bound {
         Ok(listeners)
     }
 
-    /// Starts to listen on every address.
-    pub(super) fn listen(self, broker: &Broker, stop: &Stop) -> Result<Vec<Listening>, ServeError> {
+    /// Starts to listen on every address, and advertises those beside HTTP. Clients reach a node at `host`.
+    pub(super) fn listen(
+        self,
+        broker: &Broker,
+        stop: &Stop,
+        host: Option<&str>,
+    ) -> Result<Vec<Listening>, ServeError> {
         let asked_by_all =
             self.front_ends.iter().map(|(front_end, _)| u64::from(front_end.max_connections)).sum();
         let listen = |(front_end, socket): (AnyFrontEnd, Socket)| {
-            let AnyFrontEnd { name, max_connections, serve, .. } = front_end;
+            let AnyFrontEnd { name, advertise, max_connections, serve, .. } = front_end;
             let (addr, connections) =
                 (socket.addr(), limits::connections(&name, max_connections, asked_by_all));
             match socket.listen(broker, connections) {
                 Ok(listener) => {
+                    if !["http", "metrics"].contains(&&*name) {
+                        broker.advertise(&name, &advertise.unwrap_or_else(|| reached_at(addr, host)));
+                    }
                     Ok(Listening { name, addr, serving: serve(listener, broker.clone(), stop.clone()) })
                 }
                 Err(source) => Err(ServeError::Listen { front_end: name, source }),
             }
         };
         self.front_ends.into_iter().map(listen).collect()
+    }
+}
+
+/// Returns where clients reach a listener. The host is left out if only the client knows it.
+fn reached_at(addr: SocketAddr, host: Option<&str>) -> String {
+    match host {
+        None if !addr.ip().is_unspecified() => addr.to_string(),
+        host => format!("{}:{}", host.unwrap_or_default(), addr.port()),
     }
 }
 

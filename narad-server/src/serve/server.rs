@@ -141,7 +141,7 @@ impl Server {
         let ready = async {
             let bound = bound?;
             let addr = bound.api_addr();
-            let listening = bound.listen(&broker, &stopper.stop())?;
+            let listening = bound.listen(&broker, &stopper.stop(), config.cluster.host().as_deref())?;
             // Create the first user only after binding, because a terminal shows a generated password only once.
             let generated_password = match broker.access() {
                 Access::Users => {

@@ -3,13 +3,17 @@
 #![cfg(feature = "cluster")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod balance;
 mod clients;
+mod coordinators;
 mod joining;
 mod listener;
 mod metadata;
+mod move_aborts;
 mod move_faults;
 mod moves;
 mod one_broker;
+mod owners;
 mod ownership;
 mod retention;
 #[path = "../sim_cluster/mod.rs"]

@@ -17,8 +17,8 @@ use crate::{
         SimCluster,
     },
     support::{
-        calm, contents, create, message, partition_at, payload, produce, request, shard_at, start, until,
-        until_moved,
+        calm, contents, create, message, partition_at, payload, produce, request, shard_at, start,
+        start_with_long_proofs, until, until_moved,
     },
 };
 
@@ -54,7 +54,10 @@ async fn next(consumer: &Consumer<'_>, partition: PartitionId) -> Vec<Delivery> 
 
 impl Scene {
     async fn new(from: &str, to: &str) -> Self {
-        let cluster = start(calm()).await;
+        Self::on(start(calm()).await, from, to).await
+    }
+
+    async fn on(cluster: SimCluster, from: &str, to: &str) -> Self {
         let session = cluster.session("a");
         let partition = partition_at(
             &cluster,
@@ -192,6 +195,51 @@ async fn cl_19_a_target_that_is_taken_over_and_lives_on_changes_no_place() {
     scene.cluster.nodes["c"].to_etcd.set_cut(false);
 
     scene.check("the old target goes on").await;
+}
+
+/// Fails without the `seal` of the source.
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_source_that_was_taken_over_before_the_switch_gives_no_partition_away() {
+    let mut scene = Scene::on(start_with_long_proofs().await, "b", "c").await;
+    let copied = scene.move_until(Before("NoChanges")).await;
+    // Neither the source nor the target hears of the takeover.
+    for node in ["b", "c"] {
+        scene.cluster.nodes[node].to_etcd.set_cut(true);
+    }
+    scene.cluster.etcd.expire("b");
+    until("a has taken the source over", async || !scene.cluster.owners().contains(&"b")).await;
+    scene.produce("during").await;
+
+    let frozen = scene.cluster.snares.set(After("move_freeze"));
+    drop(copied);
+    drop(frozen.await);
+
+    let session = scene.session();
+    until("the attempt ends", async || session.moves().await.unwrap().iter().all(|one| one.error.is_some()))
+        .await;
+    assert_ne!(session.topic("t").await.unwrap().shard_of(scene.partition), scene.to);
+    scene.kill("b");
+    scene.cluster.nodes["c"].to_etcd.set_cut(false);
+    scene.check("the old source answers").await;
+}
+
+/// Fails without the `seal` of the target.
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_the_bucket_has_the_partition_in_its_new_shard_before_the_place_changes() {
+    let mut cluster = calm();
+    cluster.start(&["a"]).await;
+    cluster.start(&["b"]).await;
+    // The bucket gets the changes of the target late, unless it waits for them.
+    cluster.options.bucket.write_interval = Duration::from_millis(500);
+    cluster.start(&["c"]).await;
+    cluster.settle().await;
+    let mut scene = Scene::on(cluster, "b", "c").await;
+
+    let finished = scene.move_until(After("Finish")).await;
+    scene.kill("c");
+    drop(finished);
+
+    scene.check("the target dies at once").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

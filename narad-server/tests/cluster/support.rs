@@ -55,6 +55,17 @@ pub(crate) async fn start(mut cluster: SimCluster) -> SimCluster {
     cluster
 }
 
+/// Like [`start`], but `b` and `c` trust a keep-alive for most of a minute. So if they are cut off from etcd and taken
+/// over, they do not notice it, like a process that is paused after its last check. Only `a` takes shards over.
+pub(crate) async fn start_with_long_proofs() -> SimCluster {
+    let mut cluster = calm();
+    cluster.start(&NODES[..1]).await;
+    cluster.options.lease = Duration::from_secs(60);
+    cluster.start(&NODES[1..]).await;
+    cluster.settle().await;
+    cluster
+}
+
 /// Creates a topic with a partition in each shard.
 pub(crate) async fn create(session: &Session, name: &str, mut settings: Value) -> Topic {
     settings["partitions"] = 3.into();

@@ -47,6 +47,12 @@ pub trait FrontEnd: Send + 'static {
     /// loopback.
     fn addr(&self) -> &Address;
 
+    /// Where clients reach this front end, as `HOST:PORT`: see [`Member::front_ends`](crate::cluster::Member::front_ends).
+    /// By default that is the address where it listens, in a cluster with the host of `cluster.advertise`.
+    fn advertise(&self) -> Option<&str> {
+        None
+    }
+
     /// The maximum number of open connections; further ones wait. All front ends together get at most half of the
     /// process's file descriptors, so the server may allow fewer.
     fn max_connections(&self) -> u32 {

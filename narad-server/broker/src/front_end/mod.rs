@@ -25,6 +25,8 @@
 //! | headers of your own, or no duplicates | [`Producer::publish`](crate::Producer::publish) |
 //! | what queue protocols need | [`Consumer::receive`](crate::Consumer::receive), `amend`, `purge`; [`Session::backlog`](crate::Session::backlog) |
 //! | data of your own about a topic | [`Session::update_table`](crate::Session::update_table) |
+//! | clients that go to the owner of a partition | [`Session::owners`](crate::Session::owners), [`Producer::append_here`](crate::Producer::append_here) |
+//! | data of your own about a group, such as offsets | [`Session::coordinate`](crate::Session::coordinate) |
 //! | the code of an error in your protocol | [`BrokerError::kind`](crate::BrokerError::kind) and `retry_after` |
 //! | your own metrics | [`Broker::add_series`](crate::Broker::add_series) |
 //! | a health check | [`Broker::readiness`](crate::Broker::readiness) |

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    Shards,
+    Shards, owners,
     served::Served,
     shards::Node,
     wire::{self, Header, Refusal, Reply},
@@ -278,6 +278,9 @@ impl Shards {
                 view.as_mut().and_then(|view| Some(Arc::clone(&view.borrow_and_update().owner(shard)?.id)));
             let why = match (&self.node, &owner) {
                 (Some(node), Some(owner)) if **owner != *self.node_id() => {
+                    if owners::must_stay(&call) {
+                        return (0, Err(BrokerError::NotOwner { owner: Some(Arc::clone(owner)) }));
+                    }
                     match self.send(node, owner, Some(shard), &call).await {
                         Ok(Reply { outcome: Some(Err(Refusal::Moved(to))), .. })
                             if call.partition().is_some() =>

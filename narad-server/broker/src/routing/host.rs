@@ -1,6 +1,10 @@
 //! The side of a node that its cluster drives: opens and closes shards, and answers the calls of other nodes.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use narad_core::disk::Disk;
@@ -99,6 +103,17 @@ impl ShardHost {
     /// Returns how many shards the topics need, as far as this node knows them.
     pub async fn shards_in_use(&self) -> u32 {
         shards_in_use(&self.0.meta).await
+    }
+
+    /// Returns each shard that this node serves: its number, how many calls it has had here, and its partitions.
+    pub async fn loads(&self) -> Vec<(u32, u64, u64)> {
+        let Ok(topics) = self.0.meta.all_topics().await else { return Vec::new() };
+        let load = |(&shard, served): (&u32, &Arc<Served>)| {
+            let partitions = topics.iter().map(|topic| topic.partitions_in(shard).count() as u64).sum();
+            (shard, served.tenure.call_count.load(Relaxed), partitions)
+        };
+        let served = self.0.served.borrow().clone();
+        served.iter().map(load).collect()
     }
 
     /// Runs a call of another node, and returns the reply.

@@ -20,6 +20,7 @@ use super::{
     Shards,
     call::{At, Call, End, HAND_OVER, RETRY, TopicRef},
     metadata::SPREAD,
+    owners::inheriting,
 };
 use crate::{
     BrokerError,
@@ -228,7 +229,7 @@ impl Shards {
             let shards = Arc::clone(&shards);
             _ = sender.send(outcome.map(|deliveries| Leased { shards, shard, queue, deliveries }));
         };
-        tokio::spawn(lease.in_current_span());
+        tokio::spawn(inheriting(lease).in_current_span());
         receiver.await.map_err(|_| BrokerError::Stopped)?
     }
 
@@ -293,22 +294,16 @@ impl Shards {
     }
 }
 
-/// Returns true if no shard has the queue.
+/// Returns true if no shard has the queue, or none that the consume may ask.
 fn is_gone(error: &BrokerError) -> bool {
-    matches!(error, BrokerError::NoTopic(_) | BrokerError::NoGroup { .. })
+    matches!(error, BrokerError::NoTopic(_) | BrokerError::NoGroup { .. } | BrokerError::NotOwner { .. })
 }
 
 impl At {
     /// Fails unless this node is known to own the shard. A node that was paused must not give out or settle messages
     /// that another node has by now.
     pub(super) fn check_proof(&self) -> Result<(), BrokerError> {
-        match self.shards.node.as_ref().zip(self.shard().role().number()) {
-            Some((node, shard)) if !node.cluster.has_proof(shard) => Err(BrokerError::Away(format!(
-                "node {} cannot tell whether it still owns shard {shard}",
-                self.shards.node_id()
-            ))),
-            _ => Ok(()),
-        }
+        self.shard().role().number().map_or(Ok(()), |shard| self.shards.check_proof(shard))
     }
 
     /// Looks up the topic of a lease that is to be settled.

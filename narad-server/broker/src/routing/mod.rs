@@ -6,11 +6,13 @@
 
 mod call;
 mod changes;
+mod coordinators;
 mod holds;
 mod host;
 mod leases;
 mod metadata;
 mod moves;
+mod owners;
 mod places;
 mod queues;
 mod reads;

@@ -59,7 +59,10 @@ mod tests {
         let members = ["a", "b"].map(|id| Member::new(id, "", "", false)).to_vec();
         let owners =
             [Some("a"), Some("a"), Some("a"), Some("b"), None].map(|owner| owner.map(Arc::from)).to_vec();
-        assert_eq!(in_order(&[5, 1, 2, 9, 0], Some(&View { members, owners })), [1, 3, 2, 0, 4]);
+        assert_eq!(
+            in_order(&[5, 1, 2, 9, 0], Some(&View { members, owners, ..View::default() })),
+            [1, 3, 2, 0, 4]
+        );
         assert_eq!(in_order(&[5, 1, 2], None), [1, 2, 0]);
     }
 }

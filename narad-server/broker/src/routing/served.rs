@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::holds::Locks;
-use crate::shard::Shard;
+use crate::shard::{Shard, Tables};
 
 /// How long a shard that leaves or pauses waits for its running calls.
 const CALLS_WAIT: Duration = Duration::from_secs(5);
@@ -37,6 +37,9 @@ pub(super) struct Tenure {
     pub(super) turn: Arc<Mutex<()>>,
     /// Each part of a backup that is being written holds a clone.
     pub(super) backups: Arc<()>,
+    pub(super) tables: Arc<Tables>,
+    /// How many calls have begun.
+    pub(super) call_count: AtomicU64,
     /// Each running call that needs no partition holds the read lock.
     calls: RwLock<()>,
     is_leaving: watch::Sender<bool>,
@@ -44,8 +47,9 @@ pub(super) struct Tenure {
 
 impl Served {
     pub(super) fn new(shard: Arc<Shard>) -> Arc<Self> {
-        let (turn, backups, calls, is_leaving) = Default::default();
-        let tenure = Arc::new(Tenure { id: rand::random(), turn, backups, calls, is_leaving });
+        let (turn, backups, call_count, calls, is_leaving) = Default::default();
+        let (id, tables) = (rand::random(), Tables::of(&shard));
+        let tenure = Arc::new(Tenure { id, turn, backups, tables, call_count, calls, is_leaving });
         Arc::new(Self {
             shard,
             locks: Arc::default(),
@@ -65,6 +69,7 @@ impl Served {
     pub(super) fn begin_call(&self, needs_partitions: bool) -> Option<RwLockReadGuard<'_, ()>> {
         let calls = if needs_partitions { &self.calls } else { &self.tenure.calls };
         let running = calls.try_read().ok()?;
+        self.tenure.call_count.fetch_add(1, Ordering::Relaxed);
         let is_refused = *self.tenure.is_leaving.borrow() || (needs_partitions && self.is_paused());
         (!is_refused).then_some(running)
     }
@@ -83,7 +88,8 @@ impl Served {
     /// Refuses new calls, and waits for the running ones.
     pub(super) async fn end_calls(&self) {
         self.tenure.is_leaving.send_replace(true);
-        _ = timeout(CALLS_WAIT, async { tokio::join!(self.calls.write(), self.tenure.calls.write()) }).await;
+        let calls = async { tokio::join!(self.calls.write(), self.tenure.calls.write()) };
+        _ = tokio::join!(timeout(CALLS_WAIT, calls), self.tenure.tables.close());
     }
 
     /// Waits until the shard begins to leave.

@@ -19,7 +19,9 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Counts, metadata::Following, reports::CallCounts, served::Served, snapshots::Parts};
+use super::{
+    Counts, metadata::Following, owners::view_alone, reports::CallCounts, served::Served, snapshots::Parts,
+};
 use crate::{
     BrokerError,
     cluster::{Cluster, View},
@@ -49,6 +51,10 @@ pub(crate) struct Shards {
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
+    /// What a single broker shows to front ends instead of a cluster.
+    pub(super) view_alone: watch::Sender<Arc<View>>,
+    /// The shards that coordinate the names of each slot, as far as this process has looked them up.
+    pub(super) coordinators: DashMap<u32, u32>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
 }
 
@@ -122,6 +128,8 @@ impl Shards {
             meta: home.metadata().clone(),
             meta_version: home.metadata().version(),
             at_home: Served::new(Arc::clone(&home)),
+            view_alone: view_alone(&common.settings.node.id),
+            coordinators: DashMap::new(),
             home,
             runtime,
             common,
@@ -202,6 +210,7 @@ impl Shards {
     /// Closes all shards. The metadata come last, because the others need them to the end.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         if self.is_alone {
+            self.at_home.tenure.tables.close().await;
             return self.home.close(deadline).await;
         }
         let numbers: Vec<u32> = self.served.borrow().keys().copied().filter(|&number| number != 0).collect();
@@ -267,12 +276,14 @@ impl Shards {
     }
 }
 
-/// Returns how many shards the topics need.
+/// Returns how many shards the topics and the coordinators need.
 pub(super) async fn shards_in_use(meta: &Metadata) -> u32 {
     let topics = meta.all_topics().await.unwrap_or_default();
+    let coordinators = meta.coordinators().await.unwrap_or_default();
     topics
         .iter()
         .flat_map(|topic| topic.places.iter().chain(topic.moved.values()))
+        .chain(coordinators.values())
         .max()
         .map_or(1, |last| last.saturating_add(1))
 }

@@ -77,6 +77,27 @@ impl Session {
         .await
     }
 
+    /// Cancels the move of a partition, and returns the move as it was. With `target`, only if that node owns the shard to
+    /// which the partition is to go.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoCluster`; `NoTopic`; `ClusterRefuses` if there is no such move, or
+    /// if it finishes first; `Waiting` if the outcome is not known.
+    pub async fn abort_move(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        target: Option<&str>,
+    ) -> Result<PartitionMove, BrokerError> {
+        let change = Change::new("cluster.abort_move", topic).with("partition", partition.0);
+        let (topic, target) = (topic.to_owned(), target.map(str::to_owned));
+        self.audited(change, |session| async move {
+            session.check_admin()?;
+            session.parts.shards.abort_move(&topic, partition, target.as_deref()).await
+        })
+        .await
+    }
+
     /// Orders the moves that spread a topic evenly over the shards. Without `topic`, spreads all topics that were not
     /// created to stay in one shard.
     ///

@@ -7,6 +7,8 @@ mod audit;
 mod caller;
 mod cluster;
 mod consumer;
+mod coordinator;
+mod owners;
 mod producer;
 mod queues;
 mod table;
@@ -14,4 +16,7 @@ mod tokens;
 mod topics;
 mod users;
 
-pub use self::{caller::Session, consumer::Consumer, producer::Producer, queues::Received};
+pub use self::{
+    caller::Session, consumer::Consumer, coordinator::Coordinator, owners::OwnerWatch, producer::Producer,
+    queues::Received,
+};

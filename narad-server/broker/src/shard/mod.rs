@@ -1,7 +1,7 @@
 //! A shard owns one data directory: its store, produce logs, queues, fan-out and idempotency keys.
 //!
 //! The rest of the broker calls [`ShardApi`]. Nothing else of a [`Shard`] is visible outside this folder, except its
-//! role, its metadata, its files for a move, and how to open and close it. A shard checks no rights and no quotas. It is never told
+//! role, its metadata, its files for a move, the tables of its coordinators, and how to open and close it. A shard checks no rights and no quotas. It is never told
 //! what has changed in the metadata: it follows them (`follow.rs`).
 //!
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
@@ -40,6 +40,8 @@ mod separate;
 mod startup;
 mod state;
 mod stats;
+mod table_file;
+mod tables;
 mod transfer;
 mod upgrade;
 mod waiting;
@@ -57,6 +59,7 @@ pub(crate) use self::{
     partition_gauges::{GroupGauges, PartitionGauges},
     state::Shard,
     stats::{Usage, total_lag},
+    tables::{Scope, Tables},
     transfer::{Listed, ShardFiles},
 };
 pub use self::{

@@ -9,14 +9,14 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{
     BrokerError, PartitionId, Session,
-    cluster::{ClusterReport, Order},
+    cluster::{self, ClusterReport, Order, View},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     ApiError, App,
-    requests::params::{NamePath, Query, json_body},
+    requests::params::{NamePath, PairPath, Query, json_body},
 };
 
 /// The living nodes: the one that answers, and then the others by name.
@@ -233,20 +233,47 @@ struct PartitionMove {
     blocked: Option<String>,
 }
 
+impl PartitionMove {
+    fn of(one: cluster::PartitionMove, view: &View) -> Self {
+        let owner = |shard| view.owner(shard).map(|owner| owner.id.to_string());
+        Self {
+            topic: one.topic.to_string(),
+            partition: one.partition.0,
+            from_shard: one.from,
+            to_shard: one.to,
+            from: owner(one.from),
+            to: owner(one.to),
+            state: one.state.name(),
+            blocked: one.error,
+        }
+    }
+}
+
 pub(crate) async fn moves(Extension(session): Extension<Session>) -> Result<Json<Moves>, ApiError> {
     let view = session.cluster().await?.view;
-    let owner = |shard| view.owner(shard).map(|owner| owner.id.to_string());
-    let moves = session.moves().await?.into_iter().map(|one| PartitionMove {
-        topic: one.topic.to_string(),
-        partition: one.partition.0,
-        from_shard: one.from,
-        to_shard: one.to,
-        from: owner(one.from),
-        to: owner(one.to),
-        state: one.state.name(),
-        blocked: one.error,
-    });
+    let moves = session.moves().await?.into_iter().map(|one| PartitionMove::of(one, &view));
     Ok(Json(Moves { moves: moves.collect() }))
+}
+
+/// A move that is cancelled.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Aborted {
+    /// The move as it was.
+    r#move: PartitionMove,
+    note: &'static str,
+}
+
+pub(crate) async fn abort_move(
+    Extension(session): Extension<Session>,
+    PairPath(topic, partition): PairPath,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let malformed = |_| ApiError::bad_request(format!("partition: \"{partition}\" is not a number"));
+    let partition = PartitionId(partition.parse().map_err(malformed)?);
+    let aborted = session.abort_move(&topic, partition, query.text("target")?).await?;
+    let r#move = PartitionMove::of(aborted, &session.cluster().await?.view);
+    let note = "the partition stays where it is, and the target removes its copy";
+    Ok((StatusCode::ACCEPTED, Json(Aborted { r#move, note })).into_response())
 }
 
 /// Spreads partitions evenly over the shards.

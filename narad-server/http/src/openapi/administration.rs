@@ -354,6 +354,24 @@ pub(super) static ROUTES: &[Route] = &[
         ],
     },
     Route {
+        path: "/v1/cluster/moves/{topic}/{partition}/abort",
+        handlers: || post(cluster::abort_move),
+        operations: &[Operation {
+            id: "abortMove",
+            summary: "Cancel the move of a partition",
+            query: &[Parameter::new(
+                "target",
+                Kind::Text,
+                "Cancel it only if it goes to a shard of this node",
+            )],
+            answers: &[Answer::json(202, "It is cancelled", |answers| {
+                answers.subschema_for::<cluster::Aborted>()
+            })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+    Route {
         path: "/v1/cluster/spread",
         handlers: || post(cluster::spread),
         operations: &[Operation {

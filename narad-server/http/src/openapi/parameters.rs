@@ -65,6 +65,7 @@ pub(crate) fn of_path(path: &str) -> Vec<Value> {
             "token" => "The token's id",
             "key" => "The access key's id",
             "member" => "The node's name",
+            "partition" => "The partition's number",
             "backup" => "The backup's id",
             _ => "The directory's name below topics/",
         };
@@ -72,6 +73,8 @@ pub(crate) fn of_path(path: &str) -> Vec<Value> {
             json!({"type": "string", "pattern": "^[0-9a-f]{12}$"})
         } else if ["directory", "member", "key"].contains(&name) {
             json!({"type": "string", "minLength": 1})
+        } else if name == "partition" {
+            json!({"type": "integer", "minimum": 0, "maximum": u32::MAX})
         } else if name == "group" {
             json!({"type": "string", "pattern": "^[A-Za-z0-9._-]{1,64}$", "not": {"enum": [".", ".."]}})
         } else {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::{Recorded, decode, encode};
 use crate::{
-    Group, MetaError, RedbMetaStore, Topic, User,
+    Group, MetaError, RedbMetaStore, Topic, User, coordinators,
     database::stored_version,
     failure::Failure,
     group, record, schemas,
@@ -25,6 +25,8 @@ pub(super) struct Image {
     pub(super) topics: BTreeMap<Arc<str>, Recorded<Topic>>,
     pub(super) users: BTreeMap<Arc<str>, Recorded<User>>,
     pub(super) groups: Vec<Group>,
+    #[serde(default)]
+    pub(super) coordinators: BTreeMap<u32, u32>,
     /// The topic, the version and the text of each schema, in that order.
     pub(super) schemas: Vec<(Incarnation, u32, Arc<str>)>,
     pub(super) deleted: HashSet<String>,
@@ -35,6 +37,7 @@ impl Image {
         let mut image = Self {
             version: stored_version(transaction)?,
             groups: group::all(transaction)?,
+            coordinators: coordinators::all(transaction)?,
             ..Self::default()
         };
         for entry in transaction.open_table(TOPICS)?.iter()? {

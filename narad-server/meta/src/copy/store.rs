@@ -1,6 +1,7 @@
 //! The metastore of a node of a cluster.
 
 use std::{
+    collections::BTreeMap,
     fmt::Debug,
     ops::Bound::{Excluded, Unbounded},
     sync::Arc,
@@ -204,6 +205,14 @@ impl MetaStore for MetaCopy {
 
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
         Ok(self.image()?.deleted.contains(&id.to_string()))
+    }
+
+    async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError> {
+        Ok(self.image()?.coordinators.clone())
+    }
+
+    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
+        self.change(Change::PickCoordinator(slot, shard)).await
     }
 
     async fn create_user(&self, user: User) -> Result<User, MetaError> {

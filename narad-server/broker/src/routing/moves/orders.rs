@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
-use narad_meta::{MoveStep, Topic};
+use narad_meta::{MetaError, MoveStep, Topic};
 
 use crate::{
     BrokerError,
@@ -34,6 +34,33 @@ impl Shards {
             return Err(BrokerError::invalid("partition", reason));
         }
         self.order_moves(vec![(TopicRef::of(&topic), vec![(partition, shard)])]).await
+    }
+
+    /// Cancels the move of a partition, and returns it. Unlike an order, this never undoes a move that has just finished.
+    pub(crate) async fn abort_move(
+        self: &Arc<Self>,
+        topic: &str,
+        partition: PartitionId,
+        target: Option<&str>,
+    ) -> Result<PartitionMove, BrokerError> {
+        let view = self.view().ok_or(BrokerError::NoCluster)?;
+        let topic = self.meta.topic(topic).await?.ok_or_else(|| BrokerError::NoTopic(topic.to_owned()))?;
+        let name = format!("{}/{partition}", topic.name);
+        let refusal = |reason: &str| BrokerError::ClusterRefuses(format!("the move of {name} {reason}"));
+        let found = moves_of(&topic).into_iter().find(|one| one.partition == partition);
+        let found = found.ok_or_else(|| refusal("is finished, or was never ordered"))?;
+        if target.is_some_and(|target| view.owner(found.to).is_none_or(|owner| *owner.id != *target)) {
+            return Err(refusal("aims at another node"));
+        }
+        let (meta, step) = (self.meta.clone(), MoveStep::Abort { partition, to: found.to });
+        match self.change(async move { Ok(meta.step_move(&topic.name, topic.id, step).await?) }).await {
+            Ok(true) => Ok(found),
+            Ok(false) => Err(refusal("has just ended, or is switching")),
+            Err(error @ BrokerError::Meta(MetaError::Failed { .. })) => {
+                Err(BrokerError::Waiting(format!("the move of {name} may be aborted or not: {error}")))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Orders the moves that spread one topic, or all that were not created to stay in one shard.

@@ -1,0 +1,63 @@
+//! Finds the shard that coordinates a name, and its tables.
+//!
+//! The hash of a name picks a slot. A slot gets its shard at its first use, and the metadata keep that. So a name stays
+//! with its tables when the cluster gets more shards, and the metadata do not grow with the names.
+
+use std::sync::Arc;
+
+use sha2::{Digest, Sha256};
+
+use super::Shards;
+use crate::{BrokerError, shard::Tables};
+
+/// The longest name, in bytes.
+const MAX_NAME_BYTES: usize = 512;
+
+/// Returns one of 256 slots. Stored picks depend on this, so it must never change.
+fn slot_of(name: &str) -> u32 {
+    Sha256::digest(name).first().copied().unwrap_or(0).into()
+}
+
+impl Shards {
+    /// Returns the shard that coordinates `name`.
+    pub(crate) async fn coordinating_shard(self: &Arc<Self>, name: &str) -> Result<u32, BrokerError> {
+        if !(1..=MAX_NAME_BYTES).contains(&name.len()) {
+            return Err(BrokerError::invalid("name", format!("1 to {MAX_NAME_BYTES} bytes")));
+        }
+        let slot = slot_of(name);
+        if let Some(shard) = self.coordinators.get(&slot) {
+            return Ok(*shard);
+        }
+        let shard = match self.meta.coordinators().await?.get(&slot) {
+            Some(&shard) => shard,
+            None => {
+                let (meta, count) = (self.meta.clone(), self.numbers().len() as u32);
+                let shard = slot.checked_rem(count).ok_or(BrokerError::ShuttingDown)?;
+                Box::pin(self.change(async move { Ok(meta.pick_coordinator(slot, shard).await?) })).await?
+            }
+        };
+        self.coordinators.insert(slot, shard);
+        Ok(shard)
+    }
+
+    /// Returns the tables of a shard that this process serves.
+    pub(crate) fn tables_of(&self, shard: u32) -> Result<Arc<Tables>, BrokerError> {
+        let tables = self.served.borrow().get(&shard).map(|served| Arc::clone(&served.tenure.tables));
+        let tables = tables.ok_or_else(|| self.not_owner(shard))?;
+        self.check_coordinates(shard, &tables).map(|()| tables)
+    }
+
+    /// Returns the tables of all shards that this process serves.
+    pub(crate) fn tables_here(&self) -> Result<Vec<Arc<Tables>>, BrokerError> {
+        let shards: Vec<u32> = self.served.borrow().keys().copied().collect();
+        shards.into_iter().map(|shard| self.tables_of(shard)).collect()
+    }
+
+    /// Fails unless `tables` are still those of `shard`. A node that was paused must not answer from old ones.
+    pub(crate) fn check_coordinates(&self, shard: u32, tables: &Tables) -> Result<(), BrokerError> {
+        if tables.is_closed() {
+            return Err(self.not_owner(shard));
+        }
+        self.check_proof(shard)
+    }
+}

@@ -1,0 +1,139 @@
+//! The coordinator of a name: the one member that keeps what a front end knows about it, such as a group's offsets.
+
+use std::{fmt, sync::Arc};
+
+use narad_meta::{Action, Table, TableChange};
+
+use super::Session;
+use crate::{
+    BrokerError,
+    cluster::Owner,
+    shard::{Scope, Tables},
+};
+
+/// One caller's access to the tables of a name, while this member coordinates it.
+///
+/// A name has a table for each topic, which needs the grant to consume that topic and ends with it. It also has a table
+/// of its own, which every caller may read and only admins may change. All are in the bucket and in backups.
+#[derive(Clone)]
+pub struct Coordinator {
+    session: Session,
+    name: String,
+    shard: u32,
+    tables: Arc<Tables>,
+}
+
+impl fmt::Debug for Coordinator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Coordinator").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Session {
+    /// Returns the member that coordinates `name`, or `None` while that is away. It is the owner of a shard that is picked
+    /// once for the name. A name has 1 to 512 bytes; begin it with that of your front end and a dot.
+    ///
+    /// # Errors
+    /// `Invalid` for the name. The first use of a name can need the leader, and fail as a change of a topic does.
+    pub async fn coordinator_of(&self, name: &str) -> Result<Option<Owner>, BrokerError> {
+        Ok(self.parts.shards.owner_of_shard(self.parts.shards.coordinating_shard(name).await?))
+    }
+
+    /// Acts as the coordinator of `name`. Cheap enough for each request.
+    ///
+    /// # Errors
+    /// As [`coordinator_of`](Self::coordinator_of); `NotOwner`; `Away` while this node opens or closes the shard, or
+    /// cannot tell whether it still owns it.
+    pub async fn coordinate(&self, name: &str) -> Result<Coordinator, BrokerError> {
+        let shard = self.parts.shards.coordinating_shard(name).await?;
+        let tables = self.parts.shards.tables_of(shard)?;
+        Ok(Coordinator { session: self.clone(), name: name.to_owned(), shard, tables })
+    }
+
+    /// Returns the names that this member coordinates, in order. Each has a table that the caller may read, and that is
+    /// not empty.
+    ///
+    /// # Errors
+    /// As [`Coordinator::table`].
+    pub async fn coordinated_names(&self) -> Result<Vec<String>, BrokerError> {
+        let mut names = Vec::new();
+        for tables in self.parts.shards.tables_here()? {
+            for (name, scope) in tables.keys(None).await? {
+                if names.last() != Some(&name) && self.may_read(&scope).await? {
+                    names.push(name);
+                }
+            }
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Returns the scope of a table, if the caller may read that.
+    async fn scope(&self, topic: Option<&str>) -> Result<Scope, BrokerError> {
+        let Some(topic) = topic else { return Ok(Scope::default()) };
+        self.check(Action::Consume, topic)?;
+        Ok(Scope::of(&self.parts.topics.get(topic).await?.topic))
+    }
+
+    /// Returns true if the topic of a table still exists, and the caller may read the table.
+    async fn may_read(&self, scope: &Scope) -> Result<bool, BrokerError> {
+        match self.scope(scope.topic()).await {
+            Err(BrokerError::Forbidden(_) | BrokerError::NoTopic(_)) => Ok(false),
+            current => Ok(current? == *scope),
+        }
+    }
+}
+
+impl Coordinator {
+    /// Returns the name's table for `topic`, or its own table. A table is empty until it is changed.
+    ///
+    /// # Errors
+    /// `Forbidden`; `NoTopic`; `NotOwner` or `Away` as for [`Session::coordinate`], and after [`left`](Self::left);
+    /// `Storage` if the file of the tables is damaged.
+    pub async fn table(&self, topic: Option<&str>) -> Result<Table, BrokerError> {
+        let scope = self.session.scope(topic).await?;
+        self.check()?;
+        self.tables.get(&self.name, scope).await
+    }
+
+    /// Changes a table, and returns it. When this returns `Ok`, the change survives a power loss and a takeover: a
+    /// coordinator that was replaced cannot return that. Changes at the same time share an fsync.
+    ///
+    /// # Errors
+    /// As [`table`](Self::table). `Table` if a condition does not hold or the table would have more than 64 KiB.
+    /// `Invalid` if all tables of the shard would have more than 64 MiB. After a failure of the disk or the bucket, the
+    /// change may be made or not.
+    pub async fn update_table(&self, topic: Option<&str>, change: TableChange) -> Result<Table, BrokerError> {
+        if topic.is_none() {
+            self.session.check_admin()?;
+        }
+        let scope = self.session.scope(topic).await?;
+        self.check()?;
+        self.tables.change(&self.name, scope, change).await
+    }
+
+    /// Returns the topics for which the name has a table that the caller may read, and that is not empty.
+    ///
+    /// # Errors
+    /// As [`table`](Self::table).
+    pub async fn topics(&self) -> Result<Vec<String>, BrokerError> {
+        self.check()?;
+        let mut topics = Vec::new();
+        for (_, scope) in self.tables.keys(Some(&self.name)).await? {
+            if self.session.may_read(&scope).await? {
+                topics.extend(scope.topic().map(str::to_owned));
+            }
+        }
+        Ok(topics)
+    }
+
+    /// Waits until the shard leaves this member, or the broker closes. Then drop what you keep in memory about the name.
+    /// This value stays useless, even if the shard comes back.
+    pub async fn left(&self) {
+        self.tables.closed().await;
+    }
+
+    fn check(&self) -> Result<(), BrokerError> {
+        self.session.parts.shards.check_coordinates(self.shard, &self.tables)
+    }
+}

@@ -1,0 +1,268 @@
+//! The tables of the names that a shard coordinates. They are in memory, and in one file of the shard.
+//!
+//! A reader sees a change only when it is durable. Changes that wait meanwhile share the next sync.
+
+use std::{collections::BTreeMap, io, mem, sync::Arc, time::Duration};
+
+use narad_core::identity::Incarnation;
+use narad_meta::{Table, TableChange, Topic};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{OnceCell, oneshot, watch},
+    time::timeout,
+};
+
+use super::{
+    Metadata, Shard, ShardFiles,
+    bucket::Bucket,
+    table_file::{Edit, TableFile},
+};
+use crate::{BrokerError, tasks::blocking};
+
+/// The most bytes of names, keys and values in all tables of a shard.
+const MAX_BYTES: usize = 64 << 20;
+/// What each table and each key counts beside its text.
+const OVERHEAD: usize = 32;
+/// How long a close waits for the running commit.
+const CLOSING: Duration = Duration::from_secs(5);
+
+/// Tells the tables of one name apart: by their topic, or not at all for the name's own table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Scope(String);
+
+impl Scope {
+    /// A later topic of the same name has another scope, and so has a restored one.
+    pub(crate) fn of(topic: &Topic) -> Self {
+        Self(format!("{}/{}/{}", topic.name, topic.id, topic.adoption))
+    }
+
+    /// Returns the name of the topic. It may have been deleted.
+    pub(crate) fn topic(&self) -> Option<&str> {
+        Some(self.0.split_once('/')?.0)
+    }
+
+    fn topic_id(&self) -> Option<Incarnation> {
+        self.0.split('/').nth(1)?.parse().ok()
+    }
+}
+
+/// A coordinated name and a scope.
+type Key = (String, Scope);
+type Answer = oneshot::Sender<Result<Table, BrokerError>>;
+
+/// The tables of a shard, for as long as this process owns it. They stay open while a move pauses the shard.
+pub(crate) struct Tables {
+    files: ShardFiles,
+    bucket: Bucket,
+    meta: Metadata,
+    /// Read from the file at the first use.
+    all: OnceCell<Mutex<BTreeMap<Key, Table>>>,
+    waiting: Mutex<Vec<(Key, TableChange, Answer)>>,
+    writer: tokio::sync::Mutex<Writer>,
+    is_closed: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct Writer {
+    /// `None` at first and after a failure. The next commit then writes the whole file anew.
+    file: Option<TableFile>,
+    /// The size of all tables, as [`size`] counts it.
+    bytes: usize,
+    /// The version of the metadata at which the tables of deleted topics were last dropped.
+    swept_at: Option<u64>,
+}
+
+fn size((name, scope): &Key, table: &Table) -> usize {
+    let entries: usize = table.iter().map(|(key, value)| key.len() + value.len() + OVERHEAD).sum();
+    if table.is_empty() { 0 } else { name.len() + scope.0.len() + OVERHEAD + entries }
+}
+
+fn edit<'a>((name, scope): &Key, table: &Table, keys: impl Iterator<Item = &'a str>) -> Edit {
+    (name.clone(), scope.0.clone(), keys.map(|key| (key.to_owned(), table.get(key).cloned())).collect())
+}
+
+impl Tables {
+    pub(crate) fn of(shard: &Shard) -> Arc<Self> {
+        let (files, bucket, meta) = (shard.files(), shard.bucket.clone(), shard.meta.clone());
+        let (all, waiting, writer, is_closed) = Default::default();
+        Arc::new(Self { files, bucket, meta, all, waiting, writer, is_closed })
+    }
+
+    /// Returns a table. It is empty if it was never changed.
+    pub(crate) async fn get(&self, name: &str, scope: Scope) -> Result<Table, BrokerError> {
+        Ok(self.all().await?.lock().get(&(name.to_owned(), scope)).cloned().unwrap_or_default())
+    }
+
+    /// Returns the names and scopes of the tables that are not empty, in order: those of one name, or all.
+    pub(crate) async fn keys(&self, only: Option<&str>) -> Result<Vec<Key>, BrokerError> {
+        let (all, first) = (self.all().await?.lock(), only.unwrap_or_default().to_owned());
+        let keys = all.range((first, Scope::default())..).map(|(key, _)| key);
+        Ok(keys.take_while(|(name, _)| only.is_none_or(|only| only == name)).cloned().collect())
+    }
+
+    /// Changes a table, and returns it. The change survives a power loss, and the bucket has it.
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        name: &str,
+        scope: Scope,
+        change: TableChange,
+    ) -> Result<Table, BrokerError> {
+        let (this, key) = (Arc::clone(self), (name.to_owned(), scope));
+        let change = async move {
+            let (answer, mut answered) = oneshot::channel();
+            this.waiting.lock().push((key, change, answer));
+            let mut writer = this.writer.lock().await;
+            if let Ok(outcome) = answered.try_recv() {
+                return outcome;
+            }
+            this.commit_waiting(&mut writer).await;
+            answered.await.map_err(|_| BrokerError::Stopped)?
+        };
+        self.meta.change(change).await
+    }
+
+    /// Refuses all further calls, and waits for the running commit.
+    pub(crate) async fn close(&self) {
+        self.is_closed.send_replace(true);
+        if let Ok(mut writer) = timeout(CLOSING, self.writer.lock()).await {
+            writer.file = None;
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        *self.is_closed.borrow()
+    }
+
+    /// Waits until [`close`](Self::close) begins.
+    pub(crate) async fn closed(&self) {
+        // This fails only without a sender, and `self` holds it.
+        _ = self.is_closed.subscribe().wait_for(|&is_closed| is_closed).await;
+    }
+
+    async fn all(&self) -> Result<&Mutex<BTreeMap<Key, Table>>, BrokerError> {
+        if self.is_closed() {
+            return Err(BrokerError::ShuttingDown);
+        }
+        let read = || async {
+            let mut all = BTreeMap::<Key, Table>::new();
+            for (name, scope, values) in self.on_file("read", TableFile::read).await? {
+                let table = Arc::make_mut(all.entry((name, Scope(scope))).or_default());
+                for (key, value) in values {
+                    match value {
+                        Some(value) => table.insert(key, value),
+                        None => table.remove(&key),
+                    };
+                }
+            }
+            all.retain(|_, table| !table.is_empty());
+            Ok(Mutex::new(all))
+        };
+        self.all.get_or_try_init(read).await
+    }
+
+    async fn on_file<T: Send + 'static>(
+        &self,
+        what: &'static str,
+        work: impl FnOnce(&ShardFiles) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, BrokerError> {
+        let files = self.files.clone();
+        let outcome = blocking(move || work(&files)).await?;
+        Ok(outcome.map_err(|error| narad_core::Error::io(what, TableFile::path(&self.files), error))?)
+    }
+
+    /// Makes the changes that wait, in their order, and answers each.
+    async fn commit_waiting(&self, writer: &mut Writer) {
+        let swept = self.sweep(writer).await;
+        let waiting = mem::take(&mut *self.waiting.lock());
+        let all = match swept {
+            Ok(all) => all,
+            Err(error) => return fail(waiting.into_iter().map(|(.., answer)| answer), error),
+        };
+        let (mut changed, mut bytes) = (BTreeMap::<Key, Table>::new(), writer.bytes);
+        let (mut edits, mut answers) = (Vec::new(), Vec::new());
+        for (key, change, answer) in waiting {
+            let before = changed.get(&key).cloned().or_else(|| all.lock().get(&key).cloned());
+            let before = before.unwrap_or_default();
+            let outcome = change.applied_to(&before).map_err(BrokerError::from).and_then(|table| {
+                let total = (bytes + size(&key, &table)).saturating_sub(size(&key, &before));
+                if total > MAX_BYTES.max(bytes) {
+                    let reason = format!("the tables of a shard keep at most {MAX_BYTES} bytes");
+                    return Err(BrokerError::invalid("table", reason));
+                }
+                bytes = total;
+                edits.push(edit(&key, &table, change.keys()));
+                changed.insert(key, Table::clone(&table));
+                Ok(table)
+            });
+            answers.push((answer, outcome));
+        }
+        if !edits.is_empty()
+            && let Err(error) = self.write(writer, all, edits).await
+        {
+            return fail(answers.into_iter().map(|(answer, _)| answer), error);
+        }
+        let mut all = all.lock();
+        for (key, table) in changed {
+            _ = if table.is_empty() { all.remove(&key) } else { all.insert(key, table) };
+        }
+        writer.bytes = bytes;
+        answers.into_iter().for_each(|(answer, outcome)| drop(answer.send(outcome)));
+    }
+
+    /// Drops the tables of deleted topics, and returns the others. The file keeps them until it is written anew.
+    async fn sweep(&self, writer: &mut Writer) -> Result<&Mutex<BTreeMap<Key, Table>>, BrokerError> {
+        let (all, version) = (self.all().await?, Some(*self.meta.version().borrow()));
+        if writer.swept_at != version {
+            let mut is_deleted: BTreeMap<Scope, bool> =
+                all.lock().keys().map(|(_, scope)| (scope.clone(), false)).collect();
+            for (scope, is_deleted) in &mut is_deleted {
+                // A topic that the metadata only lack may be newer than they are.
+                if let Some(id) = scope.topic_id() {
+                    *is_deleted = self.meta.is_deleted(id).await?;
+                }
+            }
+            let mut all = all.lock();
+            all.retain(|(_, scope), _| is_deleted.get(scope) != Some(&true));
+            (writer.bytes, writer.swept_at) =
+                (all.iter().map(|(key, table)| size(key, table)).sum(), version);
+        }
+        Ok(all)
+    }
+
+    async fn write(
+        &self,
+        writer: &mut Writer,
+        all: &Mutex<BTreeMap<Key, Table>>,
+        edits: Vec<Edit>,
+    ) -> Result<(), BrokerError> {
+        let written = match writer.file.take().filter(TableFile::has_room) {
+            Some(file) => self.on_file("write", move |_| file.append(&edits)).await,
+            None => {
+                let all = all.lock().clone();
+                let replace = move |files: &ShardFiles| {
+                    let whole =
+                        all.iter().map(|(key, table)| edit(key, table, table.keys().map(|key| &**key)));
+                    TableFile::replace(files, &whole.chain(edits).collect::<Vec<_>>())
+                };
+                self.on_file("write", replace).await
+            }
+        };
+        // After a takeover each write fails, and its error would only name the file.
+        self.bucket.settled().await?;
+        writer.file = Some(written?);
+        Ok(())
+    }
+}
+
+/// Answers all changes of a commit with its failure.
+fn fail(answers: impl Iterator<Item = Answer>, error: BrokerError) {
+    let (text, kind, retry_after) = (error.to_string(), error.kind(), error.retry_after());
+    for answer in answers {
+        _ = answer.send(Err(match error {
+            BrokerError::Unconfirmed => BrokerError::Unconfirmed,
+            BrokerError::ShuttingDown => BrokerError::ShuttingDown,
+            BrokerError::DiskFull => BrokerError::DiskFull,
+            _ => BrokerError::Remote { text: text.clone(), kind, retry_after },
+        }));
+    }
+}
