@@ -10,6 +10,7 @@
 //! | `supervise` | compares etcd with what this node serves: claims shards, and starts hand-overs |
 //! | `own` | the life of one shard on this node |
 //! | `plan` | decides which node should get which shard, without I/O |
+//! | `meter` | measures the load of each shard, for `plan` |
 //! | `lease` | keeps this node's lease alive, which proves its ownership |
 //! | `local` | the shards that lie on the disks of the members |
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
@@ -21,6 +22,7 @@ mod etcd;
 mod http2;
 mod lease;
 mod local;
+mod meter;
 mod network;
 mod node;
 mod own;

@@ -70,16 +70,20 @@ pub struct Options {
     pub lease: Duration,
     /// How long a single broker on the bucket must be silent until the cluster takes over.
     pub takeover_after: Duration,
+    /// How long a node keeps its shards before their load can take one away or bring another. The load is an average
+    /// over about a fifth of this.
+    pub rest: Duration,
     /// The options of each shard in the bucket. The shards of a node share `keep_local_bytes`.
     pub bucket: narad_bucket::Options,
 }
 
 impl Default for Options {
-    /// 6 shards, a lease of 5 seconds, and no names.
+    /// 6 shards, a lease of 5 seconds, a rest of 5 minutes, and no names.
     fn default() -> Self {
         let (name, bucket_url, advertise, addr, bucket) = Default::default();
         let (lease, takeover_after) = (Duration::from_secs(5), Duration::from_secs(6));
-        Self { name, bucket_url, advertise, addr, shards: 6, lease, takeover_after, bucket }
+        let rest = Duration::from_secs(300);
+        Self { name, bucket_url, advertise, addr, shards: 6, lease, takeover_after, rest, bucket }
     }
 }
 
@@ -102,6 +106,9 @@ pub(crate) struct Shared {
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
     /// The shards that lie on this node's disk.
     pub(crate) local_shards: Mutex<Vec<u32>>,
+    /// Wakes the supervisor, because etcd lacks a new epoch or the address of a front end.
+    pub(crate) has_news: Notify,
+    front_ends: Mutex<BTreeMap<String, String>>,
     /// Why shards that this node owns are not open.
     pub(crate) failing: Mutex<BTreeMap<u32, String>>,
     /// When this node last gave a shard away because it could not open it, and why.
@@ -125,6 +132,8 @@ impl Shared {
             shards: options.shards.into(),
             serving: Mutex::default(),
             local_shards: Mutex::default(),
+            has_news: Notify::new(),
+            front_ends: Mutex::default(),
             failing: Mutex::default(),
             unfit: Mutex::default(),
             fatal: Mutex::default(),
@@ -149,8 +158,8 @@ impl Shared {
             Phase::Ready if self.why_unfit().is_some() => Phase::Joining,
             phase => phase,
         };
-        let local_shards = self.local_shards.lock().clone();
-        Record { advertise, addr, version, protocols: (PROTOCOL, PROTOCOL), phase, local_shards }
+        let (front_ends, local_shards) = (self.front_ends.lock().clone(), self.local_shards.lock().clone());
+        Record { advertise, front_ends, addr, version, protocols: (PROTOCOL, PROTOCOL), phase, local_shards }
     }
 
     fn why_unfit(&self) -> Option<String> {
@@ -246,6 +255,11 @@ impl Cluster for Shared {
         let (lease, sent) = self.lease.last_answer()?;
         let is_member = self.state.borrow().members.get(self.name()).is_some_and(|own| own.lease == lease);
         (is_member && sent.age() < self.lease.proof_time()).then_some(lease)
+    }
+
+    fn advertise(&self, front_end: &str, addr: &str) {
+        self.front_ends.lock().insert(front_end.to_owned(), addr.to_owned());
+        self.has_news.notify_one();
     }
 
     fn troubles(&self) -> Vec<String> {

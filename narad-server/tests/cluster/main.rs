@@ -3,18 +3,22 @@
 #![cfg(feature = "cluster")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod balance;
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
 mod clients;
+mod coordinators;
 mod joining;
 mod listener;
 mod local_commands;
 mod local_faults;
 mod local_topics;
 mod metadata;
+mod move_aborts;
 mod move_faults;
 mod moves;
 mod one_broker;
+mod owners;
 mod ownership;
 mod retention;
 #[path = "../sim_cluster/mod.rs"]

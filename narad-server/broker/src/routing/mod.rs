@@ -6,12 +6,14 @@
 
 mod call;
 mod changes;
+mod coordinators;
 mod holds;
 mod host;
 mod leases;
 mod local;
 mod metadata;
 mod moves;
+mod owners;
 mod places;
 mod queues;
 mod reads;

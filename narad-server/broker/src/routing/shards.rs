@@ -24,6 +24,7 @@ use super::{
     Counts,
     local::{self, LocalShards},
     metadata::Following,
+    owners::view_alone,
     reports::CallCounts,
     served::Served,
     snapshots::Parts,
@@ -58,6 +59,10 @@ pub(crate) struct Shards {
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
+    /// What a single broker shows to front ends instead of a cluster.
+    pub(super) view_alone: watch::Sender<Arc<View>>,
+    /// The shards that coordinate the names of each slot, as far as this process has looked them up.
+    pub(super) coordinators: DashMap<u32, u32>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
 }
 
@@ -140,6 +145,8 @@ impl Shards {
             meta: home.metadata().clone(),
             meta_version: home.metadata().version(),
             at_home: Served::new(Arc::clone(&home)),
+            view_alone: view_alone(&common.settings.node.id),
+            coordinators: DashMap::new(),
             home,
             runtime,
             common,
@@ -221,6 +228,7 @@ impl Shards {
     /// Closes all shards. The metadata come last, because the others need them to the end.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         if self.is_alone {
+            self.at_home.tenure.tables.close().await;
             return self.home.close(deadline).await;
         }
         self.local.stop().await;
@@ -287,13 +295,15 @@ impl Shards {
     }
 }
 
-/// Returns how many shards the topics need in the bucket.
+/// Returns how many shards the topics and the coordinators need in the bucket.
 pub(super) async fn shards_in_use(meta: &Metadata) -> u32 {
     let topics = meta.all_topics().await.unwrap_or_default();
+    let coordinators = meta.coordinators().await.unwrap_or_default();
     topics
         .iter()
         .flat_map(|topic| topic.places.iter().chain(topic.moved.values()))
         .filter(|&&shard| !is_local_shard(shard))
+        .chain(coordinators.values())
         .max()
         .map_or(1, |last| last.saturating_add(1))
 }

@@ -7,7 +7,9 @@ mod audit;
 mod caller;
 mod cluster;
 mod consumer;
+mod coordinator;
 mod local_partitions;
+mod owners;
 mod producer;
 mod queues;
 mod table;
@@ -15,4 +17,7 @@ mod tokens;
 mod topics;
 mod users;
 
-pub use self::{caller::Session, consumer::Consumer, producer::Producer, queues::Received};
+pub use self::{
+    caller::Session, consumer::Consumer, coordinator::Coordinator, owners::OwnerWatch, producer::Producer,
+    queues::Received,
+};

@@ -11,7 +11,7 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{
     BrokerError, PartitionId, Session,
-    cluster::{ClusterReport, Order, is_local_shard},
+    cluster::{self, ClusterReport, Order, is_local_shard},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::local_partitions::LocalFields;
 use crate::{
     ApiError, App,
-    requests::params::{NamePath, Query, json_body},
+    requests::params::{NamePath, PairPath, Query, json_body},
 };
 
 /// The living nodes: the one that answers, and then the others by name. Dead nodes with local partitions follow.
@@ -271,18 +271,45 @@ struct PartitionMove {
     blocked: Option<String>,
 }
 
+impl PartitionMove {
+    fn of(one: cluster::PartitionMove) -> Self {
+        Self {
+            topic: one.topic.to_string(),
+            partition: one.partition.0,
+            from_shard: in_bucket(one.from),
+            to_shard: in_bucket(one.to),
+            from: one.from_node.as_deref().map(str::to_owned),
+            to: one.to_node.as_deref().map(str::to_owned),
+            state: one.state.name(),
+            blocked: one.error,
+        }
+    }
+}
+
 pub(crate) async fn moves(Extension(session): Extension<Session>) -> Result<Json<Moves>, ApiError> {
-    let moves = session.moves().await?.into_iter().map(|one| PartitionMove {
-        topic: one.topic.to_string(),
-        partition: one.partition.0,
-        from_shard: in_bucket(one.from),
-        to_shard: in_bucket(one.to),
-        from: one.from_node.as_deref().map(str::to_owned),
-        to: one.to_node.as_deref().map(str::to_owned),
-        state: one.state.name(),
-        blocked: one.error,
-    });
+    let moves = session.moves().await?.into_iter().map(PartitionMove::of);
     Ok(Json(Moves { moves: moves.collect() }))
+}
+
+/// A move that is cancelled.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Aborted {
+    /// The move as it was.
+    r#move: PartitionMove,
+    note: &'static str,
+}
+
+pub(crate) async fn abort_move(
+    Extension(session): Extension<Session>,
+    PairPath(topic, partition): PairPath,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let malformed = |_| ApiError::bad_request(format!("partition: \"{partition}\" is not a number"));
+    let partition = PartitionId(partition.parse().map_err(malformed)?);
+    let aborted = session.abort_move(&topic, partition, query.text("target")?).await?;
+    let r#move = PartitionMove::of(aborted);
+    let note = "the partition stays where it is, and the target removes its copy";
+    Ok((StatusCode::ACCEPTED, Json(Aborted { r#move, note })).into_response())
 }
 
 /// Spreads partitions evenly over the shards.
