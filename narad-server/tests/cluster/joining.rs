@@ -8,6 +8,7 @@ use narad_core::{
 use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
 use serde_json::{from_value, json};
 
+use crate::sim_cluster::SimCluster;
 use crate::support::{create, empty, epochs, start};
 
 fn with_another_plugin() -> Registry {
@@ -22,14 +23,19 @@ fn with_another_plugin() -> Registry {
 async fn cl_31_a_node_with_another_bucket_a_name_in_use_or_another_protocol_changes_nothing() {
     let mut cluster = start(empty()).await;
     cluster.etcd.keep_leases();
-    let before = cluster.etcd.list().await.unwrap().entries;
+    // The members write their reports at any time.
+    let keys = async |cluster: &SimCluster| {
+        let entries = cluster.etcd.list().await.unwrap().entries;
+        Vec::from_iter(entries.into_iter().filter(|entry| !entry.key.starts_with("report/")))
+    };
+    let before = keys(&cluster).await;
 
     assert!(
         matches!(cluster.join("b", "elsewhere").await, Err(Error::NameInUse { addr, .. }) if addr == "http://b")
     );
     let url = std::mem::replace(&mut cluster.options.bucket_url, "sim://other".to_owned());
     assert!(matches!(cluster.join("d", "d").await, Err(Error::OtherBucket { theirs, .. }) if theirs == url));
-    assert_eq!(cluster.etcd.list().await.unwrap().entries, before);
+    assert_eq!(keys(&cluster).await, before);
 
     cluster.options.bucket_url = url;
     let later = json!({"version": "9.0.0", "protocols": [7, 8], "phase": "leaving"}).to_string();
