@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{Consume, GroupStart, NewTopic, PartitionId, Session, Settle, TopicEdit};
+use narad_server::broker::{
+    BrokerError, Consume, GroupStart, NewTopic, PartitionId, Session, Settle, TopicEdit,
+};
 use serde_json::{from_value, json};
 use tokio::time::sleep;
 
@@ -73,4 +75,21 @@ async fn cl_21_a_node_without_its_leader_keeps_the_messages_of_a_group_that_it_d
     sleep(SWEEPS).await;
 
     assert_eq!(oldest(&cut_off).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_08_size_makes_room_in_a_full_topic_after_its_shard_has_changed_its_owner() {
+    let mut cluster = start_sweeping().await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({"retention": "forever", "max_bytes": 1000})).await;
+    let partition = Some(partition_at(&cluster, &topic, "b"));
+    let send = async || produce(&session, "x".repeat(300), partition).await;
+    until("the topic is full", async || matches!(send().await, Err(BrokerError::Quota(_)))).await;
+
+    cluster.stop("b").await;
+    cluster.settle().await;
+    let settings = from_value(json!({"retention": {"name": "size", "max": 1}})).unwrap();
+    session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
+
+    until("the topic has room", async || send().await.is_ok()).await;
 }

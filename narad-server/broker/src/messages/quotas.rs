@@ -37,7 +37,7 @@ impl Messages {
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {
             // A quota may have been lifted.
-            self.shards.want_room(&entry.hosted, None);
+            self.shards.want_room(&entry.hosted, None, false);
             return Ok(());
         }
         // Boxed: most topics have no quotas, and their futures should stay small.
@@ -77,15 +77,17 @@ impl Messages {
         rates().try_for_each(|rates| rates.check(now))?;
         for (scope, storage, most) in &storages {
             if let Err(stored) = storage.check(amount.bytes, *most) {
-                *entry.life.full_at.lock() = Some(now);
+                let before = entry.life.full_at.lock().replace(now);
                 if amount.bytes <= *most {
-                    self.shards.want_room(&entry.hosted, Some(amount.bytes));
+                    // A shard forgets this when it opens again, so it hears it once a second.
+                    let repeats = before.is_some_and(|before| before.as_secs() != now.as_secs());
+                    self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
                 }
                 return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
             }
         }
         *entry.life.full_at.lock() = None;
-        self.shards.want_room(&entry.hosted, None);
+        self.shards.want_room(&entry.hosted, None, false);
         rates().for_each(|rates| rates.take(amount, now));
         storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
         Ok(())

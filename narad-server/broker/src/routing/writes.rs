@@ -216,9 +216,10 @@ impl Shards {
         self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER).await
     }
 
-    /// See [`ShardApi::want_room`]. Other shards hear only when that begins or ends.
-    pub(crate) fn want_room(self: &Arc<Self>, hosted: &Hosted, bytes: Option<u64>) {
-        if self.home.want_room(hosted, bytes).is_some() != bytes.is_some() && !self.is_direct(hosted) {
+    /// See [`ShardApi::want_room`]. Other shards hear only when that begins or ends, and if the caller `repeats` it.
+    pub(crate) fn want_room(self: &Arc<Self>, hosted: &Hosted, bytes: Option<u64>, repeats: bool) {
+        let is_news = self.home.want_room(hosted, bytes).is_some() != bytes.is_some();
+        if (is_news || repeats) && !self.is_direct(hosted) {
             let (shards, topic) = (Arc::clone(self), Arc::clone(&hosted.topic));
             let call = WantRoom { topic: TopicRef::of(&topic), bytes };
             tokio::spawn(async move { shards.call_each(&topic.shards(), call, TAKEOVER).await });
@@ -268,6 +269,8 @@ pub(super) async fn admit<'a>(
     if origin == Origin::Topic {
         return Ok((staged, Some(at.served.locks.copies.read().await)));
     }
+    // The quota has room again. The node that asked for room may never get another message, and take that back.
+    at.shard().want_room(hosted, None);
     at.shard().check_present(hosted, &staged).await?;
     at.shard().check_room_to_wait(hosted, &staged)?;
     Ok((staged, None))
