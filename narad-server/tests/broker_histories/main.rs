@@ -27,7 +27,7 @@ mod scripts;
 mod sim_cluster;
 mod space;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use history::History;
 use machine::Shape;
@@ -89,7 +89,10 @@ fn run_on(shape: Shape, seed: u64, steps: impl AsyncFnOnce(&mut History)) {
 /// Moves tokio's clock at the real pace. The blocking task keeps it from skipping ahead while the engine's threads work.
 async fn follow_real_time() {
     const TICK: Duration = Duration::from_millis(1);
+    let mut before = Instant::now();
     while tokio::task::spawn_blocking(|| std::thread::sleep(TICK)).await.is_ok() {
-        tokio::time::advance(TICK).await;
+        // A node's proof of ownership ages in real time, so its keep-alives must not lag on a busy machine.
+        let passed = std::mem::replace(&mut before, Instant::now()).elapsed();
+        tokio::time::advance(passed.min(50 * TICK)).await;
     }
 }
