@@ -211,6 +211,31 @@ async fn ms_31_retention_keeps_a_message_that_waits_for_the_dead_letter_topic() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_group_keeps_no_message_even_if_a_crash_has_left_its_state() {
+    let narad = Simulated::start().await;
+    let dead = narad.create("dead", json!({})).await;
+    narad.create("t", json!({"retention_ms": 3_600_000, "dead_letter": "dead", "max_deliveries": 1})).await;
+    narad.put("t", message("x")).await;
+    let leased = narad.take("t", "gone").await;
+    narad.session.delete_topic(&dead).await.unwrap();
+    narad.settle("t", "gone", &leased[0], Settle::Release { after: Duration::ZERO }).await;
+    let narad = narad.restart().await;
+    let files =
+        narad.disk.paths().into_iter().filter(|path| path.to_string_lossy().contains("t/p00000/consumer."));
+    let before: Vec<_> = files.map(|path| (narad.disk.contents(&path).unwrap(), path)).collect();
+    assert!(!before.is_empty());
+    narad.consumer("t", "").delete_group("gone").await.unwrap();
+    let (disk, clock) = narad.stop().await;
+    before.into_iter().for_each(|(bytes, path)| disk.plant(path, bytes));
+    let narad = Simulated::start_on(disk, clock).await;
+
+    narad.pass(DAY).await;
+
+    assert_eq!(narad.kept("t").await, 0);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_redrive_counts_as_a_use_of_the_default_group() {
     let narad = Simulated::start().await;
     narad.create("dead", json!({"retention": "consumed"})).await;

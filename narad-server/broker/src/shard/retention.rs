@@ -84,12 +84,14 @@ impl Followers for Needs {
             group.queue().starts.get(expired.partition.0 as usize).is_none_or(|&start| start <= oldest)
         };
         let mut unread = *expired;
-        if expired.consumers.is_none() && !catalog.readers.groups.of(expired.incarnation).iter().any(has_read)
-        {
+        let groups = catalog.readers.groups.of(expired.incarnation);
+        if expired.consumers.is_none() && !groups.iter().any(has_read) {
             unread.frontier = None;
         }
         let not_due = may_have_headers.then(|| catalog.readers.queues.hold(&unread)).flatten();
-        let returned = entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired));
+        let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
+        let returned =
+            entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
         [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min()
     }
 

@@ -67,8 +67,13 @@ impl Expiries {
 impl Queues {
     /// Returns the first message among `expired` that a consumer has given back until a later time, or that waits for
     /// the dead-letter topic. The former is kept as long as a delayed message, but at most 13 hours after it has expired.
-    /// Does no I/O.
-    pub fn hold_returned(&self, spec: &Arc<TopicSpec>, expired: &Expired<'_>) -> Option<Offset> {
+    /// Only the default group and `groups` count, because the files can still have a deleted one. Does no I/O.
+    pub fn hold_returned(
+        &self,
+        spec: &Arc<TopicSpec>,
+        expired: &Expired<'_>,
+        groups: &[u64],
+    ) -> Option<Offset> {
         let (shared, partition, now) = (&self.shared, expired.partition, self.shared.clocks());
         let (start, end) = (expired.segments.first()?.start, expired.segments.last()?.end);
         let key = (expired.incarnation, partition);
@@ -83,6 +88,7 @@ impl Queues {
             offset >= start && due.is_none_or(|due| offset >= from && shared.keeps(due))
         };
         let mut firsts = details.first_returned(&holds);
+        firsts.retain(|group, _| *group == 0 || groups.contains(group));
         for queue in shared.queues_of(expired.incarnation) {
             let open = queue.with(|state| Some(state.queue(partition)?.first_returned(end, &holds)));
             firsts.extend(open.map(|first| (queue.id.group, first)));
