@@ -66,6 +66,22 @@ async fn cl_14_local_partitions_follow_their_disk_to_another_name_and_a_copy_of_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cl_14_a_node_without_etcd_stops_serving_a_directory_whose_copy_has_joined() {
+    let (mut cluster, _) = with_local_topic().await;
+    let session = cluster.session("c");
+    let partition = Some(local_at(&session, "c").await[0]);
+    cluster.nodes["c"].to_etcd.set_cut(true);
+    cluster.etcd.expire("c");
+    cluster.disks.insert("copy", cluster.disks["c"].fork());
+
+    let _copy = cluster.join("copy", "copy").await.unwrap();
+
+    let is_taken = async || produce(&cluster.session("a"), "at the copy", partition).await.is_ok();
+    until("the copy serves", is_taken).await;
+    until("the original refuses", async || produce(&session, "twin", partition).await.is_err()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cl_14_a_node_with_an_empty_disk_serves_no_old_partition_until_its_loss_is_accepted() {
     let (mut cluster, topic) = with_local_topic().await;
     let session = cluster.session("a");

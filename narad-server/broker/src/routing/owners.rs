@@ -61,7 +61,7 @@ impl Shards {
         if !self.is_node() {
             return Some(Owner { member: view.members.first()?.clone(), epoch: 0 });
         }
-        // A shard on a node's disk never changes its owner.
+        // A shard on a node's disk is neither handed over nor taken over.
         let epoch = if is_local_shard(shard) { 0 } else { (*view.epochs.get(shard as usize)?)? };
         Some(Owner { member: view.owner(shard)?.clone(), epoch })
     }

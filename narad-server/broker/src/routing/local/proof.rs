@@ -44,12 +44,13 @@ impl Shards {
         Box::pin(async move {
             let Some(node) = &self.node else { return Ok(()) };
             let (membership, name) = (node.cluster.membership(), self.node_id());
+            self.check_no_twin(shard, name)?;
             if membership.is_none() || *self.local.confirmed.lock() != membership {
                 let catch_up =
-                    async { self.reach(self.call(0, Version {}, HAND_OVER).await?, HAND_OVER).await };
+                    async { self.reach(self.call(0, Version { shard }, HAND_OVER).await?, HAND_OVER).await };
                 if !matches!(timeout(HAND_OVER, catch_up).await, Ok(Ok(()))) {
                     return Err(BrokerError::Away(format!(
-                        "node {name} cannot tell whether it still has its local partitions: the leader does not answer"
+                        "node {name} cannot tell whether it still has its local partitions: the leader does not confirm it"
                     )));
                 }
                 *self.local.confirmed.lock() = membership;
@@ -60,11 +61,25 @@ impl Shards {
             Ok(())
         })
     }
+
+    /// Fails if another node than `node` serves `shard`, from a copy of its directory.
+    fn check_no_twin(&self, shard: u32, node: &str) -> Result<(), BrokerError> {
+        match self.view().as_ref().and_then(|view| view.owner(shard)) {
+            Some(twin) if *twin.id != *node => Err(BrokerError::Away(format!(
+                "nodes {node} and {} both have shards/local-{shard}: remove it from the disk that is the copy",
+                twin.id
+            ))),
+            _ => Ok(()),
+        }
+    }
 }
 
-/// Returns the leader's version of the metadata. It writes nothing to the bucket.
+/// Returns the leader's version of the metadata, unless another node than the caller serves this local shard. It writes
+/// nothing to the bucket.
 #[derive(Serialize, Deserialize)]
-pub(in crate::routing) struct Version {}
+pub(in crate::routing) struct Version {
+    shard: u32,
+}
 
 impl Call for Version {
     const NAME: &'static str = "metadata_version";
@@ -76,6 +91,7 @@ impl Call for Version {
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         at.check_proof()?;
+        at.shards.check_no_twin(self.shard, at.from.as_deref().unwrap_or(at.shards.node_id()))?;
         Ok(*at.shard().metadata().version().borrow())
     }
 }

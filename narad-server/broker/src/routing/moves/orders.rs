@@ -52,7 +52,7 @@ impl Shards {
         let refusal = |reason: &str| BrokerError::ClusterRefuses(format!("the move of {name} {reason}"));
         let found = moves_of(&topic, &view).into_iter().find(|one| one.partition == partition);
         let found = found.ok_or_else(|| refusal("is finished, or was never ordered"))?;
-        if target.is_some_and(|target| view.owner(found.to).is_none_or(|owner| *owner.id != *target)) {
+        if target.is_some_and(|target| found.to_node.as_deref() != Some(target)) {
             return Err(refusal("aims at another node"));
         }
         let (meta, step) = (self.meta.clone(), MoveStep::Abort { partition, to: found.to });
