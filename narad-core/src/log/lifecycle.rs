@@ -77,10 +77,6 @@ impl Inner {
         if needs_sync {
             writer.sync_recovered()?;
         }
-        if lost_at_open > 0 {
-            // Otherwise each open after a crash reports this loss again. After a failure, the first commit tries again.
-            _ = writer.watermark.release(disk);
-        }
         let log = Arc::new(Self {
             runtime: runtime.clone(),
             dir: dir.to_owned(),

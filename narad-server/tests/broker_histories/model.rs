@@ -52,6 +52,8 @@ pub(crate) struct Topic {
     /// True if the bucket does not keep it.
     pub(crate) is_local: bool,
     pub(crate) has_crashed: bool,
+    /// True if a log was cut short. The start after a crash may find that again.
+    pub(crate) has_lost_an_end: bool,
     pub(crate) has_schema: bool,
     pub(crate) has_quota: bool,
     pub(crate) is_encrypted: bool,

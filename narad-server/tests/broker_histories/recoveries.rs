@@ -81,6 +81,9 @@ impl History {
         for name in names {
             let topic = self.model.topic(name);
             topic.restarted(true);
+            if topic.has_lost_an_end {
+                topic.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+            }
             let stored = topic.records.values().map(|stored| stored.id);
             let on_the_way =
                 topic.coming.iter().filter(|coming| coming.from.is_none()).map(|coming| coming.id);
@@ -207,13 +210,7 @@ impl History {
 
     /// Loses the last commit of a partition. New messages get its offsets, and must reach every group and the child.
     pub(crate) async fn lose_end_of_log(&mut self) {
-        self.truncate_newest_partition().await;
-        self.resend().await;
-        self.produce().await;
-    }
-
-    pub(crate) async fn truncate_newest_partition(&mut self) {
-        let Some(partition) = self.partition_to_damage() else { return };
+        let Some(partition) = self.partition_to_damage() else { return self.produce().await };
         let topic = self.machine.session().topic(ORDERS).await.unwrap();
         self.stop().await;
         self.machine.lose_last_frame(&topic, partition);
@@ -226,7 +223,10 @@ impl History {
         for start in groups.filter_map(|group| group.starts.get_mut(partition as usize)) {
             *start = end.min(*start);
         }
+        self.model.topic(ORDERS).has_lost_an_end = true;
         self.check_figures().await;
+        self.resend().await;
+        self.produce().await;
     }
 
     /// Returns the partition of the newest message, unless a bucket would bring its files back.

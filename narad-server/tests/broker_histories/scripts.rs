@@ -145,19 +145,3 @@ fn a_local_topic_that_is_restored_under_the_name_of_an_empty_one_survives_a_rest
         history.check_figures().await;
     });
 }
-
-#[test]
-fn the_loss_of_the_end_of_a_log_ends_idempotency_keys_only_once() {
-    run(ON_A_DISK, async |history| {
-        let id = history.compose(Duration::ZERO, false);
-        history.send(&[id]).await;
-        history.catch_up().await;
-        history.truncate_newest_partition().await;
-        history.machine.crash(false).await;
-
-        let orders = history.machine.session().topic(ORDERS).await.unwrap();
-
-        assert_eq!(orders.table["narad.lost-ends"], "1");
-        history.recover_from_crash().await;
-    });
-}
