@@ -137,11 +137,17 @@ impl Machine {
     pub(crate) async fn pass(&self, time: Duration) {
         // To a copy that waits for the bucket, the step would be an outage, after which it is made again.
         let bucket = self.running.as_ref().and_then(|running| running.bucket.as_ref());
-        if let Some(replica) = bucket.and_then(|bucket| bucket.replica()) {
+        let replica = bucket.and_then(|bucket| bucket.replica());
+        if let Some(replica) = replica {
             replica.settled().await.unwrap();
         }
         self.clock.advance(time);
         tokio::time::advance(time).await;
+        // A write may have begun all the same. Until it is answered, the broker refuses changes.
+        let patience = Patience::new();
+        while replica.is_some_and(|replica| replica.away_for() >= Duration::from_secs(1)) {
+            patience.wait("the bucket does not answer").await;
+        }
         if let Some(cluster) = &self.cluster {
             cluster.settle().await;
         }
