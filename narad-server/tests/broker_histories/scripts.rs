@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use narad_server::broker::NewTopic;
 use serde_json::json;
 
 use crate::{
     history::History,
     machine::Shape,
     model::{DEFAULT, ORDERS},
+    operators::settings,
     run, run_on,
 };
 
@@ -136,8 +138,13 @@ fn a_local_topic_that_is_restored_under_the_name_of_an_empty_one_survives_a_rest
         history.produce_with_a_key().await;
         history.back_up().await;
         history.delete_topic(ORDERS).await;
-        history.create_topic(ORDERS).await;
-        history.make_orders_local().await;
+        // Without groups, the topic has no directory.
+        let session = history.machine.session();
+        let settings = settings(json!({"durability": "local"}));
+        session
+            .create_topic(NewTopic { name: ORDERS.to_owned(), settings, ..NewTopic::default() })
+            .await
+            .unwrap();
 
         history.restore_orders().await;
 
