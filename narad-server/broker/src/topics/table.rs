@@ -72,7 +72,7 @@ impl Topics {
     pub(crate) async fn dead_letter_senders(&self, target: &str) -> Result<Arc<[Arc<str>]>, BrokerError> {
         let version = Some(*self.version.borrow());
         let of = |senders: &Senders| senders.by_target.get(target).cloned().unwrap_or_default();
-        // Each receive asks, so readers must not stand in line.
+        // Every receive calls this, so the usual case takes only the read lock.
         if let Some(current) = Some(self.senders.read().await).filter(|senders| senders.version >= version) {
             return Ok(of(&current));
         }

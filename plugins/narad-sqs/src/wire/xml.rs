@@ -10,7 +10,7 @@ pub(super) fn is_text(character: char) -> bool {
 
 /// Returns true if XML can carry all of the text.
 pub(crate) fn is_all_text(text: &str) -> bool {
-    // Only the two ends of the range of bytes can belong to other characters. This look at them needs no branch.
+    // Each character that XML refuses has a byte outside this range. Bytes are far quicker to check than characters.
     let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & (b' '..0xEF).contains(&byte));
     is_plain || text.chars().all(is_text)
 }

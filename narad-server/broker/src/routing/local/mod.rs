@@ -5,13 +5,13 @@
 //! empty disk serves none of them. Calls, moves and backups treat it as any other shard.
 //!
 //! Only `forget` takes partitions from a local shard that is not there. They then move without their messages. A shard
-//! that was forgotten is never opened again, and none of its files is removed.
+//! that was forgotten stays closed for as long as one of its topics exists, and none of its files is removed meanwhile.
 //!
 //! | file | what it does |
 //! | --- | --- |
 //! | `own.rs` | finds, opens and closes the local shards of this process |
 //! | `places.rs` | names the node of a local shard, and chooses shards for partitions |
-//! | `proof.rs` | keeps a shard that was forgotten from accepting messages |
+//! | `proof.rs` | keeps a shard that was forgotten, or a copy of a shard, from accepting messages |
 //! | `orders.rs` | moves a partition to a node, makes a topic shared, and forgets a node |
 //! | `plan.rs` | at the leader: empties the shards that are drained or forgotten |
 
