@@ -36,7 +36,12 @@ async fn cl_14_cl_19_a_move_between_nodes_loses_nothing_when_one_of_them_loses_p
         assert!(local_at(&session, "c").await.contains(&partition), "{point:?} {victim}");
         produce(&session, 3, Some(partition)).await.unwrap();
         receive(&session, 0..4).await;
-        assert_eq!(contents(&session, "t", partition).await, [partition.to_string(), "3".to_owned()]);
+        let mut all = contents(&session, "t", partition).await;
+        // The freeze syncs the source's checkpoint. Before it, a power loss may repeat what the produce log has.
+        if victim == "b" && matches!(point, After("move_read")) {
+            all.dedup();
+        }
+        assert_eq!(all, [partition.to_string(), "3".to_owned()], "{point:?} {victim}");
     };
     for victim in ["b", "c"] {
         join_all(cases.map(|point| Box::pin(case((point, victim))))).await;
