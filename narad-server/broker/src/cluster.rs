@@ -204,6 +204,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Watches the nodes and the owners. While etcd is away, the last view stays.
     fn view(&self) -> watch::Receiver<Arc<View>>;
 
+    /// Brings the view up to date. Returns false if that is not possible now.
+    async fn refresh_view(&self) -> bool {
+        false
+    }
+
     /// Returns true if this node knows that it owned `shard` a moment ago.
     fn has_proof(&self, shard: u32) -> bool;
 

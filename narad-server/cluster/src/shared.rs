@@ -247,6 +247,10 @@ impl Cluster for Shared {
             || self.serving.lock().get(&shard).and_then(|serving| serving.proved).is_some_and(is_fresh)
     }
 
+    async fn refresh_view(&self) -> bool {
+        self.refresh().await.is_ok()
+    }
+
     fn announce(&self, local_shards: Vec<u32>) {
         *self.local_shards.lock() = local_shards;
     }

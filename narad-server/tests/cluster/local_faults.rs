@@ -161,6 +161,24 @@ async fn cl_14_a_node_that_was_forgotten_while_cut_off_accepts_nothing_and_keeps
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cl_14_a_node_that_returns_while_it_is_being_forgotten_accepts_nothing() {
+    let (mut cluster, _) = with_local_topic().await;
+    let session = cluster.session("b");
+    let partition = local_at(&session, "c").await[0];
+    kill(&mut cluster, "c").await;
+    let caught = cluster.snares.set(Before("Forget"));
+    let forgetting = tokio::spawn(async move { session.forget_node("c", true).await });
+    let caught = caught.await;
+
+    cluster.start(&["c"]).await;
+    let refusal = produce(&cluster.session("c"), "doomed", Some(partition)).await.unwrap_err();
+    drop(caught);
+
+    assert_eq!(refusal.kind(), ErrorKind::Unavailable);
+    assert_eq!(forgetting.await.unwrap().unwrap()[0].partition, partition);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cl_14_cl_22_local_partitions_need_either_etcd_or_the_leader() {
     let (cluster, _) = with_local_topic().await;
     let session = cluster.session("c");

@@ -25,6 +25,7 @@ const LONGEST: Duration = Duration::from_secs(60);
 pub(super) struct Locks {
     routes: Arc<Mutex<()>>,
     changes: Arc<RwLock<()>>,
+    pub(super) returns: Arc<Mutex<()>>,
     /// Each copy that comes from another shard holds the read lock.
     pub(super) copies: Arc<RwLock<()>>,
 }
@@ -45,6 +46,8 @@ pub(super) enum Lock {
     NoBackup,
     /// At the leader: no user changes the metadata. A backup holds it, or a move that is switching.
     NoChanges,
+    /// At the leader: no node that returns gets its local shards confirmed.
+    NoReturns,
     /// No copy for a child or a dead-letter topic arrives.
     NoCopies,
     /// Retention counts no message of the topic as settled, until the shard knows the holder's new child or group.
@@ -146,7 +149,7 @@ impl Call for Hold {
 }
 
 async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
-    let Locks { routes, changes, copies } = &*at.served.locks;
+    let Locks { routes, changes, returns, copies } = &*at.served.locks;
     match lock {
         Lock::Routes => Box::new(Arc::clone(routes).lock_owned().await),
         Lock::NoBackup => Box::new(Arc::clone(changes).read_owned().await),
@@ -157,6 +160,7 @@ async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
                 Err(_) => sleep(RETRY / 10).await,
             }
         },
+        Lock::NoReturns => Box::new(Arc::clone(returns).lock_owned().await),
         Lock::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
         Lock::Retention(topic) => Box::new(at.shard().hold_retention(topic.id).await),
     }

@@ -10,7 +10,7 @@ use super::places::{Known, Loads};
 use crate::{
     BrokerError,
     cluster::{LocalPartition, Order, View},
-    routing::{Shards, call::RETRY, moves::planned_places},
+    routing::{Shards, call::RETRY, holds::Lock, moves::planned_places},
 };
 
 /// How long a change to `shared` waits for its moves.
@@ -113,17 +113,22 @@ impl Shards {
     ) -> Result<Vec<LocalPartition>, BrokerError> {
         self.view().ok_or(BrokerError::NoCluster)?;
         let shards = Arc::clone(self);
-        self.change(async move { shards.forget_now(&node, accepts_loss).await }).await
+        self.change(async move {
+            let _held = shards.hold_at_leader(Lock::NoReturns).await?;
+            shards.forget_now(&node, accepts_loss).await
+        })
+        .await
     }
 
     async fn forget_now(&self, name: &str, accepts_loss: bool) -> Result<Vec<LocalPartition>, BrokerError> {
-        let topics = self.meta.all_topics().await?;
-        let (Some(node), Some(view)) = (&self.node, self.view()) else { return Err(BrokerError::NoCluster) };
-        if node.cluster.membership().is_none() {
+        let (node, topics) =
+            (self.node.as_ref().ok_or(BrokerError::NoCluster)?, self.meta.all_topics().await?);
+        if node.cluster.membership().is_none() || !node.cluster.refresh_view().await {
             return Err(BrokerError::Away(format!(
                 "without etcd, it is not known whether node {name} lives"
             )));
         }
+        let view = Arc::clone(&node.view.borrow());
         let (known, places) = (Known::of(&topics), topics.iter().flat_map(|topic| &topic.nodes));
         let is_away = |shard: u32| view.owner(shard).is_none() || known.is_forgotten(shard);
         let away = places.filter(|(shard, place)| *place.node == *name && is_away(**shard));

@@ -1,7 +1,8 @@
 //! Keeps a local shard that was forgotten from accepting messages, although its node has old metadata.
 //!
-//! Only a shard that no member announces can be forgotten. So a node is safe while it has been a member without a break
-//! since it last caught up with the leader. Otherwise it asks the leader before a call, and again after a write.
+//! Only a shard that no member announces can be forgotten, and the leader confirms no shard meanwhile. So a node is safe
+//! while it has been a member without a break since it last caught up with the leader. Otherwise it asks the leader before
+//! a call, and again after a write.
 //! The same check refuses a node whose directory another node serves.
 
 use std::sync::Arc;
@@ -91,6 +92,7 @@ impl Call for Version {
     }
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
+        drop(at.served.locks.returns.lock().await);
         at.check_proof()?;
         at.shards.check_no_twin(self.shard, at.from.as_deref().unwrap_or(at.shards.node_id()))?;
         Ok(*at.shard().metadata().version().borrow())
