@@ -21,6 +21,7 @@ mod one_broker;
 mod owners;
 mod ownership;
 mod retention;
+mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod support;

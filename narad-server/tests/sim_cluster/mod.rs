@@ -23,7 +23,7 @@ use narad_core::{
     testkit::SimDisk,
 };
 use narad_server::{
-    broker::{Broker, Readiness, Session, backup::BackupDir, default_plugins},
+    broker::{Broker, Readiness, Session, backup::BackupDir, default_plugins, settings::BrokerSettings},
     config::Config,
     security::Caller,
 };
@@ -47,6 +47,7 @@ pub(crate) struct SimCluster {
     pub(crate) options: Options,
     pub(crate) plugins: fn() -> Registry,
     pub(crate) adjust: fn(&mut StoreOptions),
+    pub(crate) max_waiting_messages: Option<u64>,
     /// Returns the address that a node names, given the one where it listens.
     pub(crate) advertises: fn(&str) -> String,
     pub(crate) disks: BTreeMap<&'static str, SimDisk>,
@@ -86,6 +87,7 @@ impl SimCluster {
             options,
             plugins,
             adjust,
+            max_waiting_messages: None,
             advertises,
             disks,
             nodes,
@@ -117,9 +119,10 @@ impl SimCluster {
         let (coordinator, network, store) =
             (Arc::new(etcd), Arc::new(Snared(network, self.snares.clone())), Arc::new(self.bucket.clone()));
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
+        let mut settings = BrokerSettings::from(&config);
+        settings.max_waiting_messages = self.max_waiting_messages;
         let open = async |cluster| {
-            Broker::open_node(Runtime::new(runtime), (self.plugins)(), (&config).into(), self.adjust, cluster)
-                .await
+            Broker::open_node(Runtime::new(runtime), (self.plugins)(), settings, self.adjust, cluster).await
         };
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await?;
         let backups = self.backups.clone();

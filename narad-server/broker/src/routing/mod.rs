@@ -7,6 +7,7 @@
 mod call;
 mod changes;
 mod coordinators;
+mod gather;
 mod holds;
 mod host;
 mod leases;

@@ -46,7 +46,7 @@ pub(crate) trait Counts: Send + Sync {
 
 /// The calls to other nodes, by kind and outcome.
 #[derive(Default)]
-pub(super) struct CallCounts(Mutex<BTreeMap<(&'static str, &'static str), u64>>);
+pub(super) struct CallCounts(Mutex<Calls>);
 
 impl CallCounts {
     pub(super) fn count(&self, call: &'static str, outcome: &'static str) {
@@ -54,10 +54,10 @@ impl CallCounts {
     }
 }
 
-/// Reports on topics.
 /// Numbers of calls, by kind and outcome.
 type Calls = BTreeMap<(&'static str, &'static str), u64>;
 
+/// Reports on topics.
 impl Shards {
     /// See [`ShardApi::stats`]. A partition whose shard is away is reported as unavailable.
     pub(crate) async fn stats(

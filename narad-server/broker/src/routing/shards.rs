@@ -22,6 +22,7 @@ use tokio::{
 
 use super::{
     Counts,
+    gather::Gathering,
     local::{self, LocalShards},
     metadata::Following,
     owners::view_alone,
@@ -55,6 +56,7 @@ pub(crate) struct Shards {
     pub(super) served: watch::Sender<BTreeMap<u32, Arc<Served>>>,
     pub(super) node: Option<Node>,
     pub(super) local: LocalShards,
+    pub(super) gathering: Gathering,
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
@@ -154,6 +156,7 @@ impl Shards {
             served: watch::Sender::default(),
             node,
             local: LocalShards::default(),
+            gathering: Gathering::default(),
             counts: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),

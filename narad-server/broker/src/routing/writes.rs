@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     Shards,
     call::{At, Call, HAND_OVER, Ping, RETRY, TAKEOVER, TopicRef},
+    gather::{Outcome, Target},
 };
 use crate::{
     BrokerError,
@@ -49,10 +50,20 @@ impl Shards {
         origin: Origin,
     ) -> Result<bool, BrokerError> {
         let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
-        self.store_parcels(&hosted.topic, self.home.pack(staged), key, origin, may_move).await
+        let may_share = self.is_node() && key.is_none() && origin == Origin::Producer;
+        let target = may_share.then(|| Target::of(&hosted.topic, &staged, may_move)).flatten();
+        let mut parcels = self.home.pack(staged);
+        if let Some(target) = target {
+            match self.gather(&hosted.topic, target, parcels).await {
+                Outcome::Shared(stored) => return stored.map(|()| true),
+                Outcome::Alone(returned) => parcels = returned,
+            }
+        }
+        // Boxed: a request that shares a call should not carry this future.
+        Box::pin(self.store_parcels(&hosted.topic, parcels, key, origin, may_move)).await
     }
 
-    async fn store_parcels(
+    pub(super) async fn store_parcels(
         self: &Arc<Self>,
         topic: &Topic,
         parcels: Vec<Parcel>,

@@ -48,6 +48,11 @@ impl Parcel {
         Self { partition, pinned: true, key, payload, headers, created_at_ms, nulls, due_in }
     }
 
+    /// Returns the size of key, payload and headers in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.key.len() + self.payload.len() + self.headers.size()
+    }
+
     /// Prepares the message for the shard that has `hosted` and `queues`.
     pub(super) fn unpack(self, hosted: &Hosted, queues: &Queues) -> Result<Staged, BrokerError> {
         let Self { partition, pinned, key, payload, mut headers, created_at_ms, nulls, due_in } = self;

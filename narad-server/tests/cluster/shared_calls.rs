@@ -1,0 +1,74 @@
+//! Small requests that reach a node together share a call. The runtime has one thread, so that they do come together.
+
+use std::time::Duration;
+
+use futures_util::{FutureExt, future::join_all};
+use narad_server::broker::{DeliverTime, ErrorKind, Message};
+use serde_json::json;
+
+use crate::{
+    sim_cluster::Point,
+    support::{calm, contents, create, message, partition_at, produce, series, start, stored},
+};
+
+#[tokio::test]
+async fn requests_that_come_together_share_calls_of_a_bounded_size_and_outlive_the_first_producer() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
+    produce(&session, "opens the partition", partition).await.unwrap();
+    let payloads = Vec::from_iter((0..12).map(|number| format!("{number:10000}")));
+
+    assert!(produce(&session, "its producer goes away", partition).now_or_never().is_none());
+    let outcomes = join_all(payloads.iter().map(|payload| produce(&session, payload, partition))).await;
+
+    assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    let metrics = series(&cluster, "a").await;
+    assert!(metrics.contains(r#"{op="store",outcome="ok"} 4"#), "1 call, and 3 of 4 requests: {metrics}");
+    assert_eq!(stored(&cluster).await, 14);
+    let all = contents(&session, "t", partition.unwrap()).await;
+    assert!(payloads.iter().all(|payload| all.contains(payload)));
+}
+
+#[tokio::test]
+async fn a_request_that_the_owner_refuses_fails_alone() {
+    let mut cluster = calm();
+    cluster.max_waiting_messages = Some(1);
+    let cluster = start(cluster).await;
+    let session = cluster.session("a");
+    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
+    let (producer, deliver) =
+        (session.producer("t").unwrap(), Some(DeliverTime::After(Duration::from_secs(600))));
+    let delay = || producer.produce(Message { deliver, ..message("delayed", partition) });
+    delay().await.unwrap();
+
+    let (before, refused, after) =
+        tokio::join!(produce(&session, "before", partition), delay(), produce(&session, "after", partition));
+
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::TooMany);
+    before.and(after).unwrap();
+    assert_eq!(stored(&cluster).await, 3);
+}
+
+#[tokio::test]
+async fn cl_04_no_request_is_sent_again_if_the_answer_to_a_shared_call_is_lost() {
+    let mut cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
+    produce(&session, "opens the partition", partition).await.unwrap();
+    let caught = cluster.snares.set(Point::After("in doubt"));
+    let lose = async {
+        let caught = caught.await;
+        cluster.kill("b");
+        cluster.etcd.expire("b");
+        caught
+    };
+
+    let (outcomes, _caught) =
+        tokio::join!(join_all((0..3).map(|_| produce(&session, "in doubt", partition))), lose);
+
+    let kinds = Vec::from_iter(outcomes.into_iter().map(|outcome| outcome.unwrap_err().kind()));
+    assert_eq!(kinds, [ErrorKind::Failed; 3]);
+    cluster.settle().await;
+    assert_eq!(stored(&cluster).await, 4);
+}
