@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::{
     clients::GROUPS,
     history::{History, Patience},
-    model::{AUDIT, Coming, DEAD, DEFAULT, Id, Name, ORDERS, Place, REDRIVEN, header},
+    model::{AUDIT, Coming, DEAD, DEFAULT, Id, Name, ORDERS, Place, REDRIVEN, Stored, header},
     operators::settings,
 };
 
@@ -37,7 +37,7 @@ impl History {
     /// Waits for the copy of a dead letter that `group` has rejected. The copy must name the first death too.
     pub(crate) async fn check_second_death(&self, group: Name, place: Place) {
         let (session, patience) = (self.machine.session(), Patience::new());
-        let letter = &self.model.topics[DEAD].records[&place].record;
+        let Stored { record: letter, may_go, .. } = &self.model.topics[DEAD].records[&place];
         let is_its_copy = |copy: &Record| {
             header(copy, "narad-dead-group") == Some(group)
                 && header(copy, "narad-dead-partition") == Some(&place.partition.to_string())
@@ -47,10 +47,15 @@ impl History {
             let (partition, from, wait) = (PartitionId(0), Offset::ZERO, Duration::ZERO);
             let all = ReadRun { partition, from, max: 1000, max_bytes: 1 << 20, wait };
             let run = session.consumer(GRAVEYARD).unwrap().read_run(all).await.unwrap();
-            match run.records.into_iter().rfind(is_its_copy) {
-                Some(copy) => break copy,
-                None => patience.wait("a rejected dead letter does not move").await,
+            if let Some(copy) = run.records.into_iter().rfind(is_its_copy) {
+                break copy;
             }
+            // Retention does not wait for a lease.
+            let partitions = session.describe(DEAD, None, None).await.unwrap().partitions;
+            if *may_go && place.offset < partitions[place.partition as usize].oldest().get() {
+                return;
+            }
+            patience.wait("a rejected dead letter does not move").await;
         };
         assert_eq!(copy.payload, letter.payload);
         for part in ["topic", "group", "partition", "offset", "deliveries", "reason"] {

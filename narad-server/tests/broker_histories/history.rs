@@ -135,11 +135,22 @@ impl History {
             }
         }
         self.check_figures().await;
-        for (topic, group) in self.consumers() {
-            assert_eq!(self.model.topics[topic].owed(group).count(), 0, "{group:?} of {topic}");
-        }
+        self.drain_all().await;
         self.free_space().await;
         self.machine.stop().await;
+    }
+
+    /// Consumes until no group is owed anything. A copy that the child need not get can arrive at any time.
+    pub(crate) async fn drain_all(&mut self) {
+        let patience = Patience::new();
+        while let Some((topic, group)) = self
+            .consumers()
+            .into_iter()
+            .find(|(topic, group)| self.model.topics[topic].owed(group).next().is_some())
+        {
+            patience.wait(&format!("{group:?} of {topic} is still owed messages")).await;
+            self.drain(topic, group).await;
+        }
     }
 
     pub(crate) fn note(&mut self, what: String) {
@@ -165,10 +176,14 @@ impl History {
     pub(crate) async fn catch_up(&mut self) {
         let patience = Patience::new();
         loop {
-            // A message that may be stored once more is not waited for otherwise.
-            let may_repeat = self.model.topics.values().any(|topic| !topic.may_come.is_empty());
+            // A message that may be stored once more, or may die, is not waited for otherwise.
+            let may_come = self
+                .model
+                .topics
+                .values()
+                .any(|topic| !topic.may_come.is_empty() || topic.has_uncertain_claims());
             let mut backlog = 0;
-            for broker in self.machine.brokers().into_iter().filter(|_| may_repeat) {
+            for broker in self.machine.brokers().into_iter().filter(|_| may_come) {
                 backlog += broker.gauges().await.backlog;
             }
             self.read_topics().await;

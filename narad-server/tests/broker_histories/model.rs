@@ -299,6 +299,10 @@ impl Topic {
         self.groups.get_mut(group).unwrap().claims.get_mut(&place).unwrap()
     }
 
+    pub(crate) fn has_uncertain_claims(&self) -> bool {
+        self.groups.values().flat_map(|group| group.claims.values()).any(|claim| claim.is_uncertain)
+    }
+
     /// Returns the offset after the last known record of a partition.
     pub(crate) fn end(&self, partition: u32) -> u64 {
         self.records.keys().rfind(|place| place.partition == partition).map_or(0, |place| place.offset + 1)

@@ -25,6 +25,7 @@ impl History {
         loop {
             // The broker may learn what is settled only once it has closed the idle partition.
             self.pass(Duration::from_secs(3600)).await;
+            self.drain_all().await;
             match self.model.topics[name].records.values().find(|stored| !stored.is_deleted) {
                 Some(kept) if has_consumers => {
                     patience.wait(&format!("`consumed` keeps {} in {name}", kept.id)).await;
