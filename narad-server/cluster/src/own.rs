@@ -3,8 +3,10 @@
 use std::{io, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use narad_broker::{BrokerError, Leave, ShardHost};
-use narad_bucket::{BucketDisk, Local, last_owner, shards, wait_for_turn};
+use narad_bucket::{BucketDisk, BucketSnapshot, Local, last_owner, shards, wait_for_turn};
 use narad_core::disk::{Disk, FileKind, Replica};
+use narad_meta::TopicName;
+use object_store::ObjectStore;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -127,7 +129,16 @@ impl Ownership {
         let Shared { services, options, .. } = &*self.shared;
         let (store, prefix) = (&services.store, shards::prefix_of(&services.prefix, self.shard));
         if last_owner(&**store, &prefix).await?.is_some_and(|owner| !owner.starts_with(shards::NODE)) {
+            let local_topics = local_topics(store, &prefix).await?;
             let on_wait = |active: &str| {
+                // Say it while the broker can still change them.
+                if !local_topics.is_empty() {
+                    let names = local_topics.join(", ");
+                    let reason = format!(
+                        "the single broker {active} has local topics; make them shared first: {names}"
+                    );
+                    self.shared.fail(Error::Shard { shard: self.shard, reason });
+                }
                 self.say_failing(format!("this node is a standby; the single broker {active} is active"))
             };
             wait_for_turn(&**store, &prefix, None, options.takeover_after, on_wait).await;
@@ -271,4 +282,14 @@ pub(crate) fn remove_copy(disk: &dyn Disk, dir: &Path) {
     {
         tracing::warn!(dir = %dir.display(), %error, "the local copy of a shard could not be removed");
     }
+}
+
+/// Returns the local topics of the single broker at `prefix` that have files. Writes nothing.
+async fn local_topics(
+    store: &Arc<dyn ObjectStore>,
+    prefix: &object_store::path::Path,
+) -> Result<Vec<String>, narad_bucket::Error> {
+    let dirs = BucketSnapshot::open(Arc::clone(store), prefix, "").await?.outside_dirs();
+    let names = dirs.iter().filter_map(|dir| TopicName::new(dir.strip_prefix("topics/")?).ok());
+    Ok(names.map(|name| name.to_string()).collect())
 }

@@ -104,6 +104,33 @@ async fn cl_25_a_single_broker_becomes_shard_0_and_spread_moves_its_partitions_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cl_25_a_node_names_the_local_topics_of_a_single_broker_that_goes_on() {
+    let cluster = calm();
+    let (single, _disk) = take_over(&cluster).await;
+    let session = single.session(Caller::anybody());
+    for name in ["deleted", "unused", "t"] {
+        let settings = from_value(json!({"durability": "local"})).unwrap();
+        session
+            .create_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() })
+            .await
+            .unwrap();
+    }
+    for name in ["deleted", "t"] {
+        session.producer(name).unwrap().append(PartitionId(0), vec![message("old", None)]).await.unwrap();
+    }
+    for name in ["deleted", "unused"] {
+        session.delete_topic(&session.topic(name).await.unwrap()).await.unwrap();
+    }
+    // The bucket gets the removal of the files with the next change.
+    create(&session, "shared", json!({})).await;
+
+    let refusal = cluster.join("a", "a").await.err().unwrap().to_string();
+
+    assert!(refusal.ends_with("make them shared first: t"), "{refusal}");
+    session.producer("shared").unwrap().produce(message("not fenced", None)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cl_26_one_broker_serves_all_shards_of_a_cluster_that_ended_in_a_move() {
     let mut cluster = start(calm()).await;
     let session = cluster.session("a");

@@ -86,6 +86,12 @@ impl BucketSnapshot {
         self.changes
     }
 
+    /// Returns the directories that an owner has created on its own disk alone.
+    #[doc(hidden)]
+    pub fn outside_dirs(&self) -> Vec<String> {
+        self.tree.excluded().filter(|dir| dir.id != 0).map(|dir| dir.path).collect()
+    }
+
     /// Returns the prefix of the directory that contains `path`: `path` itself or a folder above it. Returns `None` if
     /// there is no such directory.
     ///
