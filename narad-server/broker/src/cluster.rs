@@ -205,9 +205,7 @@ pub trait Cluster: Send + Sync + 'static {
     fn view(&self) -> watch::Receiver<Arc<View>>;
 
     /// Brings the view up to date. Returns false if that is not possible now.
-    async fn refresh_view(&self) -> bool {
-        false
-    }
+    async fn refresh_view(&self) -> bool;
 
     /// Returns true if this node knows that it owned `shard` a moment ago.
     fn has_proof(&self, shard: u32) -> bool;

@@ -21,6 +21,10 @@ struct Alone(watch::Sender<Arc<View>>);
 
 #[async_trait]
 impl Cluster for Alone {
+    async fn refresh_view(&self) -> bool {
+        true
+    }
+
     fn view(&self) -> watch::Receiver<Arc<View>> {
         self.0.subscribe()
     }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt, future::join_all};
+use narad_cluster::Network;
 use narad_server::broker::{DeliverTime, ErrorKind, Message};
 use serde_json::json;
 
 use crate::{
     sim_cluster::Point,
-    support::{calm, contents, create, message, partition_at, produce, series, start, stored},
+    support::{calm, contents, create, message, partition_at, produce, series, start, stored, until},
 };
 
 #[tokio::test]
@@ -17,6 +18,7 @@ async fn requests_that_come_together_share_calls_of_a_bounded_size_and_outlive_t
     let session = cluster.session("a");
     let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
     produce(&session, "opens the partition", partition).await.unwrap();
+    assert_eq!(stored(&cluster).await, 1);
     let payloads = Vec::from_iter((0..12).map(|number| format!("{number:10000}")));
 
     assert!(produce(&session, "its producer goes away", partition).now_or_never().is_none());
@@ -24,7 +26,7 @@ async fn requests_that_come_together_share_calls_of_a_bounded_size_and_outlive_t
 
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
     let metrics = series(&cluster, "a").await;
-    assert!(metrics.contains(r#"{op="store",outcome="ok"} 4"#), "1 call, and 3 of 4 requests: {metrics}");
+    assert!(metrics.contains("{op=\"store\",outcome=\"ok\"} 4\n"), "1 call, and 3 of 4 requests: {metrics}");
     assert_eq!(stored(&cluster).await, 14);
     let all = contents(&session, "t", partition.unwrap()).await;
     assert!(payloads.iter().all(|payload| all.contains(payload)));
@@ -71,4 +73,29 @@ async fn cl_04_no_request_is_sent_again_if_the_answer_to_a_shared_call_is_lost()
     assert_eq!(kinds, [ErrorKind::Failed; 3]);
     cluster.settle().await;
     assert_eq!(stored(&cluster).await, 4);
+}
+
+#[tokio::test]
+async fn cl_04_a_message_without_a_key_does_not_wait_for_a_dead_node_with_those_that_have_one() {
+    let mut cluster = start(calm()).await;
+    let session = cluster.session("a");
+    create(&session, "t", json!({})).await;
+    let producer = session.producer("t").unwrap();
+    cluster.kill("b");
+    cluster.kill("c");
+    until("c takes no calls", async || cluster.network.call("c", Default::default()).await.is_err()).await;
+    let mut firsts = [0; 2];
+
+    // Messages without a key stay with a partition for a moment, so each round may meet another one.
+    for _ in 0..9 {
+        let keyed = (0..9)
+            .map(|key: u32| producer.produce(Message { key: key.to_string().into(), ..message(key, None) }));
+        tokio::select! {
+            biased;
+            _ = join_all(keyed) => firsts[0] += 1,
+            free = produce(&session, "no key", None) => firsts[1] += free.map_or(0, |()| 1),
+        }
+    }
+
+    assert_eq!(firsts, [0, 9], "how often those with keys were first, and how often the one without");
 }

@@ -23,10 +23,12 @@ pub(super) struct Gathering(Mutex<HashMap<Target, Batch>>);
 /// What all requests of a batch have in common.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Target {
-    /// The address of the topic's record, which differs for each of its versions.
+    /// The address of one version of the topic's record. The task of the batch keeps that record alive.
     topic: usize,
     partition: PartitionId,
     may_move: bool,
+    /// Only messages with a key wait for a shard that is away.
+    has_keys: bool,
 }
 
 #[derive(Default)]
@@ -50,7 +52,8 @@ impl Target {
         let may_share = staged.iter().all(|one| one.partition == partition)
             && staged.iter().map(Staged::size).sum::<usize>() <= MOST_BYTES / 4
             && spans::current().is_none();
-        may_share.then_some(Self { topic: Arc::as_ptr(topic).addr(), partition, may_move })
+        let has_keys = staged.iter().any(|one| !one.key.is_empty());
+        may_share.then_some(Self { topic: Arc::as_ptr(topic).addr(), partition, may_move, has_keys })
     }
 }
 

@@ -220,6 +220,8 @@ impl ShardHost {
             biased;
             served = served.wait_for(|served| served.contains_key(&shard)) => served.ok()?.get(&shard).cloned(),
             _ = view.wait_for(|view| view.owner(shard).is_none_or(|owner| *owner.id != *self.0.node_id())) => None,
+            // If the process ended under the call, its caller could not know that nothing was done.
+            () = self.0.local.stopped() => None,
             () = sleep(OPENING) => None,
         }
     }

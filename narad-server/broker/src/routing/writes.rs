@@ -97,14 +97,24 @@ impl Shards {
             } else {
                 self.call(shard, call, HAND_OVER).await
             };
-            if matches!(stored, Err(BrokerError::Moved(_)))
-                && let Some(now) = self.after_move(topic).await
+            if let Err(error) = &stored
+                && let Some(now) = self.topic_after(error, topic, shard).await
             {
                 return self.store_again(now, parcels, key, origin, may_move).await;
             }
             stored
         };
         joined(join_all(parts.into_iter().map(store)).await)
+    }
+
+    /// Returns the current record of a topic, if its part for `shard` has failed with `error` because of a move.
+    async fn topic_after(&self, error: &BrokerError, topic: &Topic, shard: u32) -> Option<Arc<Topic>> {
+        match error {
+            BrokerError::Moved(_) => self.after_move(topic).await,
+            // A shard that was forgotten is away for good, and cannot say where its partitions are.
+            BrokerError::Away(_) => self.after_move(topic).await.filter(|now| !now.shards().contains(&shard)),
+            _ => None,
+        }
     }
 
     /// Splits a part anew, because one of its partitions has moved.
@@ -151,7 +161,7 @@ impl Shards {
                 BrokerError::Missing(_) => shards.len() > 1 && begun.elapsed() < RETRY * 4,
                 _ => false,
             };
-            if !may_go_on {
+            if !may_go_on || (doubt.is_none() && self.topic_after(&error, topic, first).await.is_some()) {
                 return Err(doubt.unwrap_or(error));
             }
             doubt = doubt.or(Some(error).filter(is_in_doubt));

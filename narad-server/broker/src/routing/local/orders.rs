@@ -114,7 +114,7 @@ impl Shards {
         self.view().ok_or(BrokerError::NoCluster)?;
         let shards = Arc::clone(self);
         self.change(async move {
-            let _held = shards.hold_at_leader(Lock::NoReturns).await?;
+            let _held = if accepts_loss { Some(shards.hold_at_leader(Lock::NoReturns).await?) } else { None };
             shards.forget_now(&node, accepts_loss).await
         })
         .await
@@ -136,7 +136,7 @@ impl Shards {
         let mut lost = view.local_partitions(&topics);
         lost.retain(|one| one.is_away && *one.node == *name);
         if view.member(name).is_some() && lost.is_empty() {
-            let reason = format!("node {name} lives and has all its partitions: drain it, and stop it");
+            let reason = format!("node {name} lives and has all its partitions: stop it once it is drained");
             return Err(BrokerError::ClusterRefuses(reason));
         }
         if !lost.is_empty() && !accepts_loss {

@@ -47,6 +47,11 @@ impl LocalShards {
         self.troubles.lock().clone()
     }
 
+    /// Waits until no local shard opens any more.
+    pub(in crate::routing) async fn stopped(&self) {
+        _ = self.is_stopped.subscribe().wait_for(|&is_stopped| is_stopped).await;
+    }
+
     /// Ends the tasks. No local shard opens after this returns.
     pub(in crate::routing) async fn stop(&self) {
         self.is_stopped.send_replace(true);
@@ -148,7 +153,8 @@ impl Shards {
                 if self.retire(shard).await {
                     troubles.push(format!(
                         "local partitions: the messages in {} were given up with `narad cluster forget`, and are \
-                         not served. Read them with `narad log dump` if you need them, and remove the directory",
+                         not served. If you need them, run `narad log dump --payload` on each partition below its \
+                         topics/. Then remove the directory",
                         dir.display()
                     ));
                 }

@@ -92,6 +92,7 @@ impl Call for Version {
     }
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
+        // Wait until a running `forget` is in the metadata.
         drop(at.served.locks.returns.lock().await);
         at.check_proof()?;
         at.shards.check_no_twin(self.shard, at.from.as_deref().unwrap_or(at.shards.node_id()))?;
