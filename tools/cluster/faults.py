@@ -20,7 +20,7 @@ import time
 import urllib.request
 from collections.abc import Callable
 
-from load import LEASE_MS, TOPIC, Load
+from load import TOPIC, Load
 from relays import Relays
 from rig import BUCKET, Failure, Node, Process, Rig, rig, wait_until
 
@@ -58,6 +58,12 @@ def kill_an_owner_and_lose_its_disk(cluster: Rig) -> None:
     node.start()
 
 
+def kill_an_owner(cluster: Rig) -> None:
+    node = follower(cluster)
+    TAKEOVERS.append(kill(cluster, node))
+    node.start()
+
+
 def kill_the_leader(cluster: Rig) -> None:
     node = owner_of(cluster, 0)
     TAKEOVERS.append(kill(cluster, node))
@@ -66,11 +72,13 @@ def kill_the_leader(cluster: Rig) -> None:
 
 def etcd_leader(cluster: Rig) -> Process:
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    for server, url in zip(cluster.etcd, cluster.etcd_urls, strict=True):
+    # An election may be running.
+    for server, url in list(zip(cluster.etcd, cluster.etcd_urls, strict=True)) * 30:
         with direct.open(f"{url}/v3/maintenance/status", b"{}", timeout=10) as answer:
             status = json.load(answer)
         if status.get("leader") == status["header"]["member_id"]:
             return server
+        time.sleep(0.1)
     raise Failure("etcd has no leader")
 
 
@@ -85,8 +93,7 @@ def kill_the_leader_with_that_of_etcd(cluster: Rig) -> None:
 def pause(cluster: Rig, node: Node) -> None:
     node.is_up = False
     node.send(signal.SIGSTOP)
-    wait_until("the others serve all shards", cluster.is_served)
-    time.sleep(2)
+    time.sleep(max(2, 9.5 - wait_until("the others serve all shards", cluster.is_served)))
     # Requests reach it while it does not know yet that it was replaced.
     node.is_up = True
     time.sleep(0.5)
@@ -95,6 +102,10 @@ def pause(cluster: Rig, node: Node) -> None:
 
 def pause_the_leader(cluster: Rig) -> None:
     pause(cluster, owner_of(cluster, 0))
+
+
+def pause_an_owner(cluster: Rig) -> None:
+    pause(cluster, follower(cluster))
 
 
 def pause_a_node_in_a_hand_over(cluster: Rig) -> None:
@@ -240,9 +251,11 @@ UNNOTICED = [
     stop_and_wipe_etcd,
 ]
 FAILURES = [
+    kill_an_owner,
     kill_an_owner_and_lose_its_disk,
     kill_the_leader,
     kill_the_leader_with_that_of_etcd,
+    pause_an_owner,
     pause_the_leader,
     pause_a_node_in_a_hand_over,
     delete_and_create_a_topic_while_its_node_is_away,
@@ -264,9 +277,7 @@ def try_one(cluster: Rig, load: Load, disturb: Callable[[Rig], None]) -> None:
     wait_until("messages are accepted again", lambda: len(load.accepted) > accepted + 10)
     name, took = disturb.__name__.replace("_", " "), time.monotonic() - begun
     print(f"{name}: {took:.0f} s, {len(load.failures)} failed requests, the slowest {load.slowest:.1f} s, {load.repeats} repeats", flush=True)
-    # A lease can run out on a slow machine.
-    failures = [failure for failure in load.failures if ": 410 " not in failure or load.slowest < LEASE_MS / 5000]
-    require(disturb not in UNNOTICED or not (failures or load.repeats), f"no client has noticed it: {failures[:5]}")
+    require(disturb not in UNNOTICED or not (load.failures or load.repeats), f"no client has noticed it: {load.failures[:5]}")
 
 
 def refuses(broker: Node, reason: str) -> None:
@@ -298,7 +309,14 @@ def grow(cluster: Rig) -> None:
     single.call("POST", "/v1/topics/old/produce", "while they wait")
     require(single.end(signal.SIGTERM) == 0, "the single broker ends with 0")
     cluster.settle()
-    require(len(cluster.nodes[2].call("GET", "/v1/topics/old/consume?max=5&wait=5s")["messages"]) == 2, "its messages are there")
+    old = set[str]()
+
+    def has_both() -> bool:
+        answer = cluster.nodes[2].call("GET", "/v1/topics/old/consume?max=5&wait=1s")
+        old.update(message["payload"] for message in (answer["messages"] if answer else []))
+        return old == {"from before", "while they wait"}
+
+    wait_until("its messages are there", has_both)
     refuses(single, "--take-over")
     strangers = {
         "secret": ({**tls, "NARAD_CLUSTER_SECRET": "that of another cluster"}, "another NARAD_CLUSTER_SECRET"),
@@ -380,7 +398,9 @@ def main() -> None:
         trace(cluster, exports)
         load = Load(cluster, pause=0.05)
         time.sleep(WARM_UP)
-        require("are changing" in cluster.refusal("bucket", "download", BUCKET, str(cluster.root / "early")), "a download waits for a stop")
+        # The load may write nothing while one download looks.
+        refusals = (cluster.refusal("bucket", "download", BUCKET, str(cluster.root / f"early{number}")) for number in range(3))
+        require(any("are changing" in refusal for refusal in refusals), "a download waits for a stop")
         for disturb in UNNOTICED + FAILURES:
             try_one(cluster, load, disturb)
         print(load.finish())

@@ -3,6 +3,7 @@
 import http.client
 import itertools
 import json
+import math
 import random
 import threading
 import time
@@ -44,8 +45,8 @@ class Load:
         thread.start()
         return thread
 
-    def request(self, method: str, path: str, body: str | None = None) -> tuple[int, Any]:
-        """Asks any node that is up. The status is 0 if there was no answer."""
+    def request(self, method: str, path: str, body: str | None = None, leased_until: float = math.inf) -> tuple[int, Any]:
+        """Asks any node that is up. The status is 0 if there was no answer. After `leased_until`, a 410 is no failure."""
         nodes = self.rig.up()
         if not nodes:
             time.sleep(0.1)
@@ -64,7 +65,8 @@ class Load:
         if "wait=" not in path:
             self.slowest = max(self.slowest, time.monotonic() - begun)
         if not 200 <= status < 300:
-            if node.is_up and key == (node.name, node.child):
+            is_late = status == 410 and time.monotonic() > leased_until
+            if node.is_up and key == (node.name, node.child) and not is_late:
                 self.failures.append(f"{node.name}: {method} {path.split('?')[0]}: {status} {text}")
             time.sleep(0.05)
         return status, json.loads(text) if status == 200 else None
@@ -77,7 +79,8 @@ class Load:
         time.sleep(self.pause)
 
     def consume(self) -> None:
-        acked_before = self.acked.copy()
+        # A lease can run out on a slow machine.
+        acked_before, leased_until = self.acked.copy(), time.monotonic() + LEASE_MS / 1000
         _, answer = self.request("GET", "/consume?max=20&wait=1s")
         for message in answer["messages"] if answer else []:
             place, payload = (message["partition"], message["offset"]), message["payload"]
@@ -85,7 +88,7 @@ class Load:
                 self.faults.append(f"{place} had {self.contents[place]}, and has {payload}")
             self.repeats += place in acked_before
             self.delivered.add(payload)
-            if self.request("POST", f"/ack?receipt_handle={message['receipt_handle']}")[0] == 204:
+            if self.request("POST", f"/ack?receipt_handle={message['receipt_handle']}", leased_until=leased_until)[0] == 204:
                 self.acked.add(place)
 
     def finish(self) -> str:

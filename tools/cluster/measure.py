@@ -1,9 +1,10 @@
 """Measures a cluster on this machine: `python3 tools/cluster/measure.py NARAD [ROUNDS [MINUTES]]`.
 
-Each of ROUNDS (5) produces to a single broker, to the owner of a shard and to another node, all on the same store. Then come
-hand-overs and takeovers under a load that has run for MINUTES (10).
+It produces to one, two and three nodes. Then it produces to a single broker, to the owner of a shard and to another node in turn, all on
+the same store. Each figure is the median of ROUNDS (5). Last come takeovers and hand-overs under a load that has run for MINUTES (10).
 """
 
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -41,6 +42,28 @@ def idle(cluster: Rig) -> None:
     print(f"a node with 6 idle shards: {megabytes:.0f} MB; no write in 15 s: {before in node.call('GET', '/metrics').splitlines()}")
 
 
+def rate_at(cluster: Rig, node: Node, topic: str, connections: int) -> tuple[float, float]:
+    """Produces for 3 s. Returns the number of messages, and that of each second."""
+    output = cluster.run("--server", node.url, "--json", "bench", topic, "--connections", str(connections), "--duration", "3s")
+    result = json.loads(output.splitlines()[0])
+    return result["messages"], result["messages"] / result["seconds"]
+
+
+def grow(cluster: Rig) -> None:
+    """Starts the other nodes one by one. Each node that runs gets the same load."""
+    cluster.nodes[0].call("POST", "/v1/topics", {"name": "grow", "partitions": 6})
+    for count, node in enumerate(cluster.nodes, 1):
+        if not node.is_up:
+            node.start()
+            node.wait_until_ready()
+        wait_until("each node has its share", lambda: cluster.owners().count(cluster.up()[-1].name) >= 2 and cluster.is_served())
+        time.sleep(2)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            totals = [sum(pool.map(lambda one: rate_at(cluster, one, "grow", 16)[1], cluster.up())) for _ in range(ROUNDS)]
+        print(f"produce with 16 connections at each of {count} nodes: {statistics.median(totals):.0f}/s")
+    cluster.nodes[0].call("DELETE", "/v1/topics/grow")
+
+
 def produce(cluster: Rig) -> None:
     single = cluster.broker("single", "--bucket", "s3://test/single")
     single.start()
@@ -53,10 +76,9 @@ def produce(cluster: Rig) -> None:
     for _round in range(ROUNDS):
         for where, node, all_nodes in (("single", single, [single]), ("owner", owner, cluster.nodes), ("other", other, cluster.nodes)):
             before = processor_seconds(all_nodes)
-            output = cluster.run("--server", node.url, "--json", "bench", "bench", "--connections", "64", "--duration", "3s")
-            result = json.loads(output.splitlines()[0])
-            rates[where].append(result["messages"] / result["seconds"])
-            times[where].append((processor_seconds(all_nodes) - before) / result["messages"] * 1e6)
+            messages, rate = rate_at(cluster, node, "bench", 64)
+            rates[where].append(rate)
+            times[where].append((processor_seconds(all_nodes) - before) / messages * 1e6)
     for where in rates:
         rate, cost = (statistics.median(one / base for one, base in zip(of[where], of["single"], strict=True)) for of in (rates, times))
         print(f"produce at {where}: {statistics.median(rates[where]):.0f}/s; of a single broker: {rate:.2f} rate, {cost:.2f} processor time")
@@ -86,9 +108,8 @@ def change_owners(cluster: Rig) -> None:
 def main() -> None:
     with rig(sys.argv[1], etcd_servers=1) as cluster:
         idle(cluster)
-        for node in cluster.nodes[1:]:
-            node.start()
-        cluster.settle()
+        grow(cluster)
+        cluster.settle(is_even=False)
         produce(cluster)
         change_owners(cluster)
 
