@@ -123,3 +123,15 @@ impl Lease {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cl_11_a_proof_ages_while_the_machine_sleeps_and_while_the_wall_clock_is_set_back() {
+        let (Stamp(instant, wall), time) = (Stamp::now(), Duration::from_secs(5));
+        assert!(Stamp(instant, wall - time).age() >= time);
+        assert!(Stamp(instant - time, wall + time).age() >= time);
+    }
+}

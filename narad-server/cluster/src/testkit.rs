@@ -78,7 +78,7 @@ impl SimEtcd {
         self.revision.send_replace(0);
     }
 
-    /// Makes the next `count` writes, but loses their answers.
+    /// Makes the next `count` writes, but loses their answers. Reports of loads do not count, because they come at any time.
     pub fn lose_answers(&self, count: u32) {
         self.keys.lock().lost_answers = count;
     }
@@ -174,6 +174,9 @@ impl Coordinator for SimEtcd {
             }
             self.revision.send_modify(|revision| *revision += 1);
             let revision = *self.revision.borrow();
+            let is_report =
+                |write: &Write| matches!(write, Write::Put(key, ..) if key.starts_with("report/"));
+            let is_lost = keys.lost_answers > 0 && !writes.iter().all(is_report);
             for write in writes {
                 match write {
                     Write::Put(key, value, lease) => {
@@ -182,8 +185,7 @@ impl Coordinator for SimEtcd {
                     Write::Delete(key) => keys.entries.remove(&key),
                 };
             }
-            let is_lost = keys.lost_answers > 0;
-            keys.lost_answers = keys.lost_answers.saturating_sub(1);
+            keys.lost_answers -= u32::from(is_lost);
             if is_lost { Err("no answer".to_owned()) } else { Ok(true) }
         };
         self.answer(write).await

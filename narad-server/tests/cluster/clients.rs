@@ -14,13 +14,13 @@ use tokio::time::sleep;
 use crate::{
     sim_cluster::PATIENCE,
     support::{
-        NODES, create, empty, message, partition_at, payload, produce, receive, request, start, stored, until,
+        NODES, calm, create, message, partition_at, payload, produce, receive, request, start, stored, until,
     },
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_02_waiting_consumers_are_silent_each_gets_a_message_and_acks_it_at_another_node() {
-    let cluster = start(empty()).await;
+    let cluster = start(calm()).await;
     create(&cluster.session("a"), "t", json!({})).await;
     let wait = |index: usize| {
         let session = cluster.session(NODES[index % 3]);
@@ -60,7 +60,7 @@ async fn cl_02_waiting_consumers_are_silent_each_gets_a_message_and_acks_it_at_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_03_cl_09_all_nodes_name_the_same_owners_and_count_the_whole_cluster() {
-    let cluster = start(empty()).await;
+    let cluster = start(calm()).await;
     create(&cluster.session("c"), "t", json!({})).await;
     let new = NewTopic {
         name: "one".to_owned(),
@@ -88,25 +88,43 @@ async fn cl_03_cl_09_all_nodes_name_the_same_owners_and_count_the_whole_cluster(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_04_cl_05_cl_07_cl_09_only_what_needs_a_dead_node_is_refused() {
-    let mut cluster = start(empty()).await;
+    let mut cluster = start(calm()).await;
     let session = cluster.session("b");
     let (topic, child) = (create(&session, "t", json!({})).await, create(&session, "child", json!({})).await);
+    let ordered = create(&session, "ordered", json!({"ordered": true})).await;
     let (alive, dead) = (partition_at(&cluster, &topic, "a"), partition_at(&cluster, &topic, "c"));
-    cluster.etcd.keep_leases();
     cluster.kill("c");
     until("c takes no calls", async || cluster.network.call("c", Default::default()).await.is_err()).await;
 
     let (consumer, producer) = (session.consumer("t").unwrap(), session.producer("t").unwrap());
     let keyed =
         |number: u32| producer.produce(Message { key: number.to_string().into(), ..message(number, None) });
+    // Of so many keys, some lead to the dead node.
+    let once = join_all((0..20).map(async |number: u32| {
+        let key = IdempotencyKey::new(&number.to_string(), []).unwrap();
+        session.producer("child").unwrap().idempotent(key).produce(message(number, None)).await.err()
+    }));
+    let in_order = join_all((0..20).map(async |number: u32| {
+        let keyed = Message { key: number.to_string().into(), ..message(number, None) };
+        session.producer(&ordered.name).unwrap().produce(keyed).await.err()
+    }));
     let refusals = async {
-        let (named, batch, group, attach) = tokio::join!(
+        let (once, in_order, named, batch, group, attach) = tokio::join!(
+            once,
+            in_order,
             produce(&session, "named", Some(dead)),
             producer.produce_batch(vec![message("part", Some(alive)), message("part", Some(dead))]),
             consumer.create_group("latest", GroupStart::Latest),
             session.attach(&topic, &child, 0),
         );
-        [named.err(), batch.err(), group.err(), attach.err()]
+        [
+            once.into_iter().flatten().next(),
+            in_order.into_iter().flatten().next(),
+            named.err(),
+            batch.err(),
+            group.err(),
+            attach.err(),
+        ]
     };
     let free = join_all((0..6).map(|number| produce(&session, number, None)));
     let (refusals, free, keyed) = tokio::join!(refusals, free, join_all((6..12).map(keyed)));
@@ -129,7 +147,7 @@ async fn cl_04_cl_05_cl_07_cl_09_only_what_needs_a_dead_node_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_06_an_idempotency_key_holds_through_any_node_and_over_a_takeover() {
-    let mut cluster = start(empty()).await;
+    let mut cluster = start(calm()).await;
     create(&cluster.session("a"), "t", json!({})).await;
     let send = async |session: narad_server::broker::Session, key: u32, content: &str| {
         let key = IdempotencyKey::new(&key.to_string(), [content.as_bytes()]).unwrap();
@@ -140,6 +158,7 @@ async fn cl_06_an_idempotency_key_holds_through_any_node_and_over_a_takeover() {
     }
 
     cluster.kill("a");
+    cluster.etcd.expire("a");
     cluster.settle().await;
 
     for key in 0..6 {
@@ -158,7 +177,7 @@ async fn cl_06_an_idempotency_key_holds_through_any_node_and_over_a_takeover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_07_a_group_expires_only_if_no_node_has_used_it() {
-    let mut cluster = empty();
+    let mut cluster = calm();
     cluster.config.topic.group_expiry_ms = 3000;
     let cluster = start(cluster).await;
     let session = cluster.session("b");
@@ -184,7 +203,7 @@ async fn cl_07_a_group_expires_only_if_no_node_has_used_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_08_rates_count_at_each_node_and_stored_bytes_in_the_whole_cluster() {
-    let cluster = start(empty()).await;
+    let cluster = start(calm()).await;
     let is_over_quota = |sent: Result<(), BrokerError>| matches!(sent, Err(BrokerError::Quota(_)));
     let slow = create(&cluster.session("a"), "slow", json!({"max_messages_per_second": 1})).await;
     let partition = Some(partition_at(&cluster, &slow, "a"));
@@ -213,7 +232,7 @@ async fn cl_08_rates_count_at_each_node_and_stored_bytes_in_the_whole_cluster() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_06_a_repeat_after_a_growth_stores_what_the_first_attempt_did_not() {
-    let cluster = start(empty()).await;
+    let cluster = start(calm()).await;
     let session = cluster.session("a");
     let topic = create(&session, "t", json!({})).await;
     let send = async |numbers: std::ops::Range<u32>| {

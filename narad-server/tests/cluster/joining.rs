@@ -9,7 +9,7 @@ use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
 use serde_json::{from_value, json};
 
 use crate::sim_cluster::SimCluster;
-use crate::support::{create, empty, epochs, start};
+use crate::support::{calm, create, empty, epochs, start};
 
 fn with_another_plugin() -> Registry {
     let mut registry = default_plugins().unwrap();
@@ -65,7 +65,7 @@ async fn cl_31_a_node_with_another_etcd_or_that_cannot_be_called_takes_no_shard(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
-    let mut cluster = empty();
+    let mut cluster = calm();
     let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
     cluster.start(&["a"]).await;
     cluster.plugins = stock;
@@ -90,4 +90,39 @@ async fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
     assert_eq!(cluster.owners(), ["a"; 3]);
     let refusal = session.order(Order::Drain("a".to_owned())).await.unwrap_err().to_string();
     assert_eq!(refusal, "no other node can take the shards of a");
+}
+
+#[cfg(all(unix, feature = "codec-aead"))]
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_16_a_node_without_the_keys_of_a_topic_does_not_join() {
+    use std::io::Write as _;
+
+    let mut cluster = calm();
+    cluster.start(&["a"]).await;
+    cluster.settle().await;
+    let mut keys = tempfile::NamedTempFile::new().unwrap();
+    write!(keys, "1:{}=", "A".repeat(43)).unwrap();
+    let file = keys.path().to_str().unwrap().to_owned();
+    create(&cluster.session("a"), "t", json!({"codec": {"name": "aead", "keys": {"file": file}}})).await;
+    drop(keys);
+
+    let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+
+    assert!(refusal.contains("topic t") && refusal.contains(&file), "{refusal}");
+    assert_eq!(cluster.owners(), ["a"; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_31_a_node_joins_a_later_version_that_also_speaks_its_protocol() {
+    let mut cluster = start(calm()).await;
+    let later = json!({"version": "9.0.0", "protocols": [1, 8], "phase": "leaving", "new field": 1});
+    cluster
+        .etcd
+        .write(Vec::new(), vec![Write::Put("member/z".to_owned(), later.to_string(), 0)])
+        .await
+        .unwrap();
+
+    cluster.start(&["d"]).await;
+
+    assert_eq!(&*cluster.nodes["d"].broker.cluster().unwrap().member("z").unwrap().version, "9.0.0");
 }

@@ -7,12 +7,12 @@ use narad_server::broker::{ErrorKind, NewTopic, NewUser, cluster::Order};
 use serde_json::json;
 
 use crate::support::{
-    NODES, create, empty, is_degraded, partition_at, produce, receive, start, stored, until,
+    NODES, calm, create, is_degraded, partition_at, produce, receive, start, stored, until,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_20_every_node_has_a_change_when_it_is_answered_and_goes_on_without_the_leader() {
-    let mut cluster = start(empty()).await;
+    let mut cluster = start(calm()).await;
     let (grants, limits) = Default::default();
     cluster
         .session("b")
@@ -27,7 +27,6 @@ async fn cl_20_every_node_has_a_change_when_it_is_answered_and_goes_on_without_t
     produce(&cluster.session("c"), "first", partition).await.unwrap();
     assert_eq!(stored(&cluster).await, 1);
 
-    cluster.etcd.keep_leases();
     cluster.kill("a");
 
     until("c says that its copy may be old", async || is_degraded(&cluster, "c", "metadata: ").await).await;
@@ -41,7 +40,7 @@ async fn cl_20_every_node_has_a_change_when_it_is_answered_and_goes_on_without_t
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused() {
-    let cluster = start(empty()).await;
+    let cluster = start(calm()).await;
     for round in 0..5 {
         let (one, other) = (format!("one{round}"), format!("other{round}"));
         let topics = (
@@ -62,7 +61,7 @@ async fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks() {
-    let mut cluster = start(empty()).await;
+    let mut cluster = start(calm()).await;
     let (leader, owner) = (cluster.session("a"), cluster.session("b"));
     cluster.nodes["c"].to_nodes.set_cut(true);
     let topic = create(&owner, "t", json!({})).await;
@@ -71,6 +70,7 @@ async fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks
     cluster.nodes["b"].to_nodes.set_cut(true);
     produce(&owner, "accepted", Some(partition)).await.unwrap();
     cluster.kill("b");
+    cluster.etcd.expire("b");
     let shard = topic.shard_of(partition);
     leader.order(Order::Place { shard, node: "c".to_owned() }).await.unwrap();
 
@@ -87,7 +87,7 @@ async fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none_of_the_old_messages() {
-    let mut cluster = start(empty()).await;
+    let mut cluster = start(calm()).await;
     let session = cluster.session("a");
     let (old, gone) = (create(&session, "t", json!({})).await, create(&session, "gone", json!({})).await);
     let partition = partition_at(&cluster, &old, "c");
@@ -97,7 +97,6 @@ async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none
     assert_eq!(stored(&cluster).await, 1);
     let dir = format!("/data/shards/{}/topics/gone", old.shard_of(partition));
     assert!(cluster.disks["c"].metadata(Path::new(&dir)).is_ok());
-    cluster.etcd.keep_leases();
     cluster.kill("c");
 
     session.delete_topic(&old).await.unwrap();
@@ -116,10 +115,9 @@ async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_09_each_node_that_answers_says_what_it_misses() {
-    let mut cluster = start(empty()).await;
+    let mut cluster = start(calm()).await;
     let statuses = cluster.session("b").node_statuses().await.unwrap();
     assert!(statuses.keys().map(|node| &**node).eq(NODES));
-    cluster.etcd.keep_leases();
 
     cluster.kill("a");
 

@@ -93,9 +93,11 @@ async fn cl_32_the_epoch_of_a_partition_grows_with_each_hand_over_move_and_takeo
     for node in NODES {
         assert_eq!(until_owner(&cluster.session(node), partition, "c").await, moved);
     }
+    let shard = shard_at(&cluster, "c") as usize;
     cluster.kill("c");
     cluster.etcd.expire("c");
-    epochs.extend([moved.epoch, until_owner(&session, partition, "a").await.epoch]);
+    cluster.settle().await;
+    epochs.extend([moved.epoch, until_owner(&session, partition, cluster.owners()[shard]).await.epoch]);
 
     assert!(epochs.is_sorted_by(|one, next| one < next), "{epochs:?}");
 }

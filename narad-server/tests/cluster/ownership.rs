@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::sim_cluster::PATIENCE;
 use crate::support::{
-    LEASE, NODES, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
+    LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
     request, start, until,
 };
 
@@ -142,7 +142,7 @@ async fn cl_13_cl_17_hand_overs_refuse_nothing_keep_leases_and_repeat_no_acked_m
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_17_a_hand_over_whose_answer_from_etcd_is_lost_ends_with_one_owner_and_all_messages() {
-    let cluster = start(empty()).await;
+    let cluster = start(calm()).await;
     let session = cluster.session("a");
     let topic = create(&session, "t", json!({})).await;
     let partition = partition_at(&cluster, &topic, "b");

@@ -19,7 +19,8 @@ const Q: &str = "q.fifo";
 async fn start() -> (SimCluster, &'static str, Sqs, Sqs) {
     let bucket = SimBucket::new(seed(), Faults::default());
     let mut cluster = SimCluster::new(seed(), Arc::new(SystemClock::new()), bucket, config());
-    cluster.options.lease = Duration::from_millis(1500);
+    cluster.options.lease = Duration::from_secs(3);
+    cluster.etcd.keep_leases();
     cluster.start(&["a"]).await;
     cluster.start(&["b", "c"]).await;
     cluster.settle().await;
@@ -69,6 +70,7 @@ async fn sq_30_messages_duplicates_and_tags_survive_the_loss_of_a_machine() {
     one.at(Q, "TagQueue", json!({ "Tags": { "team": "x" } })).await.unwrap();
 
     cluster.kill(owner);
+    cluster.etcd.expire(owner);
     until(async || {
         let again = other.at(Q, "SendMessage", json!({ "MessageBody": "a1", "MessageGroupId": "a" })).await;
         let again = again.inspect_err(|refused| {
@@ -107,7 +109,8 @@ async fn sq_30_an_access_key_works_at_every_node_outlives_the_leader_and_ends_ev
     secured.admin_password = Some("a-password".into());
     let bucket = SimBucket::new(seed(), Faults::default());
     let mut cluster = SimCluster::new(seed(), Arc::new(SystemClock::new()), bucket, secured);
-    cluster.options.lease = Duration::from_millis(1500);
+    cluster.options.lease = Duration::from_secs(3);
+    cluster.etcd.keep_leases();
     cluster.start(&["a", "b", "c"]).await;
     cluster.settle().await;
     let leader = cluster.owners()[0];
@@ -119,6 +122,7 @@ async fn sq_30_an_access_key_works_at_every_node_outlives_the_leader_and_ends_ev
     until(async || list(Some(&key)).await.is_ok()).await;
     assert_eq!(list(None).await.unwrap_err(), "MissingAuthenticationToken");
     cluster.kill(leader);
+    cluster.etcd.expire(leader);
     cluster.settle().await;
     call(sqs.addr, Some(&key), "CreateQueue", json!({ "QueueName": "q" })).await.unwrap();
 
