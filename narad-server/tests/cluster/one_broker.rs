@@ -18,6 +18,7 @@ use narad_server::{
     security::Caller,
 };
 use serde_json::{from_value, json};
+use tokio::time::timeout;
 
 use crate::{
     sim_cluster::{PATIENCE, PREFIX, Point, SimCluster, backup_dir},
@@ -124,7 +125,7 @@ async fn cl_25_a_node_names_the_local_topics_of_a_single_broker_that_goes_on() {
     // The bucket gets the removal of the files with the next change.
     create(&session, "shared", json!({})).await;
 
-    let refusal = cluster.join("a", "a").await.err().unwrap().to_string();
+    let refusal = timeout(PATIENCE, cluster.join("a", "a")).await.unwrap().err().unwrap().to_string();
 
     assert!(refusal.ends_with("make them shared first: t"), "{refusal}");
     session.producer("shared").unwrap().produce(message("not fenced", None)).await.unwrap();
