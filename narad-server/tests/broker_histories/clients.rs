@@ -323,7 +323,8 @@ impl History {
             let [least, most] =
                 [before, after].map(|at| if start == GroupStart::Latest { at.end() } else { at.oldest() });
             assert!((least..=most).contains(&after.unacked()), "the group begins at {}", after.unacked());
-            starts.push(least.get());
+            // A dead letter may have arrived meanwhile, before or after the group began.
+            starts.push(if start == GroupStart::Latest { after.unacked() } else { least }.get());
         }
         self.model.topic(topic).groups.insert(group, Group { starts, ..Group::default() });
         self.model.topic(topic).give_claims();

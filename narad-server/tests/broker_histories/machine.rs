@@ -208,7 +208,12 @@ impl Machine {
         let running = self.running.take().unwrap();
         running.broker.close(PATIENCE).await.unwrap();
         if let Some(bucket) = &running.bucket {
-            bucket.close().await.unwrap();
+            let patience = Patience::new();
+            while let Err(error) = bucket.close().await {
+                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
+                assert!(error.to_string().contains("no answer in time"), "{error}");
+                patience.wait(&error.to_string()).await;
+            }
         }
         // The process ends, which releases its locks.
         self.disk.crash_process();
