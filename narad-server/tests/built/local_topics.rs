@@ -30,6 +30,7 @@ async fn sh_08_topics_that_the_bucket_does_not_keep_never_wait_for_it() {
     for partition in 0..3 {
         assert_eq!(here.try_produce(&format!("?partition={partition}"), "first").await, Some(202));
     }
+    here.settled().await;
     let tasks = load(&broker, &Arc::default(), "1");
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.kill();

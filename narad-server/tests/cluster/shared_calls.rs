@@ -16,7 +16,8 @@ use crate::{
 async fn requests_that_come_together_share_calls_of_a_bounded_size_and_outlive_the_first_producer() {
     let cluster = start(calm()).await;
     let session = cluster.session("a");
-    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
+    let at_b = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+    let partition = Some(at_b);
     produce(&session, "opens the partition", partition).await.unwrap();
     assert_eq!(stored(&cluster).await, 1);
     let payloads = Vec::from_iter((0..12).map(|number| format!("{number:10000}")));
@@ -28,7 +29,7 @@ async fn requests_that_come_together_share_calls_of_a_bounded_size_and_outlive_t
     let metrics = series(&cluster, "a").await;
     assert!(metrics.contains("{op=\"store\",outcome=\"ok\"} 4\n"), "1 call, and 3 of 4 requests: {metrics}");
     assert_eq!(stored(&cluster).await, 14);
-    let all = contents(&session, "t", partition.unwrap()).await;
+    let all = contents(&session, "t", at_b).await;
     assert!(payloads.iter().all(|payload| all.contains(payload)));
 }
 
