@@ -1,6 +1,6 @@
 //! Looks up topics and their partitions. The produce log and the fan-out do this before each commit.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use narad_core::{
@@ -38,6 +38,13 @@ pub trait Partitions: Send + Sync + 'static {
     fn is_here(&self, topic: &str, id: Incarnation, partition: PartitionId) -> bool {
         _ = (topic, id, partition);
         true
+    }
+
+    /// Returns how much longer a busy lane of the topic may gather messages, because no reader waits for them.
+    /// [`ProduceLog::clear_of`](crate::ProduceLog::clear_of) ends that time. Never waits.
+    fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
+        _ = (topic, id);
+        Duration::ZERO
     }
 
     /// Commits copies of `records` to a partition that is in another store.

@@ -33,6 +33,7 @@ mod retention_promises;
 mod simulated;
 mod stock_plugins;
 mod topic_plugins;
+mod unread_topics;
 mod wake_http;
 
 /// Returns the use cases for a caller that may do everything.

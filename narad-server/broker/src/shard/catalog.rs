@@ -382,6 +382,15 @@ impl Partitions for Catalog {
         self.cached(topic, id).is_some_and(|cached| self.is_here(&cached.topic, partition))
     }
 
+    fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
+        // A bucket would store the longer produce log in its checkpoints.
+        if self.readers.has_notifier || self.runtime.disk().replica().is_some() {
+            return Duration::ZERO;
+        }
+        let childless = self.cached(topic, id).filter(|cached| cached.topic.children.is_empty());
+        childless.map_or(Duration::ZERO, |cached| cached.state.demand.give_leisure())
+    }
+
     async fn copy_elsewhere(
         &self,
         topic: &TopicSpec,

@@ -17,7 +17,7 @@ use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
 
-use super::{Role, running_calls::RunningCalls, waiting::Delayed};
+use super::{Role, demand::Demand, running_calls::RunningCalls, waiting::Delayed};
 use crate::BrokerError;
 
 /// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
@@ -54,6 +54,7 @@ pub(super) struct TopicState {
     pub(super) caught_up: AtomicU64,
     /// Writes that have not been answered yet.
     pub(super) writes: RunningCalls,
+    pub(super) demand: Demand,
     /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
     /// the other produce log.
     pub(super) turns: Arc<tokio::sync::RwLock<()>>,
@@ -98,6 +99,7 @@ impl Hosted {
                 followed: Arc::clone(&topic).into(),
                 caught_up: 0.into(),
                 writes: RunningCalls::default(),
+                demand: Demand::default(),
                 turns: Arc::default(),
                 wanted_bytes: Mutex::default(),
             }),

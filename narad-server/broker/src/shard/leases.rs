@@ -7,7 +7,7 @@ use narad_queue::leases::{
     Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
 };
 
-use super::{Hosted, Shard, groups::InUse, reads};
+use super::{Hosted, Shard, demand::reading, groups::InUse, reads};
 use crate::BrokerError;
 
 /// How long a purge waits for accepted messages to reach their partitions.
@@ -20,6 +20,7 @@ pub(super) async fn consume(
     request: Consume,
 ) -> Result<Vec<Delivery>, BrokerError> {
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    let _reading = reading(shard, hosted).await;
     match shard.queues.consume(&queue, request).await {
         Ok(deliveries) => Ok(deliveries),
         Err(error) => Err(Box::pin(failed(shard, hosted, error)).await),
@@ -34,6 +35,7 @@ pub(super) async fn consume_runs(
     runs: Runs,
 ) -> Result<Vec<Delivery>, BrokerError> {
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    let _reading = reading(shard, hosted).await;
     match shard.queues.consume_runs(&queue, request, runs).await {
         Ok(deliveries) => Ok(deliveries),
         Err(error) => Err(failed(shard, hosted, error).await),
@@ -68,6 +70,7 @@ pub(super) async fn backlog(
     hosted: &Hosted,
     since_ms: Option<i64>,
 ) -> Result<Backlog, BrokerError> {
+    let _reading = reading(shard, hosted).await;
     let mut sum = Backlog::default();
     for partition in hosted.partitions_here() {
         let from = match since_ms {

@@ -10,6 +10,7 @@ mod api;
 mod bucket;
 mod catalog;
 mod data_dir;
+mod demand;
 mod directories;
 mod durability;
 mod follow;

@@ -138,9 +138,10 @@ impl Shard {
         let signals = Arc::<fanout::Signals>::default();
         let own_wakes = [queues.notifier(), Arc::<fanout::Signals>::clone(&signals)];
         let wake = WakeRelay::new(own_wakes, &runtime, configured_wake);
+        let has_notifier = wake.has_configured();
         let plugins = plugins.with_store(store.clone(), role.number(), Arc::new(wake));
         let groups = Arc::<Groups>::default();
-        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
+        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups), has_notifier };
         let place = (role, Arc::clone(common));
         let catalog =
             Arc::new(Catalog::new(runtime.clone(), place, meta.clone(), store.clone(), plugins, readers));

@@ -13,7 +13,7 @@ use narad_meta::GroupStart;
 use narad_produce_log::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Hosted, Shard, stats};
+use super::{Hosted, Shard, demand::reading, stats};
 use crate::BrokerError;
 
 /// How long a caller that needs the ends of a topic waits for the writes that began before it.
@@ -61,6 +61,7 @@ pub(super) async fn one(
     offset: Offset,
 ) -> Result<Replayed, BrokerError> {
     hosted.check_partition(partition)?;
+    let _reading = reading(shard, hosted).await;
     match with_log(shard, hosted.spec()?, partition, |log| log.read_async(offset)).await {
         Ok(record) => Ok(Replayed::Record(record)),
         Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
@@ -79,6 +80,7 @@ pub(super) async fn run(shard: &Shard, hosted: &Hosted, request: ReadRun) -> Res
     hosted.check_partition(partition)?;
     let now = Instant::now();
     let until = now.checked_add(wait).unwrap_or(now);
+    let _reading = reading(shard, hosted).await;
     loop {
         let read = move |log: &Log| {
             // Subscribe before looking for records, so that none is missed between looking and waiting.
@@ -116,6 +118,7 @@ pub(super) async fn offset_at(
     unix_ms: i64,
 ) -> Result<OffsetAt, BrokerError> {
     hosted.check_partition(partition)?;
+    let _reading = reading(shard, hosted).await;
     match with_log(shard, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await {
         Ok(found) => Ok(found),
         Err(error) => Err(failed(shard, hosted, error).await),
@@ -127,6 +130,7 @@ pub(super) async fn end(
     hosted: &Hosted,
     partition: PartitionId,
 ) -> Result<Offset, BrokerError> {
+    let _reading = reading(shard, hosted).await;
     Ok(shard.store.log_async(hosted.spec()?, partition).await?.high_watermark())
 }
 

@@ -27,6 +27,8 @@ pub(super) fn lost_ends(topic: &Topic) -> u64 {
 pub(super) struct Readers {
     pub(super) queues: Arc<Queues>,
     pub(super) groups: Arc<Groups>,
+    /// True if a plugin is told of each commit.
+    pub(super) has_notifier: bool,
 }
 
 impl Readers {

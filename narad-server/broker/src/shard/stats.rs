@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::Offset,
@@ -11,7 +12,7 @@ use narad_core::{
 use narad_queue::fanout::LinkStats;
 use tokio::time::timeout;
 
-use super::{Hosted, Shard, data_dir::Seen, leases};
+use super::{Hosted, Shard, data_dir::Seen, demand::reading, leases};
 use crate::{BrokerError, cluster::Member};
 
 /// How long a measurement waits for the disk.
@@ -172,6 +173,7 @@ pub(super) async fn partitions(
             return Ok(wanted.into_iter().map(report).collect());
         }
     };
+    let _reading = reading(shard, hosted).await;
     let (store, spec) = (shard.store.clone(), Arc::clone(spec));
     let look = move || wanted.into_iter().map(|partition| report(&store, &spec, partition)).collect();
     let mut reports: Vec<PartitionReport> = shard.runtime.run_blocking(&hosted.topic.name, look).await;
@@ -186,6 +188,7 @@ pub(super) async fn partitions(
 }
 
 pub(super) async fn stored_bytes(shard: &Shard, topics: Vec<Arc<Hosted>>) -> Option<u64> {
+    join_all(topics.iter().map(|hosted| reading(shard, hosted))).await;
     let store = shard.store.clone();
     let look = move || {
         // A topic that cannot be measured cannot accept messages either.

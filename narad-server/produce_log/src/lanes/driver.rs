@@ -39,8 +39,8 @@ impl Lanes {
                 None => return,
                 Some(Plan::Own { crowd }) => {
                     let wait = crowd.map_or(Duration::ZERO, |crowd| self.wait_for_more(crowd));
-                    if !wait.is_zero() {
-                        _ = timeout(wait, woken).await;
+                    if !wait.is_zero() && timeout(wait, woken).await.is_err() {
+                        self.take_time(&route).await;
                     }
                     let _turn = self.turn(&route).write_owned().await;
                     self.commit_next(&route, &route).await;

@@ -11,7 +11,7 @@ use opentelemetry::trace::SpanContext;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::{Lanes, lane::Place, table::State};
+use super::{Direct, Lanes, lane::Place, table::State};
 use crate::{
     Staged,
     log::{commit_notes::NotedCommit, destination::Route},
@@ -84,6 +84,10 @@ impl CommitObserver for Entry {
         } else {
             lanes.catch_up_to(&mut state, offsets.end);
         }
+        if Direct::is_bulk(&request.messages) {
+            // The next such request can skip the produce log only if it finds its lane empty.
+            lanes.hurry(&mut state);
+        }
         state.answers.push((request, offsets.start));
         if offsets.end == end {
             let answers = std::mem::take(&mut state.answers);
@@ -117,7 +121,7 @@ impl Lanes {
         trace: Option<&SpanContext>,
     ) {
         let (options, fails) = (&*self.options, state.failing.of(&route).is_some());
-        let needs_driver = state.with_lane(&route, |lane| {
+        let (needs_driver, held) = state.with_lane(&route, |lane| {
             for (place, content) in messages {
                 let has_room = !fails && !lane.held().fills(LANE_SHARE, options);
                 lane.push(place, content.filter(|_| has_room), trace, options);
@@ -125,8 +129,12 @@ impl Lanes {
             if lane.has_full_load(options) {
                 lane.wake.notify_waiters();
             }
-            (!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake))
+            ((!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake)), lane.held())
         });
+        // The other half of the memory is for what arrives until the commits begin.
+        if held.fills(2 * LANE_SHARE, options) || state.held.fills(2, options) {
+            self.hurry(state);
+        }
         if let Some(wake) = needs_driver {
             self.spawn(state, Arc::clone(self).drive(route, wake));
         }

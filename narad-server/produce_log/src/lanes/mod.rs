@@ -12,6 +12,7 @@ mod driver;
 mod entry;
 mod failing;
 mod lane;
+mod leisure;
 mod reload;
 mod table;
 

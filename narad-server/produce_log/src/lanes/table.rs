@@ -40,6 +40,7 @@ pub(crate) struct Lanes {
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
     changed: Notify,
+    pub(super) hurried: Notify,
     pub(super) tokio: Handle,
 }
 
@@ -51,6 +52,8 @@ pub(super) struct State {
     pub(super) logged: Offset,
     /// Every message below this offset has entered its lane. While it is below `logged`, `catch_up.rs` runs.
     pub(super) entered: Offset,
+    /// No message below this offset gets leisure.
+    pub(super) hurried_to: Offset,
     /// True while `catch_up.rs` cannot read the produce log.
     pub(super) is_unreadable: bool,
     /// What all lanes hold in memory.
@@ -124,6 +127,7 @@ impl Lanes {
             state: Mutex::new(state),
             backlog: AtomicU64::new(0),
             changed: Notify::new(),
+            hurried: Notify::new(),
             tokio: Handle::current(),
         });
         lanes.catch_up_to(&mut lanes.state.lock(), lanes.produce_log.high_watermark());
@@ -176,9 +180,13 @@ impl Lanes {
         self.changed.notify_waiters();
     }
 
-    /// Waits until no message is left.
+    /// Waits until no message is left. Hurries none.
     pub(crate) async fn emptied(&self) {
-        self.until(|_| (self.backlog() == 0).then_some(())).await;
+        let mut changed = self.changed();
+        while self.backlog() > 0 {
+            changed.await;
+            changed = self.changed();
+        }
     }
 
     /// Waits until the only messages left are those that fail.
@@ -205,12 +213,16 @@ impl Lanes {
         self.state.lock().tasks.is_none()
     }
 
-    /// Waits until `look` finds something.
+    /// Waits until `look` finds something. Hurries the lanes meanwhile.
     pub(super) async fn until<T>(&self, look: impl Fn(&mut State) -> Option<T>) -> T {
         loop {
             let changed = self.changed();
-            if let Some(found) = look(&mut self.state.lock()) {
-                return found;
+            {
+                let state = &mut *self.state.lock();
+                match look(state) {
+                    Some(found) => return found,
+                    None => self.hurry(state),
+                }
             }
             changed.await;
         }

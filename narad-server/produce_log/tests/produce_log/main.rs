@@ -10,6 +10,7 @@ mod direct;
 mod encryption;
 mod failures;
 mod lanes;
+mod leisure;
 mod partitions;
 mod produce;
 mod reroute;

@@ -52,6 +52,8 @@ pub(crate) struct Fake {
     too_large: Mutex<HashSet<u64>>,
     /// The topic that encrypts.
     topic: Mutex<Option<Arc<TopicSpec>>>,
+    /// The next lane that asks takes this leisure.
+    pub(crate) next_leisure: Mutex<Duration>,
 }
 
 impl Fake {
@@ -68,6 +70,7 @@ impl Fake {
             at_once: AtomicBool::new(false),
             too_large: Mutex::default(),
             topic: Mutex::default(),
+            next_leisure: Mutex::default(),
         })
     }
 
@@ -204,6 +207,10 @@ impl Partitions for Fake {
             && !self.gone.lock().contains(&id)
             && !self.unavailable.lock().contains(&partition);
         is_there.then(|| self.log(topic, id, partition.0))
+    }
+
+    fn leisure(&self, _: &str, _: Incarnation) -> Duration {
+        std::mem::take(&mut self.next_leisure.lock())
     }
 
     fn count(&self, _: &str, _: Incarnation) -> u32 {

@@ -1,0 +1,94 @@
+//! A lane gathers for longer while its topic is not read, and never makes a caller wait for that.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::{
+    plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
+    testkit::{SimDisk, seed},
+};
+use narad_produce_log::{ProduceLog, ProduceLogOptions};
+use tokio::time::timeout;
+
+use crate::support::{BOUND, Fake, ID, message, open, quick, until};
+
+const FOR_EVER: Duration = Duration::from_secs(3600);
+
+/// Makes every lane gather, as a crowd of producers does.
+#[derive(Debug)]
+struct Gathers;
+
+impl SyncPolicy for Gathers {
+    fn name(&self) -> &str {
+        "gathers"
+    }
+
+    fn decide(&self, _: &Unsynced) -> SyncDecision {
+        SyncDecision::Now
+    }
+
+    fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+        CommitWait::of(Duration::from_millis(commit.is_copy.into()))
+    }
+}
+
+/// Returns a produce log where the lane of partition 0 has one message, and was given `leisure`.
+async fn at_leisure(leisure: Duration, mut options: ProduceLogOptions) -> (ProduceLog, Arc<Fake>) {
+    options.sync = Some(Arc::new(Gathers));
+    let (produce_log, fake) = open(&SimDisk::new(seed()), options).await;
+    *fake.next_leisure.lock() = leisure;
+    produce_log.produce(vec![message(0, "first")]).await.unwrap();
+    until("the leisure", || fake.next_leisure.lock().is_zero()).await;
+    (produce_log, fake)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_share_one_commit_until_a_reader_comes() {
+    let (produce_log, fake) = at_leisure(FOR_EVER, quick()).await;
+    for _ in 0..20 {
+        produce_log.produce(vec![message(0, "more")]).await.unwrap();
+    }
+    assert_eq!(produce_log.backlog(), 21);
+
+    timeout(BOUND, produce_log.clear_of(ID)).await.unwrap();
+
+    assert_eq!((fake.payloads("orders", ID, 0).len(), fake.lookups(0)), (21, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_ends_by_itself() {
+    let (_produce_log, fake) = at_leisure(Duration::from_millis(10), quick()).await;
+
+    assert_eq!(fake.wait_for("orders", ID, 0, 1).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_ends_it() {
+    let (produce_log, _fake) = at_leisure(FOR_EVER, quick()).await;
+
+    assert_eq!(produce_log.append(vec![message(0, "second")]).await.unwrap().get(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_close_ends_it() {
+    let (produce_log, fake) = at_leisure(FOR_EVER, quick()).await;
+
+    produce_log.close(BOUND).await;
+
+    assert_eq!(fake.payloads("orders", ID, 0), ["first"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_request_ends_it_and_so_does_memory_that_is_half_full() {
+    let large = vec![message(0, "x".repeat(64 << 10))];
+    let half_of_the_lane = vec![message(0, "x"); 3];
+    let half_of_all_lanes = (1..32).map(|partition| message(partition, "x")).collect();
+    for request in [large, half_of_the_lane, half_of_all_lanes] {
+        let mut options = quick();
+        options.memory_records = 64;
+        let (produce_log, fake) = at_leisure(FOR_EVER, options).await;
+
+        produce_log.produce(request).await.unwrap();
+
+        assert_eq!(fake.wait_for("orders", ID, 0, 1).await[0].payload, "first");
+    }
+}
