@@ -71,6 +71,8 @@ impl Node {
                     (name + "s", node.into_map("Name")?)
                 }
                 "Tag" => (name + "s", node.into_map("Key")?),
+                // The SDKs for Java write `Tags.1.Key`.
+                "Tags" if !node.children.is_empty() => (name, node.into_map("Key")?),
                 "AttributeName"
                 | "MessageAttributeName"
                 | "MessageSystemAttributeName"

@@ -120,3 +120,8 @@ fn json_with_very_many_values_is_refused_unless_they_are_inside_a_text() {
     assert!(!parse(format!(r#"{{"a": "\\", "Entries": [{}{{}}]}}"#, "{},".repeat(5000))));
     assert!(parse(format!(r#"{{"MessageBody": "\"{}"}}"#, "{},".repeat(5000))));
 }
+
+#[test]
+fn a_form_may_name_its_tags_as_the_sdks_for_java_do() {
+    assert_eq!(parse("Tags.1.Key=a&Tags.1.Value=1"), json!({ "Tags": { "a": "1" } }));
+}
