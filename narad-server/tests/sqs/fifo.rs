@@ -155,3 +155,22 @@ async fn a_redrive_keeps_the_order_of_a_group_that_was_looked_at() {
     }
     assert_eq!(bodies(&moved), sent);
 }
+
+#[tokio::test]
+async fn sq_20_a_bad_entry_fails_its_whole_batch_only_in_a_fifo_queue() {
+    let bed = with(json!({}), &[]).await;
+    bed.create("standard", json!({})).await;
+    let batch = json!({ "Entries": [
+        { "Id": "empty", "MessageBody": "", "MessageGroupId": "a" },
+        { "Id": "good", "MessageBody": "x", "MessageGroupId": "a" },
+    ] });
+
+    let fifo = bed.at(Q, "SendMessageBatch", batch.clone()).await.unwrap_err();
+    let standard = bed.at("standard", "SendMessageBatch", batch).await.unwrap();
+
+    assert_eq!(fifo.code, "InvalidParameterValue");
+    assert_eq!(fifo.message, "No Value Found for SendMessageBatchRequestEntry.1.MessageBody.");
+    assert_eq!(bed.counts(Q).await, [0, 0, 0]);
+    assert_eq!(standard["Failed"][0]["Code"], "EmptyValue");
+    assert_eq!(bed.counts("standard").await, [1, 0, 0]);
+}

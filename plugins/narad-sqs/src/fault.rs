@@ -33,6 +33,7 @@ codes! {
     BAD_VALUE = 400 "com.amazon.coral.service#InvalidParameterValueException" "InvalidParameterValue";
     BATCH_TOO_LONG = 400 "com.amazonaws.sqs#BatchRequestTooLong" "AWS.SimpleQueueService.BatchRequestTooLong";
     EMPTY_BATCH = 400 "com.amazonaws.sqs#EmptyBatchRequest" "AWS.SimpleQueueService.EmptyBatchRequest";
+    EMPTY_VALUE = 400 "com.amazonaws.sqs#EmptyValue" "EmptyValue";
     FAILED = 500 "com.amazon.coral.service#InternalFailure" "InternalFailure";
     INCOMPLETE_SIGNATURE = 400 "com.amazon.coral.service#IncompleteSignatureException" "IncompleteSignature";
     MALFORMED = 400 "com.amazon.coral.service#SerializationException" "MalformedInput";

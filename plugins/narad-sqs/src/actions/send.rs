@@ -8,14 +8,14 @@ use super::{
     batch::{self, Batch},
 };
 use crate::{
-    fault::{BAD_VALUE, BATCH_TOO_LONG, Result},
+    fault::{BAD_VALUE, BATCH_TOO_LONG, EMPTY_VALUE, Fault, MISSING, Result, missing},
     message::{Draft, MAX_BYTES, Outgoing},
 };
 
 pub(super) async fn one(context: &Context<'_>, draft: Draft) -> Result<Value> {
     let queue = context.queue(draft.queue_url.as_deref()).await?;
     let producer = context.session.producer(queue.name())?;
-    store(&producer, vec![draft.prepare(&queue, context)]).await?.pop().unwrap_or(Ok(Value::Null))
+    store(&producer, vec![draft.prepare(&queue, context)], true).await?.pop().unwrap_or(Ok(Value::Null))
 }
 
 pub(super) async fn batch(context: &Context<'_>, batch: Batch<Draft>) -> Result<Value> {
@@ -28,22 +28,39 @@ pub(super) async fn batch(context: &Context<'_>, batch: Batch<Draft>) -> Result<
             format!("Batch requests cannot be longer than {MAX_BYTES} bytes. You have sent {bytes} bytes.");
         return Err(BATCH_TOO_LONG.says(text));
     }
-    drafts
-        .iter()
-        .try_for_each(|draft| draft.check_for_fifo(&queue))
-        .map_err(|fault| BAD_VALUE.says(fault.message))?;
-    let prepared = drafts.into_iter().map(|draft| {
-        let said_of_entry =
-            |message: String| message.replace("parameters are invalid", "parameters cannot be validated");
-        draft.prepare(&queue, context).map_err(|fault| fault.code.says(said_of_entry(fault.message)))
-    });
-    Ok(batch::answer(ids, store(&producer, prepared.collect()).await?))
+    let prepare = |(index, draft): (usize, Draft)| {
+        draft.prepare(&queue, context).map_err(|fault| of_entry(fault, index))
+    };
+    let prepared = drafts.into_iter().enumerate().map(prepare).collect();
+    // A gap in a FIFO queue would let later messages overtake the one that the client sends again.
+    let outcomes = store(&producer, prepared, queue.is_fifo()).await.map_err(|fault| match fault.code {
+        EMPTY_VALUE | MISSING => BAD_VALUE.says(fault.message),
+        _ => fault,
+    })?;
+    Ok(batch::answer(ids, outcomes))
+}
+
+/// Returns the fault of a message as AWS words it for the entry of a batch.
+fn of_entry(fault: Fault, index: usize) -> Fault {
+    if fault == missing("MessageBody") {
+        let number = index + 1;
+        return EMPTY_VALUE
+            .says(format!("No Value Found for SendMessageBatchRequestEntry.{number}.MessageBody."));
+    }
+    fault.code.says(fault.message.replace("parameters are invalid", "parameters cannot be validated"))
 }
 
 /// Stores the messages that have no fault yet, and returns the outcome of each. One that the topic refuses, for example
-/// by its schema, fails alone.
-async fn store(producer: &Producer<'_>, mut messages: Vec<Result<Outgoing>>) -> Result<Vec<Result<Value>>> {
+/// by its schema, fails alone. With `is_all_or_none`, any fault fails the call, and nothing is stored.
+async fn store(
+    producer: &Producer<'_>,
+    mut messages: Vec<Result<Outgoing>>,
+    is_all_or_none: bool,
+) -> Result<Vec<Result<Value>>> {
     let firsts = loop {
+        if let Some(Err(fault)) = messages.iter().find(|message| is_all_or_none && message.is_err()) {
+            return Err(fault.clone());
+        }
         let envelopes: Vec<_> = messages.iter().flatten().map(|message| message.envelope.clone()).collect();
         if envelopes.is_empty() {
             break Vec::new();

@@ -91,8 +91,8 @@ impl Draft {
         self.message_body.as_ref().map_or(0, String::len) + attributes.sum::<usize>()
     }
 
-    /// Checks that the message has what a FIFO queue needs. In a batch, this fails the whole request.
-    pub(crate) fn check_for_fifo(&self, queue: &Queue) -> Result<()> {
+    /// Checks that the message has what a FIFO queue needs.
+    fn check_for_fifo(&self, queue: &Queue) -> Result<()> {
         if queue.is_fifo() && self.message_group_id.is_none() {
             return Err(missing("MessageGroupId"));
         }
