@@ -59,7 +59,6 @@ async fn a_bad_attribute_changes_nothing() {
         ("RedrivePolicy", redrive("none", 1), "InvalidParameterValue"),
         ("RedrivePolicy", redrive("closed", 1), "InvalidParameterValue"),
         ("RedrivePolicy", redrive("other.fifo", 1), "InvalidParameterValue"),
-        ("RedrivePolicy", redrive("q", 1), "InvalidParameterValue"),
     ] {
         let attributes = json!({ "Attributes": { "DelaySeconds": "9", name: value } });
         assert_eq!(bed.at("q", "SetQueueAttributes", attributes).await.unwrap_err().code, code, "{name}");
@@ -111,4 +110,19 @@ async fn lists_come_in_pages() {
         bed.at("a", "ListDeadLetterSourceQueues", next).await,
         Ok(json!({ "queueUrls": urls(&["b3", "c"]) }))
     );
+}
+
+#[tokio::test]
+async fn a_queue_that_is_its_own_dead_letter_queue_keeps_its_messages() {
+    let bed = Bed::start().await;
+    bed.create("dead", json!({})).await;
+    bed.create("q", json!({ "RedrivePolicy": redrive("dead", 1) })).await;
+    let own = json!({ "Attributes": { "RedrivePolicy": redrive("q", 1) } });
+
+    bed.at("q", "SetQueueAttributes", own).await.unwrap();
+    bed.send("q", "a").await;
+    bed.receive_with("q", json!({ "VisibilityTimeout": 0 })).await;
+
+    assert_eq!(bed.attributes("q").await["RedrivePolicy"], redrive("q", 1));
+    assert_eq!(bed.receive("q").await.len(), 1);
 }

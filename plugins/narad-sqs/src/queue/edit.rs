@@ -64,7 +64,8 @@ impl Edit {
                 "RedrivePolicy" if !["", "{}"].contains(&text.trim()) => {
                     let (redrive, answer) = Redrive::parse(&text)?;
                     redrive.check_target(&text, name, is_fifo, context).await?;
-                    edit.redrive = Some(redrive);
+                    // AWS lets a queue be its own target. Its messages then stay, as they do without a policy.
+                    edit.redrive = (redrive.target != name).then_some(redrive);
                     Some(answer)
                 }
                 _ => checked(&attribute, text, is_fifo)?,

@@ -80,9 +80,12 @@ impl Redrive {
 /// Returns the `RedrivePolicy` of a queue. The settings of its topic decide, because `/v1` can change them too.
 pub(super) fn redrive_policy_of(queue: &Queue, context: &Context<'_>) -> Option<String> {
     let settings = &queue.topic.settings;
+    let given = queue.stored("RedrivePolicy").and_then(|text| Redrive::parse(text).ok());
+    if settings.dead_letter.is_none() {
+        return given.filter(|(given, _)| given.target == queue.name()).map(|(_, text)| text);
+    }
     let count = Some(settings.max_deliveries).filter(|&count| count > 0)?;
     let own = Redrive { target: settings.dead_letter.as_deref()?.to_owned(), count };
-    let given = queue.stored("RedrivePolicy").and_then(|text| Redrive::parse(text).ok());
     let made =
         || json!({ "deadLetterTargetArn": context.arn(&own.target), "maxReceiveCount": count }).to_string();
     Some(given.filter(|(given, _)| *given == own).map_or_else(made, |(_, text)| text))
