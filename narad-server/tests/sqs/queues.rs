@@ -126,3 +126,19 @@ async fn a_queue_that_is_its_own_dead_letter_queue_keeps_its_messages() {
     assert_eq!(bed.attributes("q").await["RedrivePolicy"], redrive("q", 1));
     assert_eq!(bed.receive("q").await.len(), 1);
 }
+
+#[tokio::test]
+async fn a_throughput_limit_for_each_group_needs_deduplication_for_each_group() {
+    let bed = Bed::start().await;
+    let both = json!({ "FifoThroughputLimit": "perMessageGroupId", "DeduplicationScope": "messageGroup" });
+    bed.create("q.fifo", both).await;
+    let only_limit = json!({ "FifoQueue": "true", "FifoThroughputLimit": "perMessageGroupId" });
+
+    let created = bed.call("CreateQueue", json!({ "QueueName": "r.fifo", "Attributes": only_limit })).await;
+    let changed = bed
+        .at("q.fifo", "SetQueueAttributes", json!({ "Attributes": { "DeduplicationScope": "queue" } }))
+        .await;
+
+    assert_eq!(created.unwrap_err().code, "InvalidAttributeValue");
+    assert_eq!(changed.unwrap_err().code, "InvalidAttributeValue");
+}

@@ -45,6 +45,7 @@ pub(super) async fn create(context: &Context<'_>, request: Request) -> Result<Va
             Err(fault) if fault.code == NO_QUEUE => {}
             Err(fault) => return Err(fault),
         }
+        edit.check_throughput_limit(None)?;
         let (settings, mut table) = edit.for_new(context.state.broker.unix_ms());
         tags::put(&mut table, &name, std::iter::empty(), &tags)?;
         let new = NewTopic { name: name.clone(), settings, ..NewTopic::default() };
@@ -98,6 +99,7 @@ pub(super) async fn set_attributes(context: &Context<'_>, request: Request) -> R
     let given =
         request.attributes.filter(|given| !given.is_empty()).ok_or_else(|| missing("Attribute.Name"))?;
     let edit = Edit::check(given, queue.name(), queue.is_fifo(), context).await?;
+    edit.check_throughput_limit(Some(&queue))?;
     let (settings, table) = edit.for_existing(&queue, context.state.broker.unix_ms());
     context.session.update_table(&queue.topic, table, TopicEdit { settings, ..TopicEdit::default() }).await?;
     Ok(Value::Null)

@@ -80,6 +80,20 @@ impl Edit {
         Ok(edit)
     }
 
+    /// Checks that the throughput limit fits the deduplication scope. `queue` has the values that are not given.
+    pub(crate) fn check_throughput_limit(&self, queue: Option<&Queue>) -> Result<()> {
+        let names = ["FifoThroughputLimit", "DeduplicationScope"];
+        let is_changed = names.iter().any(|name| self.value(name).is_some());
+        let [limit, scope] = names.map(|name| self.value(name).or_else(|| queue?.stored(name)));
+        if is_changed && limit == Some("perMessageGroupId") && scope != Some("messageGroup") {
+            return Err(BAD_ATTRIBUTE_VALUE.says(
+                "Invalid value for the parameter FifoThroughputLimit. Reason: To set FifoThroughputLimit to \
+                 perMessageGroupId, the DeduplicationScope must be messageGroup.",
+            ));
+        }
+        Ok(())
+    }
+
     fn value(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.as_deref()
     }
