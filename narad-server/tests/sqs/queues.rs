@@ -142,3 +142,12 @@ async fn a_throughput_limit_for_each_group_needs_deduplication_for_each_group() 
     assert_eq!(created.unwrap_err().code, "InvalidAttributeValue");
     assert_eq!(changed.unwrap_err().code, "InvalidAttributeValue");
 }
+
+#[tokio::test]
+async fn a_reuse_period_is_answered_back_also_without_a_key() {
+    let bed = Bed::start().await;
+
+    bed.create("q", json!({ "KmsDataKeyReusePeriodSeconds": "600" })).await;
+
+    assert_eq!(bed.attributes("q").await["KmsDataKeyReusePeriodSeconds"], "600");
+}

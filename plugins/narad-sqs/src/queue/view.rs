@@ -157,7 +157,8 @@ impl Queue {
         let stored = |name| self.stored(name).map(str::to_owned);
         let (created, has_key) =
             ((self.topic.created_at_ms / 1000).to_string(), stored("KmsMasterKeyId").is_some());
-        let numbers = NUMBERS.into_iter().filter(|number| *number != KEY_REUSE || has_key);
+        let shows_reuse = has_key || self.number(KEY_REUSE) != KEY_REUSE.default;
+        let numbers = NUMBERS.into_iter().filter(|number| *number != KEY_REUSE || shows_reuse);
         let mut all: BTreeMap<_, _> =
             numbers.map(|number| (number.name, self.number(number).to_string())).collect();
         let others = [
