@@ -174,3 +174,19 @@ async fn sq_20_a_bad_entry_fails_its_whole_batch_only_in_a_fifo_queue() {
     assert_eq!(standard["Failed"][0]["Code"], "EmptyValue");
     assert_eq!(bed.counts("standard").await, [1, 0, 0]);
 }
+
+#[tokio::test]
+async fn sq_22_an_expired_handle_gets_the_errors_of_aws() {
+    let bed = with(json!({}), &["a1"]).await;
+    let message = bed.receive(Q).await.remove(0);
+    let entries = json!({ "Entries": [{ "Id": "a", "ReceiptHandle": message["ReceiptHandle"] }] });
+    bed.pass(31);
+
+    let hidden = bed.hide(Q, &message, 5).await.unwrap_err();
+    let too_long = bed.hide(Q, &message, 43_201).await.unwrap_err();
+    let deleted = bed.at(Q, "DeleteMessageBatch", entries).await.unwrap();
+
+    assert!(hidden.message.ends_with("The receipt handle has expired."), "{hidden:?}");
+    assert!(too_long.message.ends_with("must be an integer between 0 and 43200."), "{too_long:?}");
+    assert_eq!(deleted["Failed"][0]["Code"], "ReceiptHandleIsInvalid");
+}

@@ -11,13 +11,14 @@ use super::{
     batch::{self, Batch},
 };
 use crate::{
-    fault::{Result, bad_value, missing, required, within},
+    fault::{BAD_HANDLE, Fault, Result, bad_value, missing, required},
     message::Handle,
     queue::Queue,
 };
 
 /// How long a message can be hidden after a receive, in seconds.
 const LONGEST: u32 = 43_200;
+const EXPIRED: &str = "The receipt handle has expired.";
 
 /// A request of its own, or an entry of a batch.
 #[derive(Deserialize)]
@@ -64,7 +65,13 @@ async fn one(context: &Context<'_>, entry: Entry, check: Check) -> Result<Value>
 async fn many(context: &Context<'_>, action: &str, batch: Batch<Entry>, check: Check) -> Result<Value> {
     let queue = context.queue(batch.queue_url.as_deref()).await?;
     let (ids, entries) = batch.entries(action, |entry| entry.id.take())?;
-    Ok(batch::answer(ids, apply(context, &queue, entries, check).await?))
+    let outcomes = apply(context, &queue, entries, check).await?;
+    Ok(batch::answer(ids, outcomes.into_iter().map(|outcome| outcome.map_err(of_entry)).collect()))
+}
+
+/// Returns a fault as AWS words it for the entry of a batch.
+fn of_entry(fault: Fault) -> Fault {
+    if fault.message.ends_with(EXPIRED) { BAD_HANDLE.says(EXPIRED.trim_end_matches('.')) } else { fault }
 }
 
 fn deletion(entry: Entry, queue: &Queue, _: i64) -> Result<Change> {
@@ -73,13 +80,16 @@ fn deletion(entry: Entry, queue: &Queue, _: i64) -> Result<Change> {
 }
 
 fn renewal(entry: Entry, queue: &Queue, now_ms: i64) -> Result<Change> {
-    let seconds = within("VisibilityTimeout", entry.visibility_timeout, 0, LONGEST)?;
-    let (seconds, change) =
-        (seconds.ok_or_else(|| missing("VisibilityTimeout"))?, deletion(entry, queue, now_ms)?);
+    let given = entry.visibility_timeout.ok_or_else(|| missing("VisibilityTimeout"))?;
+    let Ok(seconds @ 0..=LONGEST) = u32::try_from(given) else {
+        let reason = format!("VisibilityTimeout must be an integer between 0 and {LONGEST}.");
+        return Err(bad_value("VisibilityTimeout", given, &reason));
+    };
+    let change = deletion(entry, queue, now_ms)?;
     let hidden = now_ms.saturating_sub(change.handle.received_at_ms) / 1000;
     if seconds > 0 && hidden + i64::from(seconds) > LONGEST.into() {
         let reason =
-            format!("Total VisibilityTimeout for the message is beyond the limit [{LONGEST} seconds]");
+            format!("Total VisibilityTimeout for the message is beyond the limit [{LONGEST} seconds].");
         return Err(bad_value("VisibilityTimeout", seconds, &reason));
     }
     Ok(Change { how: Amend::Renew(Duration::from_secs(seconds.into())), ..change })
@@ -127,7 +137,7 @@ async fn by_offset(consumer: &Consumer<'_>, change: &Change) -> Result<Amended> 
 fn outcome(change: &Change, amended: Amended) -> Result<Value> {
     let reason = match (change.how, amended) {
         (_, Amended::Done) | (Amend::Ack, Amended::Settled) => return Ok(Value::Null),
-        (Amend::Ack, _) => "The receipt handle has expired.",
+        (Amend::Ack, _) | (_, Amended::LeaseGone) => EXPIRED,
         _ => "Message does not exist or is not available for visibility timeout change.",
     };
     Err(bad_value("ReceiptHandle", &change.text, reason))
