@@ -123,7 +123,7 @@ async fn sq_22_an_attempt_gets_the_same_messages_until_one_of_them_is_settled() 
     bed.delete(Q, &first[0]).await.expect("the repeat has renewed the leases");
 
     assert_eq!((bodies(&again), bodies(&other)), (vec!["a1", "a2"], vec![]));
-    assert_eq!(again[1]["Attributes"], first[1]["Attributes"]);
+    assert_eq!(again, first);
     assert!(attempt("one").await.is_empty());
     bed.pass(20);
     assert!(bed.delete(Q, &first[1]).await.unwrap_err().message.ends_with("The receipt handle has expired."));

@@ -17,6 +17,8 @@ use crate::{
 
 /// The attribute that says that a body is base64.
 const ENCODING: &str = "narad-encoding";
+/// How long a client can repeat a receive with its `ReceiveRequestAttemptId`.
+const ATTEMPT_MS: i64 = 300_000;
 
 /// The names of the attributes that a receive asks for.
 #[derive(Debug)]
@@ -78,7 +80,9 @@ pub(crate) fn describe(
         message.insert("MD5OfMessageAttributes".to_owned(), md5.into());
         message.insert("MessageAttributes".to_owned(), attributes.into_json());
     }
-    let handle = Handle::of(delivery, now_ms).text(&queue.topic);
+    // The repeat of an attempt gets the same handle, if the time of that receive is known.
+    let may_be_repeat = queue.is_fifo() && delivery.deliveries == 1 && now_ms - first_ms <= ATTEMPT_MS;
+    let handle = Handle::of(delivery, if may_be_repeat { first_ms } else { now_ms }).text(&queue.topic);
     let always =
         [("MessageId", id), ("ReceiptHandle", handle), ("MD5OfBody", hex::encode(md5)), ("Body", body)];
     message.extend(always.map(|(name, text)| (name.to_owned(), Value::from(text))));
