@@ -226,3 +226,23 @@ async fn a_longer_retention_of_the_topic_replaces_the_retention_period() {
     assert_eq!(bed.attributes("q").await["MessageRetentionPeriod"], "7200");
     assert_eq!(bodies(&bed.receive("q").await), ["old"]);
 }
+
+#[tokio::test]
+async fn a_number_has_at_most_38_digits_and_arrives_without_needless_zeros() {
+    let bed = Bed::start().await;
+    bed.create("q", json!({})).await;
+    let send = async |number: &str| {
+        let attributes = json!({ "n": { "DataType": "Number", "StringValue": number } });
+        bed.at("q", "SendMessage", json!({ "MessageBody": "x", "MessageAttributes": attributes })).await
+    };
+
+    for (sent, received) in
+        [("007.10", "7.1"), ("-.50", "-0.5"), ("0.0", "0"), ("100", "100"), ("1.0e10", "1.0e10")]
+    {
+        send(sent).await.unwrap();
+        assert_eq!(bed.receive("q").await[0]["MessageAttributes"]["n"]["StringValue"], received);
+    }
+
+    assert!(send(&"9".repeat(38)).await.is_ok());
+    assert_eq!(send(&"9".repeat(39)).await.unwrap_err().code, "InvalidParameterValue");
+}

@@ -8,7 +8,10 @@ use narad_broker::Headers;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::TYPE_OF;
+use super::{
+    TYPE_OF,
+    number::{self, MAX_DIGITS},
+};
 use crate::{
     fault::{BAD_VALUE, Result},
     wire::is_all_text,
@@ -71,7 +74,10 @@ impl Attributes {
             let stored = headers.iter().find(|(header, _)| header.strip_prefix(TYPE_OF) == Some(name));
             let data_type = stored.and_then(|(_, data_type)| str::from_utf8(data_type?).ok());
             let data_type = data_type.unwrap_or(if as_text(value).is_some() { STRING } else { BINARY });
-            attributes.entry(name.to_owned()).or_insert_with(|| (data_type.to_owned(), value.to_vec()));
+            let trimmed =
+                if data_type.starts_with("Number") { as_text(value).and_then(number::trimmed) } else { None };
+            let value = trimmed.map_or_else(|| value.to_vec(), String::into_bytes);
+            attributes.entry(name.to_owned()).or_insert_with(|| (data_type.to_owned(), value));
         }
         Self(attributes)
     }
@@ -167,6 +173,11 @@ pub(super) fn check_value(name: &str, given: Given) -> std::result::Result<(Stri
         }
         "Number" if !text.trim().parse().is_ok_and(f64::is_finite) || !is_all_text(&text) => {
             return Err(format!("Can't cast the value of message (user) attribute '{name}' to a number."));
+        }
+        "Number" if number::digits(&text) > MAX_DIGITS => {
+            return Err(format!(
+                "Message (user) attribute '{name}' number value [{text}] must contain fewer than {MAX_DIGITS} precision digits."
+            ));
         }
         _ => text.into_bytes(),
     };

@@ -6,6 +6,7 @@
 mod attributes;
 mod handle;
 mod id;
+mod number;
 mod received;
 mod sent;
 
