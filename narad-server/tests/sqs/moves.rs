@@ -30,9 +30,10 @@ async fn a_task_takes_messages_back_to_their_source() {
     let bed = with_dead_letters().await;
 
     start(&bed, None).await.unwrap();
-    until(async || task(&bed).await["Status"] == "COMPLETED").await;
+    until(async || task(&bed).await["ApproximateNumberOfMessagesMoved"] == 5).await;
 
     let task = task(&bed).await;
+    assert_eq!(task["Status"], "COMPLETED");
     assert_eq!(
         (&task["ApproximateNumberOfMessagesMoved"], &task["ApproximateNumberOfMessagesToMove"]),
         (&json!(5), &json!(5))
@@ -73,4 +74,16 @@ async fn a_task_fails_with_its_broker_and_another_one_can_start() {
         until(async || task(&bed).await["Status"] == "COMPLETED").await;
         assert!(bed.counts("q").await[0] >= 5);
     }
+}
+
+#[tokio::test]
+async fn a_task_fails_if_a_message_has_no_queue_to_go_back_to() {
+    let bed = with_dead_letters().await;
+    bed.send("dead", "sent directly").await;
+
+    start(&bed, None).await.unwrap();
+    until(async || task(&bed).await["Status"] != "RUNNING").await;
+
+    assert_eq!(task(&bed).await["FailureReason"], "CouldNotDetermineMessageSource");
+    assert_eq!(bodies(&bed.receive("dead").await), ["sent directly"]);
 }

@@ -39,6 +39,7 @@ codes! {
     MALFORMED = 400 "com.amazon.coral.service#SerializationException" "MalformedInput";
     MISSING = 400 "com.amazon.coral.service#MissingRequiredParameterException" "MissingParameter";
     NO_ACTION = 404 "com.amazon.coral.service#UnknownOperationException" "MissingAction";
+    NO_ORIGIN = 400 "com.amazonaws.sqs#CouldNotDetermineMessageSource" "CouldNotDetermineMessageSource";
     NO_QUEUE = 400 "com.amazonaws.sqs#QueueDoesNotExist" "AWS.SimpleQueueService.NonExistentQueue";
     NO_RESOURCE = 404 "com.amazonaws.sqs#ResourceNotFoundException" "ResourceNotFoundException";
     NO_SIGNATURE = 403 "com.amazon.coral.service#MissingAuthenticationTokenException" "MissingAuthenticationToken";

@@ -1,12 +1,11 @@
 //! `StartMessageMoveTask`, `ListMessageMoveTasks` and `CancelMessageMoveTask`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use narad_broker::Offset;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    run::Run,
+    run::{Run, ends_of},
     tasks::{self, KEPT, Status, Task},
 };
 use crate::{
@@ -72,10 +71,7 @@ pub(crate) async fn start(context: &Context<'_>, request: Request) -> Result<Val
     }
     let (to_move, now_ms) =
         (session.backlog(source.name(), None).await?.visible, context.state.broker.unix_ms());
-    let partitions = session.describe(source.name(), None, None).await?.partitions;
-    let ends = partitions
-        .iter()
-        .map(|one| one.stats.as_ref().and_then(|stats| stats.high_watermark).unwrap_or(Offset::MAX));
+    let ends = ends_of(session, source.name()).await?;
     let task = Task {
         id: Id::random().to_string(),
         status: Status::Running,
@@ -102,9 +98,7 @@ pub(crate) async fn start(context: &Context<'_>, request: Request) -> Result<Val
     let (broker, session, stop) = (state.broker.clone(), session.clone(), state.stop.clone());
     let mut moves = state.moves.lock();
     while moves.try_join_next().is_some() {}
-    moves.spawn(
-        Run { broker, session, stop, source: source.topic, destination, ends: ends.collect(), task }.run(),
-    );
+    moves.spawn(Run { broker, session, stop, source: source.topic, destination, ends, task }.run());
     Ok(json!({ "TaskHandle": handle }))
 }
 
