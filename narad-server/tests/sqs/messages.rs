@@ -246,3 +246,17 @@ async fn a_number_has_at_most_38_digits_and_arrives_without_needless_zeros() {
     assert!(send(&"9".repeat(38)).await.is_ok());
     assert_eq!(send(&"9".repeat(39)).await.unwrap_err().code, "InvalidParameterValue");
 }
+
+#[tokio::test]
+async fn the_trace_of_a_send_reaches_the_consumer() {
+    let bed = Bed::start().await;
+    bed.create("q", json!({})).await;
+    let trace_id = "0af7651916cd43dd8448eb211c80319c";
+    let send = bed.request("SendMessage", &json!({ "QueueUrl": "q", "MessageBody": "x" }));
+
+    send.header("traceparent", format!("00-{trace_id}-b7ad6b7169203331-01")).send().await.unwrap();
+
+    let message = bed.receive("q").await.remove(0);
+    let parent = message["MessageAttributes"]["traceparent"]["StringValue"].as_str().unwrap();
+    assert!(parent.contains(trace_id), "{parent}");
+}
