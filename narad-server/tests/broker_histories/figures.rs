@@ -35,7 +35,7 @@ impl History {
         }
     }
 
-    async fn scrape(&self) -> String {
+    pub(crate) async fn scrape(&self) -> String {
         let mut metrics = String::new();
         for broker in self.machine.brokers() {
             let mut families = Families::default();

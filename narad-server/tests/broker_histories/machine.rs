@@ -59,6 +59,8 @@ pub(crate) struct Machine {
     pub(crate) cluster: Option<SimCluster>,
     /// The node that takes the requests.
     pub(crate) node: &'static str,
+    /// How many messages may wait in a partition, from the next start on. Nodes ignore it.
+    pub(crate) max_waiting_messages: Option<u64>,
     seed: u64,
     disk: SimDisk,
     bucket: Option<SimBucket>,
@@ -85,6 +87,7 @@ impl Machine {
             shape,
             cluster: None,
             node: NODES[0],
+            max_waiting_messages: None,
             seed,
             disk,
             bucket,
@@ -188,6 +191,7 @@ impl Machine {
         (options.disk, options.clock) = (disk, Arc::new(self.clock.clone()));
         let mut settings = BrokerSettings::from(&config(Path::new(DATA)));
         settings.shards = if self.shape == Shape::Shards { 3 } else { 1 };
+        settings.max_waiting_messages = self.max_waiting_messages;
         let broker =
             Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, sweep_often)
                 .await
