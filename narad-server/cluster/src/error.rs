@@ -2,6 +2,10 @@
 
 use narad_broker::BrokerError;
 
+/// The way out if etcd remembers the wrong bucket.
+const BEGIN_ANEW: &str =
+    "If this node has the right bucket, stop all nodes, and start them on it with a new cluster.name";
+
 /// Why a node cannot join its cluster, or cannot go on.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -16,13 +20,21 @@ pub enum Error {
     },
     /// The other nodes use another bucket.
     #[error(
-        "the cluster keeps its data in {theirs}, and this node was given {ours}: check --bucket and cluster.name"
+        "the cluster keeps its data in {theirs}, and this node was given {ours}: check --bucket and cluster.name. {BEGIN_ANEW}"
     )]
     OtherBucket {
         /// The URL that etcd has.
         theirs: String,
         /// The URL of this node.
         ours: String,
+    },
+    /// The URL leads this node to another bucket than the other nodes.
+    #[error(
+        "at this node, {url} is not the bucket that the cluster has used: check the store's endpoint and the credentials. {BEGIN_ANEW}"
+    )]
+    OtherStore {
+        /// The URL.
+        url: String,
     },
     /// The bucket is in use by a cluster with another etcd or another name.
     #[error(

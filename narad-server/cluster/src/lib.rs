@@ -7,6 +7,7 @@
 //! | module | what it does |
 //! | --- | --- |
 //! | `node` | joins a cluster, and leaves it |
+//! | `bucket_id` | checks that this node has the cluster's bucket |
 //! | `supervise` | compares etcd with what this node serves: claims shards, and starts hand-overs |
 //! | `own` | the life of one shard on this node |
 //! | `plan` | decides which node should get which shard, without I/O |
@@ -16,6 +17,7 @@
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
 //! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |
 
+mod bucket_id;
 mod coordinator;
 mod error;
 mod etcd;

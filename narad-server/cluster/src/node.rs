@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use crate::{
-    Error, NetworkError, Options, Services, local,
+    Error, NetworkError, Options, Services, bucket_id, local,
     shared::Shared,
     state::{MAX_SHARDS, PROTOCOL, Phase, State},
     supervise::Supervisor,
@@ -63,6 +63,7 @@ impl Node {
         let shared = Arc::new(Shared::new(services, options));
         check(&shared, &mut on_wait).await?;
         refuse_other_cluster(&shared).await?;
+        bucket_id::check(&shared, &mut on_wait).await?;
         let (broker, host) = open(Arc::<Shared>::clone(&shared)).await?;
         let counted = Arc::downgrade(&shared);
         broker.add_series(move |out| drop(counted.upgrade().inspect(|shared| shared.add_series(out))));

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
@@ -97,6 +97,8 @@ pub(crate) struct Serving {
 pub(crate) struct Shared {
     pub(crate) services: Services,
     pub(crate) options: Options,
+    /// Set before the node becomes a member.
+    pub(crate) bucket_id: OnceLock<String>,
     /// The keys as etcd has last shown them.
     pub(crate) state: watch::Sender<Arc<State>>,
     pub(crate) phase: watch::Sender<Phase>,
@@ -126,6 +128,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(services: Services, options: Options) -> Self {
         Self {
+            bucket_id: OnceLock::new(),
             state: watch::Sender::default(),
             phase: watch::Sender::default(),
             lease: Lease::new(options.lease),
@@ -196,6 +199,9 @@ impl Shared {
         match &state.bucket {
             Some(theirs) if theirs != ours => {
                 Err(Error::OtherBucket { theirs: theirs.clone(), ours: ours.clone() })
+            }
+            _ if state.bucket_id.as_ref().zip(self.bucket_id.get()).is_some_and(|(id, own)| id != own) => {
+                Err(Error::OtherStore { url: ours.clone() })
             }
             _ => Ok(()),
         }

@@ -8,6 +8,7 @@
 //! | `report/<shard>` | a [`Report`] | never, so that the next owner knows the load |
 //! | `drain/<node>` | nothing | when the drain is cancelled |
 //! | `bucket` | its URL | never |
+//! | `bucket_id` | its [id](crate::bucket_id) | never |
 //! | `shards` | their number | never |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ pub(crate) const PROTOCOL: u32 = 1;
 /// The most shards that a cluster can have.
 pub(crate) const MAX_SHARDS: u32 = 4096;
 pub(crate) const BUCKET: &str = "bucket";
+pub(crate) const BUCKET_ID: &str = "bucket_id";
 pub(crate) const SHARDS: &str = "shards";
 
 pub(crate) fn member_key(node: &str) -> String {
@@ -100,6 +102,7 @@ pub(crate) struct Kept<T> {
 pub(crate) struct State {
     pub(crate) revision: i64,
     pub(crate) bucket: Option<String>,
+    pub(crate) bucket_id: Option<String>,
     pub(crate) shards: Kept<u32>,
     pub(crate) members: BTreeMap<String, Kept<Record>>,
     pub(crate) owners: BTreeMap<u32, Kept<String>>,
@@ -116,6 +119,7 @@ impl State {
             let (kind, name) = key.split_once('/').unwrap_or((&key, ""));
             match (kind, name.parse()) {
                 (BUCKET, _) => state.bucket = Some(value),
+                (BUCKET_ID, _) => state.bucket_id = Some(value),
                 (SHARDS, _) => {
                     state.shards = Kept { value: value.parse().unwrap_or(0).min(MAX_SHARDS), lease, revision }
                 }

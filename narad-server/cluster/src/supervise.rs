@@ -19,7 +19,7 @@ use crate::{
     own::{GiveAway, Ownership, remove_copy},
     plan,
     shared::Shared,
-    state::{BUCKET, Phase, Report, SHARDS, State, member_key, owner_key, report_key},
+    state::{BUCKET, BUCKET_ID, Phase, Report, SHARDS, State, member_key, owner_key, report_key},
 };
 
 /// How many owners one transaction names. etcd takes 128 operations by default.
@@ -180,11 +180,15 @@ impl Supervisor {
             unchanged.push(state.owner_unchanged(shard));
             writes.push(Write::Put(owner_key(shard), name.to_owned(), lease));
         }
-        if state.bucket.is_none() {
-            unchanged.push((BUCKET.to_owned(), 0));
+        let checked = shared.check_bucket(state);
+        // A new node with a wrong bucket may be the first at an etcd that has lost its data. It must not end the others.
+        let overrules =
+            checked.is_err() && state.owners.is_empty() && *shared.phase.borrow() != Phase::Joining;
+        if overrules || (checked.is_ok() && state.bucket_id.is_none()) {
+            unchanged.push(if overrules { state.owner_unchanged(0) } else { (BUCKET_ID.to_owned(), 0) });
             writes.push(Write::Put(BUCKET.to_owned(), shared.options.bucket_url.clone(), 0));
-        }
-        if let Err(error) = shared.check_bucket(state) {
+            writes.extend(shared.bucket_id.get().map(|id| Write::Put(BUCKET_ID.to_owned(), id.clone(), 0)));
+        } else if let Err(error) = checked {
             shared.fail(error);
             return Err("the cluster has another bucket".to_owned());
         }

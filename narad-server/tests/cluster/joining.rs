@@ -9,7 +9,7 @@ use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
 use serde_json::{from_value, json};
 
 use crate::sim_cluster::SimCluster;
-use crate::support::{calm, create, empty, epochs, start};
+use crate::support::{calm, create, empty, epochs, start, until};
 
 fn with_another_plugin() -> Registry {
     let mut registry = default_plugins().unwrap();
@@ -125,4 +125,37 @@ async fn cl_31_a_node_joins_a_later_version_that_also_speaks_its_protocol() {
     cluster.start(&["d"]).await;
 
     assert_eq!(&*cluster.nodes["d"].broker.cluster().unwrap().member("z").unwrap().version, "9.0.0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_the_same_url_in_another_store_is_refused_and_writes_nothing() {
+    let (mut cluster, mut other) = (calm(), calm());
+    tokio::join!(cluster.start(&["a", "b"]), other.start(&["z"]));
+
+    cluster.bucket = other.bucket.clone();
+    assert!(matches!(cluster.join("c", "c").await, Err(Error::OtherStore { .. })));
+    cluster.bucket = empty().bucket;
+    let refusal = cluster.join("c", "c").await.err().unwrap().to_string();
+
+    assert!(refusal.contains("endpoint") && refusal.contains("a new cluster.name"), "{refusal}");
+    assert_eq!(cluster.bucket.written_bytes(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_23_a_node_in_another_store_is_refused_even_if_it_reaches_an_empty_etcd_first() {
+    let mut cluster = calm();
+    cluster.start(&["a"]).await;
+    cluster.settle().await;
+    cluster.nodes["a"].to_etcd.set_cut(true);
+    cluster.etcd.wipe();
+    (cluster.bucket, cluster.options.lease) = (empty().bucket, crate::sim_cluster::PATIENCE);
+
+    let (joined, ()) = tokio::join!(cluster.join("b", "b"), async {
+        until("b has written its keys", async || !cluster.etcd.list().await.unwrap().entries.is_empty())
+            .await;
+        cluster.nodes["a"].to_etcd.set_cut(false);
+    });
+
+    assert!(matches!(joined, Err(Error::OtherStore { .. })));
+    cluster.settle().await;
 }
