@@ -111,7 +111,7 @@ impl Node {
         local::refuse_copied_disk(&self.shared).await?;
         host.serve_local_shards();
         // An empty etcd does not know how many shards there were.
-        self.shared.shards.fetch_max(host.shards_in_use().await, Relaxed);
+        self.shared.shards.fetch_max(host.shards_in_use().await.max(self.shared.options.shards), Relaxed);
         self.shared.phase.send_replace(Phase::Ready);
         // A local topic that is created right after the start should get a partition here. That needs the phase in etcd.
         let (mut state, name) = (self.shared.state.subscribe(), self.shared.name());

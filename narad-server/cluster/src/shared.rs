@@ -103,7 +103,7 @@ pub(crate) struct Shared {
     pub(crate) state: watch::Sender<Arc<State>>,
     pub(crate) phase: watch::Sender<Phase>,
     pub(crate) lease: Lease,
-    /// The highest number of shards that this node has heard of.
+    /// The highest number of shards that this node has heard of. Its own setting counts only once it is let in.
     pub(crate) shards: AtomicU32,
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
     /// The shards that lie on this node's disk.
@@ -132,7 +132,7 @@ impl Shared {
             state: watch::Sender::default(),
             phase: watch::Sender::default(),
             lease: Lease::new(options.lease),
-            shards: options.shards.into(),
+            shards: 0.into(),
             serving: Mutex::default(),
             local_shards: Mutex::default(),
             has_news: Notify::new(),

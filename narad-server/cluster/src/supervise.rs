@@ -192,6 +192,10 @@ impl Supervisor {
             shared.fail(error);
             return Err("the cluster has another bucket".to_owned());
         }
+        if state.shards.value == 0 && shared.lease.is_steady() {
+            // No running node has written the number, so this one begins the cluster.
+            shared.shards.fetch_max(shared.options.shards, Relaxed);
+        }
         let shards = shared.shards.load(Relaxed);
         if state.shards.value < shards {
             unchanged.push((SHARDS.to_owned(), state.shards.revision));

@@ -159,3 +159,20 @@ async fn cl_23_a_node_in_another_store_is_refused_even_if_it_reaches_an_empty_et
     assert!(matches!(joined, Err(Error::OtherStore { .. })));
     cluster.settle().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_node_that_is_let_in_raises_the_number_of_shards() {
+    let mut cluster = calm();
+    let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
+    cluster.start(&["a"]).await;
+    cluster.settle().await;
+    create(&cluster.session("a"), "t", json!({"retention": "mine"})).await;
+
+    (cluster.plugins, cluster.options.shards) = (stock, 12);
+    assert!(cluster.join("b", "b").await.is_err());
+    (cluster.plugins, cluster.options.shards) = (with_another_plugin, 4);
+    cluster.start(&["b"]).await;
+
+    until("there are more shards", async || cluster.owners().len() > 3).await;
+    assert_eq!(cluster.owners().len(), 4);
+}
