@@ -88,9 +88,10 @@ impl Node {
 
     /// Waits for the metadata, and checks that this node can serve all topics.
     async fn get_ready(&self, host: &ShardHost, mut on_wait: impl FnMut(String)) -> Result<(), Error> {
+        let mut joined = Box::pin(host.joined());
         let unserved = loop {
             tokio::select! {
-                unserved = host.joined() => break unserved,
+                unserved = &mut joined => break unserved,
                 error = self.failed() => return Err(error),
                 () = sleep(self.shared.options.lease * 2) => {}
             }

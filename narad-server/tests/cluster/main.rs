@@ -9,6 +9,7 @@ mod clean_env;
 mod clients;
 mod coordinators;
 mod joining;
+mod keys;
 mod listener;
 mod local_commands;
 mod local_faults;

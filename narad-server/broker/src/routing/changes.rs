@@ -71,6 +71,7 @@ impl Shards {
         if self.is_alone {
             return Ok(());
         }
+        self.compare_keys(codec).await?;
         let call = CheckKeys { codec: codec.cloned(), topic: topic.map(TopicRef::of) };
         match topic {
             Some(topic) => self.call_each(&topic.shards(), call, HAND_OVER).await.into_iter().collect(),

@@ -15,7 +15,7 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End, HAND_OVER, Ping},
-    changes, holds, leases, local, metadata, moves, queues, reads, reports,
+    changes, holds, keys, leases, local, metadata, moves, queues, reads, reports,
     served::Served,
     shards::shards_in_use,
     snapshots, status,
@@ -88,10 +88,12 @@ impl ShardHost {
     pub async fn joined(&self) -> Vec<BrokerError> {
         self.0.until_loaded().await;
         let mut unserved = Vec::new();
-        for topic in self.0.meta.all_topics().await.unwrap_or_default() {
+        let topics = self.0.meta.all_topics().await.unwrap_or_default();
+        for topic in &topics {
             let hosted = self.0.home.topic(&topic.name).await.ok().flatten();
             unserved.extend(hosted.and_then(|hosted| hosted.check_served().err()));
         }
+        unserved.extend(self.0.check_own_keys(&topics).await.err());
         unserved
     }
 
@@ -166,6 +168,8 @@ impl ShardHost {
             changes::AcceptLoss,
             changes::RemoveFiles,
             holds::Hold,
+            keys::EncodeProbe,
+            keys::DecodeProbes,
             local::Version,
             metadata::Fetch,
             metadata::Change,

@@ -10,6 +10,7 @@ mod coordinators;
 mod gather;
 mod holds;
 mod host;
+mod keys;
 mod leases;
 mod local;
 mod metadata;

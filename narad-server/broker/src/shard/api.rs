@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use narad_backup::TopicRecord;
 use narad_core::{
     disk::Snapshot,
@@ -245,6 +246,16 @@ pub(crate) trait ShardApi {
 
     /// Refuses a codec, or the default codec, whose keys are wrong for `topic` or for the other topics that have it.
     async fn check_keys(&self, codec: Option<&Value>, topic: Option<&Topic>) -> Result<(), BrokerError>;
+
+    /// Encodes a fixed record with `codec`, or with the default codec. Returns `None` unless the codec encrypts.
+    async fn encode_probe(&self, codec: Option<Value>) -> Result<Option<Bytes>, BrokerError>;
+
+    /// Decodes the probes of other nodes. Returns for each why that fails, if it does.
+    async fn decode_probes(
+        &self,
+        codec: Option<Value>,
+        probes: Vec<Bytes>,
+    ) -> Result<Vec<Option<String>>, BrokerError>;
 
     /// Prepares the directory of a new topic. Call it before the metastore gets the topic: otherwise a crash in between
     /// could leave a topic that accepts messages but delivers none.

@@ -3,11 +3,14 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use narad_core::{
-    format::CodecNumber,
+    format::{CodecNumber, Offset, RecordParts},
+    identity::Incarnation,
     plugin::{Codec, FrameContext, PluginError, RegistryError, StoredFrames},
+    store::TopicSpec,
 };
-use narad_meta::Topic;
+use narad_meta::{Topic, TopicName, TopicSettings};
 use serde_json::Value;
 
 use super::catalog::Catalog;
@@ -54,6 +57,39 @@ impl Codec for Successor {
 }
 
 impl Catalog {
+    /// See [`ShardApi::encode_probe`](super::ShardApi::encode_probe).
+    pub(super) async fn encode_probe(&self, codec: Option<Value>) -> Result<Option<Bytes>, BrokerError> {
+        let spec = self.probe_spec(codec).await?;
+        if !spec.codec.encrypts() {
+            return Ok(None);
+        }
+        Ok(Some(blocking(move || spec.encode_detached(RecordParts::new(b"", b"probe"))).await??.into()))
+    }
+
+    /// See [`ShardApi::decode_probes`](super::ShardApi::decode_probes).
+    pub(super) async fn decode_probes(
+        &self,
+        codec: Option<Value>,
+        probes: Vec<Bytes>,
+    ) -> Result<Vec<Option<String>>, BrokerError> {
+        let spec = self.probe_spec(codec).await?;
+        let failure = move |probe: &Bytes| match spec.decode_detached(Offset::ZERO, probe).err()? {
+            narad_core::Error::Lacking { source, .. } => Some(source.to_string()),
+            error => Some(error.to_string()),
+        };
+        blocking(move || probes.iter().map(failure).collect()).await
+    }
+
+    /// Builds `codec` for a topic without partitions, so that it neither reads nor leaves plugin files.
+    async fn probe_spec(&self, codec: Option<Value>) -> Result<TopicSpec, BrokerError> {
+        let name = TopicName::new("probe").map_err(|error| BrokerError::TopicName(error.to_string()))?;
+        let mut topic = Topic::new(name, Incarnation::new(0), TopicSettings::default(), 0);
+        (topic.settings.codec, topic.settings.partitions) = (codec, 0);
+        let plugins = Arc::clone(self.plugins());
+        let built = blocking(move || plugins.spec(&topic, None)).await?;
+        built.map_err(|error| BrokerError::invalid("codec", error.to_string()))
+    }
+
     /// Checks the keys of `codec`, or of the default codec, against those that other topics and `topic` have used.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use narad_backup::TopicRecord;
 use narad_core::{
     disk::Snapshot,
@@ -274,6 +275,18 @@ impl ShardApi for Shard {
 
     async fn check_keys(&self, codec: Option<&Value>, topic: Option<&Topic>) -> Result<(), BrokerError> {
         self.catalog.check_keys(codec, topic).await
+    }
+
+    async fn encode_probe(&self, codec: Option<Value>) -> Result<Option<Bytes>, BrokerError> {
+        self.catalog.encode_probe(codec).await
+    }
+
+    async fn decode_probes(
+        &self,
+        codec: Option<Value>,
+        probes: Vec<Bytes>,
+    ) -> Result<Vec<Option<String>>, BrokerError> {
+        self.catalog.decode_probes(codec, probes).await
     }
 
     async fn prepare(&self, name: &str, durability: Option<Durability>) -> Result<(), BrokerError> {
