@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_meta::{
-    MetaError, MetaStore, RedbMetaStore, Topic,
+    Group, MetaError, MetaStore, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
 };
 use parking_lot::Mutex;
@@ -98,6 +98,14 @@ impl Leader for ToLeader {
 impl OtherShards for Shards {
     async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError> {
         self.copy_to_child(child, copies).await
+    }
+
+    async fn certain_last_use(
+        self: Arc<Self>,
+        topic: &Topic,
+        group: &Group,
+    ) -> Result<Option<i64>, BrokerError> {
+        self.last_uses(topic, group).await.into_iter().try_fold(None, |last, used| Ok(last.max(used?)))
     }
 
     fn misses_leader(&self) -> bool {

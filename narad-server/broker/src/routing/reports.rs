@@ -116,9 +116,18 @@ impl Shards {
 
     /// Returns when a group was last used at any shard, in Unix milliseconds.
     pub(crate) async fn last_use(self: &Arc<Self>, hosted: &Hosted, group: &Group) -> i64 {
-        let call = LastUse { topic: TopicRef::of(&hosted.topic), group: Arc::clone(&group.name) };
-        let answers = self.call_each(&hosted.topic.shards(), call, Duration::ZERO).await;
+        let answers = self.last_uses(&hosted.topic, group).await;
         answers.into_iter().flatten().flatten().fold(group.last_active_ms, i64::max)
+    }
+
+    /// Asks each shard of `topic` when it has last seen a group in use.
+    pub(super) async fn last_uses(
+        self: &Arc<Self>,
+        topic: &Topic,
+        group: &Group,
+    ) -> Vec<Result<Option<i64>, BrokerError>> {
+        let call = LastUse { topic: TopicRef::of(topic), group: Arc::clone(&group.name) };
+        self.call_each(&topic.shards(), call, Duration::ZERO).await
     }
 
     /// See [`ShardApi::lags`].

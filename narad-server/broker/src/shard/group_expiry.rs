@@ -8,7 +8,7 @@ use std::{
 };
 
 use narad_core::units::duration::millis;
-use narad_meta::Group;
+use narad_meta::{Group, Topic};
 
 use super::{Role, Shard, follow, groups::KnownGroup, stats, total_lag};
 use crate::tasks::{periodically, within};
@@ -33,7 +33,7 @@ async fn sweep(shard: Arc<Shard>, expiry: Duration) {
         let is_unused = !expiry.is_zero() && group.idle_ms(clock) >= millis(expiry);
         if is_unused && shard.metastore.is_some() && clock.monotonic() >= group.kept_until {
             if !was_used_elsewhere(&shard, &group, expiry).await {
-                remove(&shard, &group).await;
+                remove(&shard, &group, expiry).await;
             }
             continue;
         }
@@ -80,9 +80,23 @@ async fn store(shard: &Shard, mut used: Vec<Group>) {
     }
 }
 
-async fn remove(shard: &Arc<Shard>, group: &KnownGroup) {
+/// Returns true if all shards of `topic` say that the group is unused. A node that is cut off cannot store its uses.
+async fn is_unused_everywhere(shard: &Shard, topic: &Topic, group: &Group, expiry: Duration) -> bool {
+    if topic.shards() == [0] {
+        return true;
+    }
+    let Ok(others) = shard.common.others.get() else { return false };
+    let Ok(last) = others.certain_last_use(topic, group).await else { return false };
+    last.is_none_or(|last| shard.runtime.clock().unix_ms().saturating_sub(last) >= millis(expiry))
+}
+
+/// Removes a group, unless another shard may have used it within `expiry`.
+async fn remove(shard: &Arc<Shard>, group: &KnownGroup, expiry: Duration) {
     let Ok(topics) = shard.meta.all_topics().await else { return };
     let Some(topic) = topics.iter().find(|topic| topic.id == group.record.topic) else { return };
+    if !is_unused_everywhere(shard, topic, &group.record, expiry).await {
+        return;
+    }
     let Ok(entry) = &shard.catalog.same(topic).await else { return };
     let (topic, name) = (&entry.topic.name, &group.record.name);
     let reports = stats::partitions(shard, entry, None, Some(name)).await;

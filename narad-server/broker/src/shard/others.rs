@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
-use narad_meta::Topic;
+use narad_meta::{Group, Topic};
 
 use super::Parcel;
 use crate::BrokerError;
@@ -13,6 +13,13 @@ use crate::BrokerError;
 pub(crate) trait OtherShards: Send + Sync {
     /// Appends copies to one partition of a child topic.
     async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError>;
+
+    /// Returns when a shard of `topic` has last seen `group` in use, in Unix milliseconds. Fails if one does not answer.
+    async fn certain_last_use(
+        self: Arc<Self>,
+        topic: &Topic,
+        group: &Group,
+    ) -> Result<Option<i64>, BrokerError>;
 
     /// Returns true if this is a node that does not reach its leader.
     fn misses_leader(&self) -> bool;
