@@ -259,3 +259,15 @@ async fn cl_19_a_new_leader_ends_the_switch_of_shard_0_before_it_serves() {
     assert_eq!(blocked.error.as_deref(), Some("shard 0 has changed its owner"));
     scene.check("the last step goes to the next leader").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_target_that_restarts_at_once_in_the_switch_blocks_no_change() {
+    let mut scene = Scene::new("b", "c").await;
+    let _held = scene.move_until(Before("Finish")).await;
+
+    scene.cluster.kill("c");
+    scene.cluster.start(&["c"]).await;
+
+    create(&scene.session(), "later", json!({})).await;
+    scene.check("the target restarts").await;
+}

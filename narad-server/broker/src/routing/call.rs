@@ -32,7 +32,7 @@ pub(super) const TAKEOVER: Duration = Duration::from_secs(12);
 /// The pause before an owner is asked again.
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// While a call has no answer, its node is pinged this often.
-const PING_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
 /// A node counts as silent if a ping takes longer. It then gets no calls for as long.
 const SILENCE: Duration = Duration::from_secs(2);
 
@@ -324,7 +324,7 @@ impl Shards {
     }
 
     /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
-    async fn send<C: Call>(
+    pub(super) async fn send<C: Call>(
         &self,
         node: &Node,
         to: &Arc<str>,

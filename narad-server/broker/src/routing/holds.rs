@@ -10,7 +10,7 @@ use tokio::{
 
 use super::{
     Shards,
-    call::{At, Call, End, Ending, HAND_OVER, RETRY, TAKEOVER, TopicRef},
+    call::{At, Call, End, Ending, HAND_OVER, PING_PAUSE, RETRY, TAKEOVER, TopicRef},
 };
 use crate::{
     BrokerError,
@@ -75,6 +75,10 @@ impl Drop for Release {
 }
 
 impl Shards {
+    fn hold(&self, id: u64, lock: Lock) -> Hold {
+        Hold { id, lock, process: self.at_home.tenure.id }
+    }
+
     /// Keeps other nodes from creating topics and from changing the routes between them.
     pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
         if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
@@ -91,7 +95,7 @@ impl Shards {
     /// Takes a lock at the leader, and catches up with the changes of its last holder.
     pub(super) async fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> Result<Held, BrokerError> {
         let release = Release { shards: Arc::clone(self), shard: 0, id: rand::random() };
-        self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
+        self.reach(self.call(0, self.hold(release.id, lock), TAKEOVER).await?, TAKEOVER).await?;
         Ok(Held(vec![Box::new(release)]))
     }
 
@@ -104,7 +108,7 @@ impl Shards {
         let hold = |&shard: &u32| {
             let (release, lock) =
                 (Release { shards: Arc::clone(self), shard, id: rand::random() }, lock.clone());
-            async move { (self.call(shard, Hold { id: release.id, lock }, HAND_OVER).await.map(drop), release) }
+            async move { (self.call(shard, self.hold(release.id, lock), HAND_OVER).await.map(drop), release) }
         };
         let holds: Vec<_> = shards.iter().map(hold).collect();
         let (outcomes, releases): (Vec<_>, Vec<_>) =
@@ -118,6 +122,8 @@ impl Shards {
 pub(super) struct Hold {
     id: u64,
     lock: Lock,
+    /// The holder's answer to [`WhichProcess`].
+    process: u64,
 }
 
 impl Call for Hold {
@@ -139,7 +145,7 @@ impl Call for Hold {
         let holder = at.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = keep(&holder, ending, self.lock) => {}
+                () = keep(&holder, ending, self) => {}
                 () = holder.served.leaves() => {}
             }
             drop(guard);
@@ -166,17 +172,43 @@ async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
     }
 }
 
-/// Waits until a hold may end.
-async fn keep(at: &At, ending: Ending, lock: Lock) {
-    let holder_died = async {
-        match at.shards.node.as_ref().zip(at.from.as_ref()) {
-            Some((node, from)) => drop(node.view.clone().wait_for(|view| view.member(from).is_none()).await),
-            None => pending().await,
+/// Returns a number that changes with each start of a node.
+#[derive(Serialize, Deserialize)]
+pub(super) struct WhichProcess {}
+
+impl Call for WhichProcess {
+    const NAME: &'static str = "which_process";
+    type Answer = u64;
+
+    async fn run(self, at: &At) -> Result<u64, BrokerError> {
+        Ok(at.shards.at_home.tenure.id)
+    }
+}
+
+/// Waits until the calling process has ended. A node that restarts at once stays a member, so it must be asked.
+async fn holder_died(at: &At, process: u64) {
+    let Some((node, from)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return pending().await };
+    let restarted = async {
+        loop {
+            sleep(PING_PAUSE).await;
+            let reply = at.shards.send(node, from, None, &WhichProcess {}).await;
+            if reply.is_ok_and(|reply| matches!(reply.outcome, Some(Ok(now)) if now != process)) {
+                return;
+            }
         }
     };
+    let mut view = node.view.clone();
+    tokio::select! {
+        _ = view.wait_for(|view| view.member(from).is_none()) => {}
+        () = restarted => {}
+    }
+}
+
+/// Waits until a hold may end.
+async fn keep(at: &At, ending: Ending, Hold { lock, process, .. }: Hold) {
     tokio::select! {
         () = ending.asked() => {}
-        () = holder_died => {}
+        () = holder_died(at, process) => {}
         () = sleep(LONGEST) => {}
     }
     let Lock::Retention(topic) = lock else { return };

@@ -168,6 +168,7 @@ impl ShardHost {
             changes::AcceptLoss,
             changes::RemoveFiles,
             holds::Hold,
+            holds::WhichProcess,
             keys::EncodeProbe,
             keys::DecodeProbes,
             local::Version,
