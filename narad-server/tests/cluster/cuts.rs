@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{Consume, GroupStart};
+use futures_util::future::join_all;
+use narad_server::broker::{Consume, GroupStart, Settle};
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     sim_cluster::PATIENCE,
-    support::{calm, create, partition_at, request, start, until},
+    support::{calm, create, partition_at, produce, request, start, until},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,4 +31,30 @@ async fn cl_07_a_group_does_not_expire_while_a_shard_of_its_topic_is_cut_off() {
 
     cluster.nodes["c"].to_nodes.set_cut(false);
     until("the group expires", async || groups().await == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_silent_node_delays_consumes_only_once_and_lets_no_lease_run_out() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({"visibility_timeout_ms": 2900})).await;
+    let [near, far] = ["a", "c"].map(|node| Some(partition_at(&cluster, &topic, node)));
+    let consumer = session.consumer("t").unwrap();
+    consumer.consume(request(Duration::ZERO)).await.unwrap();
+    produce(&session, "near", near).await.unwrap();
+    assert_eq!(crate::support::stored(&cluster).await, 1);
+    let consume = async || {
+        for delivery in consumer.consume(request(Duration::ZERO)).await.unwrap() {
+            consumer.settle(delivery.receipt, Settle::Ack).await.unwrap();
+        }
+    };
+
+    cluster.nodes["c"].to_nodes.set_cut(true);
+    // Each begins at a random shard.
+    join_all((0..10).map(|_| consume())).await;
+    sleep(Duration::from_millis(2500)).await;
+
+    timeout(Duration::from_millis(2500), consume()).await.unwrap();
+    cluster.nodes["c"].to_nodes.set_cut(false);
+    until("the node is called again", async || produce(&session, "far", far).await.is_ok()).await;
 }

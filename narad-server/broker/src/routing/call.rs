@@ -3,6 +3,7 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::Topic;
@@ -33,7 +34,7 @@ pub(super) const TAKEOVER: Duration = Duration::from_secs(12);
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// While a call has no answer, its node is pinged this often.
 pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
-/// A node counts as silent if a ping takes longer. It then gets no calls for as long.
+/// A node counts as silent if a ping takes longer. It then gets no calls until it answers one.
 const SILENCE: Duration = Duration::from_secs(2);
 
 /// One thing that a shard or a node can be asked.
@@ -331,17 +332,22 @@ impl Shards {
         shard: Option<u32>,
         call: &C,
     ) -> Result<Reply<C::Answer>, CallError> {
-        if node.silent.lock().get(to).is_some_and(|&until| Instant::now() < until) {
+        if node.silent.lock().contains(to) {
             node.calls.count(C::NAME, "not_sent");
             return Err(CallError::NotSent("it does not answer".to_owned()));
         }
         let request = wire::request(&self.header::<C>(shard), call);
+        let begun = Instant::now();
         let answered = tokio::select! {
             biased;
             answered = node.cluster.call(to, request.map_err(|error| CallError::NotSent(error.to_string()))?) => answered,
             () = until_replaced(node, to, shard) => Err(CallError::Lost("it was replaced".to_owned())),
             () = self.until_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
         };
+        // A connect can time out before a ping does.
+        if matches!(answered, Err(CallError::NotSent(_))) && begun.elapsed() >= PING_PAUSE {
+            self.avoid(node, to);
+        }
         let reply = answered.and_then(|bytes| {
             wire::read::<Reply<C::Answer>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
         });
@@ -365,14 +371,38 @@ impl Shards {
     async fn until_silent(&self, node: &Node, to: &Arc<str>) {
         loop {
             sleep(PING_PAUSE).await;
-            // Without a version, the node has nothing to catch up with.
-            let header = Header { version: 0, traceparent: None, ..self.header::<Ping>(None) };
-            let Ok(ping) = wire::request(&header, &Ping {}) else { continue };
-            if timeout(SILENCE, node.cluster.call(to, ping)).await.is_err() {
-                node.silent.lock().insert(Arc::clone(to), Instant::now() + SILENCE);
-                return;
+            if timeout(SILENCE, node.cluster.call(to, self.ping())).await.is_err() {
+                return self.avoid(node, to);
             }
         }
+    }
+
+    /// Makes calls to the node `to` fail at once, until it answers or is no member. A task pings it, so no request waits.
+    fn avoid(&self, node: &Node, to: &Arc<str>) {
+        if !node.silent.lock().insert(Arc::clone(to)) {
+            return;
+        }
+        let (cluster, silent, to) = (Arc::clone(&node.cluster), Arc::clone(&node.silent), Arc::clone(to));
+        let (ping, home, mut view) = (self.ping(), Arc::clone(&self.at_home.tenure), node.view.clone());
+        tokio::spawn(async move {
+            let answers = async {
+                while !matches!(timeout(SILENCE, cluster.call(&to, ping.clone())).await, Ok(Ok(_))) {
+                    sleep(RETRY).await;
+                }
+            };
+            tokio::select! {
+                () = answers => {}
+                _ = view.wait_for(|view| view.member(&to).is_none()) => {}
+                () = home.leaves() => {}
+            }
+            silent.lock().remove(&to);
+        });
+    }
+
+    fn ping(&self) -> Bytes {
+        // Without a version, the node has nothing to catch up with.
+        let header = Header { version: 0, traceparent: None, ..self.header::<Ping>(None) };
+        wire::request(&header, &Ping {}).unwrap_or_default()
     }
 }
 

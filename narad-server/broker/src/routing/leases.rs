@@ -30,6 +30,9 @@ use crate::{
 /// How long a waiting consumer leaves a shard alone that has failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
 
+/// A consume that has messages asks further shards for a quarter of their lease, but at least for this long.
+const LEAST_TO_FILL: Duration = Duration::from_millis(250);
+
 /// The queue of one group of a topic.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Queue {
@@ -106,8 +109,10 @@ impl Shards {
         };
         let first = rand::random_range(0..shards.len().max(1));
         shards.rotate_left(first);
+        let visibility = Duration::from_millis(hosted.topic.settings.visibility_timeout_ms);
+        let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
         let mut leased = loop {
-            match self.ask_in_turn(&shards, &queue, request).await {
+            match self.ask_in_turn(&shards, &queue, request, to_fill).await {
                 Err(BrokerError::Away(_)) if begun.elapsed() < HAND_OVER => sleep(RETRY).await,
                 asked => break asked?,
             }
@@ -120,16 +125,24 @@ impl Shards {
     }
 
     /// Takes what `shards` have now, until the request is full. Fails only if all of them fail, or the queue is gone.
+    /// Ends `to_fill` after the first messages, so that their leases do not run out behind a silent node.
     async fn ask_in_turn(
         self: &Arc<Self>,
         shards: &[u32],
         queue: &Queue,
         request: Consume,
+        to_fill: Duration,
     ) -> Result<Vec<Leased>, BrokerError> {
         let mut left = Consume { wait: Duration::ZERO, max: request.max.max(1), ..request };
         let (mut all, mut failures) = (Vec::new(), Vec::new());
+        let mut until = None;
         for &shard in shards {
-            let leased = match self.lease(shard, queue, left).await {
+            let asked = match until {
+                Some(until) => timeout_at(until, self.lease(shard, queue, left)).await,
+                None => Ok(self.lease(shard, queue, left).await),
+            };
+            let Ok(asked) = asked else { break };
+            let leased = match asked {
                 Ok(leased) if leased.deliveries.is_empty() => continue,
                 Ok(leased) => leased,
                 Err(error) if is_gone(&error) => return Err(error),
@@ -146,6 +159,7 @@ impl Shards {
             (left.max, left.max_bytes) =
                 (left.max.saturating_sub(leased.deliveries.len()), left.max_bytes.saturating_sub(bytes));
             all.push(leased);
+            until = until.or_else(|| Instant::now().checked_add(to_fill));
             if left.max == 0 || left.max_bytes == 0 {
                 break;
             }

@@ -1,7 +1,7 @@
 //! The shards of a broker: opens and closes those of this process.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashSet},
     io,
     path::PathBuf,
     pin::Pin,
@@ -15,10 +15,7 @@ use narad_core::{disk::Disk, runtime::Runtime};
 use narad_meta::is_local_shard;
 use narad_queue::leases::DeadLetters;
 use parking_lot::Mutex;
-use tokio::{
-    sync::{Notify, watch},
-    time::Instant,
-};
+use tokio::sync::{Notify, watch};
 
 use super::{
     Counts,
@@ -73,8 +70,8 @@ pub(super) struct Node {
     pub(super) cluster: Arc<dyn Cluster>,
     pub(super) view: watch::Receiver<Arc<View>>,
     pub(super) following: Following,
-    /// The nodes that did not answer a ping, with the time at which they are asked again.
-    pub(super) silent: Mutex<HashMap<Arc<str>, Instant>>,
+    /// The nodes that get no calls until they answer a ping.
+    pub(super) silent: Arc<Mutex<HashSet<Arc<str>>>>,
     pub(super) calls: CallCounts,
 }
 
@@ -124,7 +121,7 @@ impl Shards {
             view: cluster.view(),
             cluster,
             following,
-            silent: Mutex::default(),
+            silent: Arc::default(),
             calls: CallCounts::default(),
         };
         let shards = Self::new(runtime, common, home, Some(node), false);
