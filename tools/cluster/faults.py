@@ -216,8 +216,7 @@ def cut_a_node_off_from_etcd(cluster: Rig) -> None:
     partition, node.is_up = partition_at(node), False
     with RELAYS.cut(node, "etcd"):
         wait_until("the others serve all shards", cluster.is_served)
-        # It still believes that it is the owner.
-        require(status_of_produce(node, partition) != 202, "the replaced node accepts nothing for its old shard")
+        wait_until("it passes messages on to the next owner", lambda: status_of_produce(node, partition) == 202)
 
 
 def cut_a_node_off_from_the_bucket(cluster: Rig) -> None:

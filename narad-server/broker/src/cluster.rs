@@ -207,6 +207,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Brings the view up to date. Returns false if that is not possible now.
     async fn refresh_view(&self) -> bool;
 
+    /// Returns the keys in etcd, for a node that is cut off from it. `None` unless this node has just heard from etcd.
+    fn etcd_keys(&self) -> Option<Bytes> {
+        None
+    }
+
     /// Returns true if this node knows that it owned `shard` a moment ago.
     fn has_proof(&self, shard: u32) -> bool;
 

@@ -32,7 +32,7 @@ const LAST_CALLS: Duration = Duration::from_millis(250);
 pub struct Node {
     shared: Arc<Shared>,
     supervisor: JoinSet<()>,
-    /// Keep the lease alive, and answer other nodes.
+    /// Keep the lease alive, answer other nodes, and ask them while etcd is away.
     _tasks: JoinSet<()>,
 }
 
@@ -73,6 +73,8 @@ impl Node {
             (Arc::clone(&shared), Arc::clone(&shared.services.network), host.clone());
         tasks.spawn(async move { keeping.lease.keep(&*keeping.services.coordinator).await });
         tasks.spawn(async move { network.serve(answering).await });
+        let (following, asking) = (Arc::clone(&shared), host.clone());
+        tasks.spawn(async move { following.follow_others(asking).await });
         supervisor.spawn(Supervisor::new(Arc::clone(&shared), host.clone()).run());
         let mut node = Self { shared, supervisor, _tasks: tasks };
         match node.get_ready(&host, on_wait).await {

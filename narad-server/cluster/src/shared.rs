@@ -12,6 +12,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_broker::{
+    ShardHost,
     cluster::{CallError, Cluster, Order, View, is_local_shard},
     metric_names,
     series::{Families, Labels},
@@ -25,7 +26,7 @@ use object_store::{ObjectStore, path::Path};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
 
 use crate::{
@@ -174,18 +175,37 @@ impl Shared {
     pub(crate) async fn refresh(&self) -> Result<Arc<State>, String> {
         let before = self.state.borrow().revision;
         let state = Arc::new(State::of(self.services.coordinator.list().await?));
+        // Another task may have read later keys meanwhile. Otherwise a lower revision is that of a new etcd.
+        self.adopt(&state, |known| known == before || known < state.revision);
+        Ok(state)
+    }
+
+    /// While this node is cut off from etcd, gets the keys from the other nodes. So it finds the next owners of its shards.
+    pub(crate) async fn follow_others(&self, host: ShardHost) {
+        loop {
+            sleep(self.lease.beat() / 2).await;
+            if self.lease.last_answer().is_some_and(|(_, sent)| sent.age() >= self.lease.proof_time())
+                && let Some(keys) = host.etcd_keys_of_another().await
+                && let Ok(state) = serde_json::from_slice::<State>(&keys).map(Arc::new)
+                && self.check_bucket(&state).is_ok()
+            {
+                self.adopt(&state, |known| known < state.revision);
+            }
+        }
+    }
+
+    /// Makes `state` the known keys, if it `replaces` their revision.
+    fn adopt(&self, state: &Arc<State>, replaces: impl FnOnce(i64) -> bool) {
         self.shards.fetch_max(state.shards.value, Relaxed);
         self.state.send_if_modified(|known| {
-            // Another task may have read later keys meanwhile. Otherwise a lower revision is that of a new etcd.
-            let is_news = **known != *state && (known.revision == before || known.revision < state.revision);
+            let is_news = *known != *state && replaces(known.revision);
             if is_news {
-                *known = Arc::clone(&state);
+                *known = Arc::clone(state);
                 let view = Arc::new(state.view(self.shards.load(Relaxed)));
                 self.view.send_if_modified(|known| std::mem::replace(known, Arc::clone(&view)) != view);
             }
             is_news
         });
-        Ok(state)
     }
 
     /// Returns when the keep-alive was sent that last proved this node to be the owner of `shard`.
@@ -255,6 +275,12 @@ impl Cluster for Shared {
 
     async fn refresh_view(&self) -> bool {
         self.refresh().await.is_ok()
+    }
+
+    fn etcd_keys(&self) -> Option<Bytes> {
+        self.membership().filter(|_| self.lease.trouble().is_none())?;
+        let state = Arc::clone(&self.state.borrow());
+        serde_json::to_vec(&*state).ok().map(Bytes::from)
     }
 
     fn announce(&self, local_shards: Vec<u32>) {

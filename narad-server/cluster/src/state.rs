@@ -90,7 +90,7 @@ pub(crate) struct Report {
 }
 
 /// A value with the lease and the revision of its key.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Kept<T> {
     pub(crate) value: T,
     pub(crate) lease: i64,
@@ -98,7 +98,8 @@ pub(crate) struct Kept<T> {
 }
 
 /// All keys at one revision.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct State {
     pub(crate) revision: i64,
     pub(crate) bucket: Option<String>,

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     sim_cluster::PATIENCE,
-    support::{calm, create, partition_at, produce, request, start, until},
+    support::{calm, create, partition_at, produce, receive, request, start, until},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,4 +57,19 @@ async fn a_silent_node_delays_consumes_only_once_and_lets_no_lease_run_out() {
     timeout(Duration::from_millis(2500), consume()).await.unwrap();
     cluster.nodes["c"].to_nodes.set_cut(false);
     until("the node is called again", async || produce(&session, "far", far).await.is_ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_10_a_leader_that_is_cut_off_from_etcd_alone_passes_requests_to_the_next_owner() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "a"));
+    produce(&session, "before", partition).await.unwrap();
+
+    cluster.nodes["a"].to_etcd.set_cut(true);
+    cluster.etcd.expire("a");
+
+    until("a knows the next owner", async || ["b", "c"].contains(&cluster.owners()[0])).await;
+    until("a passes a message on", async || produce(&session, "after", partition).await.is_ok()).await;
+    receive(&session, ["before", "after"]).await;
 }

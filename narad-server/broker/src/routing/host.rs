@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use narad_core::disk::Disk;
 use narad_produce_log::spans;
+use rand::seq::IndexedRandom;
 use tokio::time::sleep;
 use tracing::Instrument;
 
@@ -107,6 +108,12 @@ impl ShardHost {
         self.0.call(0, CallBack {}, HAND_OVER).await.ok().flatten()
     }
 
+    /// Asks a random other member for its [`etcd_keys`](crate::cluster::Cluster::etcd_keys).
+    pub async fn etcd_keys_of_another(&self) -> Option<Bytes> {
+        let member = self.0.other_members().choose(&mut rand::rng()).cloned()?;
+        self.0.send(self.0.node.as_ref()?, &member, None, &status::EtcdKeys {}).await.ok()?.outcome?.ok()?
+    }
+
     /// Returns how many shards the topics need, as far as this node knows them.
     pub async fn shards_in_use(&self) -> u32 {
         shards_in_use(&self.0.meta).await
@@ -179,6 +186,7 @@ impl ShardHost {
             moves::ReadFile,
             moves::Freeze,
             status::Status,
+            status::EtcdKeys,
             reports::Stats,
             reports::LastUse,
             reports::Lags,

@@ -1,7 +1,8 @@
-//! Asks each node how it is.
+//! Asks each node how it is, and what etcd tells it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -38,5 +39,18 @@ impl Call for Status {
 
     async fn run(self, at: &At) -> Result<NodeStatus, BrokerError> {
         Ok(at.shards.status().await)
+    }
+}
+
+/// See [`Cluster::etcd_keys`](crate::cluster::Cluster::etcd_keys).
+#[derive(Serialize, Deserialize)]
+pub(super) struct EtcdKeys {}
+
+impl Call for EtcdKeys {
+    const NAME: &'static str = "etcd_keys";
+    type Answer = Option<Bytes>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        Ok(at.shards.node.as_ref().and_then(|node| node.cluster.etcd_keys()))
     }
 }
