@@ -1,9 +1,10 @@
 //! One node is cut off from the other nodes, from etcd, or from the bucket.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use narad_server::broker::{Consume, GroupStart, Settle};
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -72,4 +73,23 @@ async fn cl_10_a_leader_that_is_cut_off_from_etcd_alone_passes_requests_to_the_n
     until("a knows the next owner", async || ["b", "c"].contains(&cluster.owners()[0])).await;
     until("a passes a message on", async || produce(&session, "after", partition).await.is_ok()).await;
     receive(&session, ["before", "after"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_04_messages_without_key_and_partition_avoid_a_node_that_has_lost_the_bucket() {
+    let mut cluster = calm();
+    let store = Arc::new(ThrottledStore::new(cluster.bucket.clone(), ThrottleConfig::default()));
+    cluster.stores.insert("c", store.clone());
+    let mut cluster = start(cluster).await;
+    let session = cluster.session("a");
+    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "c"));
+    produce(&session, "before", partition).await.unwrap();
+
+    store.config_mut(|config| config.wait_put_per_call = PATIENCE);
+    timeout(Duration::from_secs(3), produce(&session, "stuck", partition)).await.unwrap_err();
+
+    for number in 0..12 {
+        produce(&session, number, None).await.unwrap();
+    }
+    cluster.kill("c");
 }

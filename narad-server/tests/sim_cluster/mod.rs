@@ -27,6 +27,7 @@ use narad_server::{
     config::Config,
     security::Caller,
 };
+use object_store::ObjectStore;
 use tokio::time::sleep;
 
 #[allow(unused_imports, reason = "each test program uses a part")]
@@ -42,6 +43,8 @@ pub(crate) struct SimCluster {
     pub(crate) network: SimNetwork,
     pub(crate) snares: Snares,
     pub(crate) bucket: SimBucket,
+    /// The nodes that reach the bucket in a way of their own.
+    pub(crate) stores: BTreeMap<&'static str, Arc<dyn ObjectStore>>,
     pub(crate) backups: SimDisk,
     pub(crate) config: Config,
     pub(crate) options: Options,
@@ -82,6 +85,7 @@ impl SimCluster {
             network,
             snares,
             bucket,
+            stores: BTreeMap::new(),
             backups,
             config,
             options,
@@ -116,8 +120,8 @@ impl SimCluster {
         (options.name, options.addr, options.advertise) =
             (name.to_owned(), (self.advertises)(addr), format!("http://{addr}"));
         config.node.id = name.to_owned();
-        let (coordinator, network, store) =
-            (Arc::new(etcd), Arc::new(Snared(network, self.snares.clone())), Arc::new(self.bucket.clone()));
+        let store = self.stores.get(name).cloned().unwrap_or_else(|| Arc::new(self.bucket.clone()));
+        let (coordinator, network) = (Arc::new(etcd), Arc::new(Snared(network, self.snares.clone())));
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
         let mut settings = BrokerSettings::from(&config);
         settings.max_waiting_messages = self.max_waiting_messages;

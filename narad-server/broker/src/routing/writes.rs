@@ -90,8 +90,13 @@ impl Shards {
             refusal.map_or(Ok(()), Err)?;
         }
         let store = |(shard, parcels): (u32, Vec<Parcel>)| async move {
-            let call =
-                Store { topic: TopicRef::of(topic), parcels: parcels.clone(), key: key.cloned(), origin };
+            let call = Store {
+                topic: TopicRef::of(topic),
+                parcels: parcels.clone(),
+                key: key.cloned(),
+                origin,
+                has_alternative: false,
+            };
             let stored = if may_move {
                 self.store_anywhere(topic, shard, call).await
             } else {
@@ -139,6 +144,7 @@ impl Shards {
         let (begun, shards) = (Instant::now(), topic.shards());
         // A key should stay with its partition over a hand-over.
         let has_keys = call.parcels.iter().any(|parcel| !parcel.key.is_empty());
+        call.has_alternative = self.is_node() && !has_keys && shards.len() > 1;
         let (mut patience, mut doubt) = (if has_keys { HAND_OVER } else { Duration::ZERO }, None);
         let (mut shard, mut others) =
             (first, shards.iter().copied().cycle().skip_while(|&shard| shard != first).skip(1));
@@ -158,6 +164,7 @@ impl Shards {
                     begun.elapsed() < TAKEOVER
                 }
                 BrokerError::Unconfirmed => self.is_node() && begun.elapsed() < FENCED_WITHIN,
+                BrokerError::ReplicaAway => call.has_alternative,
                 BrokerError::Missing(_) => shards.len() > 1 && begun.elapsed() < RETRY * 4,
                 _ => false,
             };
@@ -167,6 +174,8 @@ impl Shards {
             doubt = doubt.or(Some(error).filter(is_in_doubt));
             (shard, patience) = (others.next().unwrap_or(first), Duration::ZERO);
             if shard == first {
+                // No shard takes them at once, so they wait for the bucket.
+                call.has_alternative = false;
                 sleep(RETRY).await;
             }
             let partitions: Vec<_> = topic.partitions_in(shard).collect();
@@ -304,6 +313,8 @@ pub(super) struct Store {
     parcels: Vec<Parcel>,
     key: Option<IdempotencyKey>,
     origin: Origin,
+    /// True if the caller would rather try another shard than wait for a bucket that is away.
+    has_alternative: bool,
 }
 
 impl Call for Store {
@@ -312,6 +323,9 @@ impl Call for Store {
     type Answer = bool;
 
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        if self.has_alternative && at.shard().misses_bucket() {
+            return Err(BrokerError::ReplicaAway);
+        }
         let hosted = at.topic(&self.topic).await?;
         let partitions = self.parcels.iter().map(|parcel| parcel.partition);
         check_not_moved(at, &hosted.topic, partitions.clone())?;

@@ -86,6 +86,9 @@ pub(crate) trait ShardApi {
     /// Returns how long a call waits for the bucket; `None` if there is no bucket.
     fn patience(&self) -> Option<Duration>;
 
+    /// Returns true if a write would first have to wait for the bucket to answer again.
+    fn misses_bucket(&self) -> bool;
+
     /// Writes to the bucket. Success proves that no other process had taken the shard over when this call began.
     async fn prove_ownership(&self) -> Result<(), BrokerError>;
 

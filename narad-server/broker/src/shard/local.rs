@@ -95,6 +95,10 @@ impl ShardApi for Shard {
         self.bucket.patience()
     }
 
+    fn misses_bucket(&self) -> bool {
+        self.bucket.away_for().is_some()
+    }
+
     async fn prove_ownership(&self) -> Result<(), BrokerError> {
         self.bucket.prove_ownership().await
     }
