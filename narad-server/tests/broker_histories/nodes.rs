@@ -38,6 +38,41 @@ impl SimCluster {
         self.take_over().await;
     }
 
+    /// Starts all nodes with wrong keys. A node that notices it does not join, and the others are stopped again.
+    pub(crate) async fn try_wrong_keys(&mut self) {
+        let steps = self.options.lease.div_duration_f32(STEP) as u32 + 8;
+        let skip = async {
+            for _ in 0..steps {
+                hurry().await;
+            }
+        };
+        let (joined, ()) =
+            tokio::join!(futures_util::future::join_all(NODES.map(|name| self.join(name, name))), skip);
+        for (name, joined) in NODES.into_iter().zip(joined) {
+            match joined {
+                Ok(node) => _ = self.nodes.insert(name, node),
+                Err(error) => {
+                    assert!(error.to_string().contains("key"), "a wrong key gives {error}");
+                    self.disks[name].crash_process();
+                }
+            }
+        }
+        let running: Vec<_> = self.nodes.keys().copied().collect();
+        if let Some(name) = running.first() {
+            self.take_over().await;
+            let message = narad_server::broker::Message { payload: "0".into(), ..Default::default() };
+            let answer = self.session(name).producer(crate::model::ORDERS).unwrap().produce(message).await;
+            assert!(
+                answer.as_ref().is_err_and(|error| error.to_string().contains("key")),
+                "a wrong key gives {answer:?}"
+            );
+        }
+        for name in running {
+            self.stop(name).await;
+            self.settle().await;
+        }
+    }
+
     pub(crate) async fn stop_all(&mut self) {
         for name in NODES {
             self.stop(name).await;

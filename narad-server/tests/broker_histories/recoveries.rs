@@ -44,14 +44,18 @@ impl History {
         self.note("start with other keys, then with the right ones".to_owned());
         self.stop().await;
         self.machine.write_keys(self.key_count, 1);
-        self.machine.start().await;
-        let message = Message { payload: "0".into(), ..Message::default() };
-        let answer = self.machine.session().producer(ORDERS).unwrap().produce(message).await;
-        assert!(
-            answer.as_ref().is_err_and(|error| error.to_string().contains("key")),
-            "a wrong key gives {answer:?}"
-        );
-        self.machine.stop().await;
+        if let Some(cluster) = &mut self.machine.cluster {
+            cluster.try_wrong_keys().await;
+        } else {
+            self.machine.start().await;
+            let message = Message { payload: "0".into(), ..Message::default() };
+            let answer = self.machine.session().producer(ORDERS).unwrap().produce(message).await;
+            assert!(
+                answer.as_ref().is_err_and(|error| error.to_string().contains("key")),
+                "a wrong key gives {answer:?}"
+            );
+            self.machine.stop().await;
+        }
         self.machine.write_keys(self.key_count, 0);
         self.machine.start().await;
     }
