@@ -341,3 +341,24 @@ async fn a_consumer_is_woken_when_retention_deletes_the_message_before_its_own()
     assert_eq!(woken.iter().map(text).collect::<Vec<_>>(), ["second"]);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_40_retention_keeps_what_has_waited_behind_a_delayed_message_of_its_key() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({"ordered": true})).await;
+    for one in [after(2 * DAY, "late"), message("behind"), message("never taken")] {
+        narad.put("t", Message { key: "k".into(), ..one }).await;
+    }
+    narad.edit(&topic, json!({"retention_ms": 3_600_000})).await;
+    narad.pass(2 * DAY).await;
+    assert_eq!(narad.drain("t", "").await, ["late"]);
+
+    narad.pass(60 * SECOND).await;
+    let narad = narad.restart().await;
+    narad.pass(60 * SECOND).await;
+
+    assert_eq!(narad.drain("t", "").await, ["behind"]);
+    narad.pass(HOUR).await;
+    assert_eq!(narad.kept("t").await, 0);
+    narad.stop().await;
+}

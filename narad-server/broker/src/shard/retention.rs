@@ -85,7 +85,11 @@ impl Followers for Needs {
         };
         let mut unread = *expired;
         let groups = catalog.readers.groups.of(expired.incarnation);
-        if expired.consumers.is_none() && !groups.iter().any(has_read) {
+        // On an ordered topic, an unsettled message may have waited behind a delayed one that is settled by now.
+        let end = expired.segments.last()?.end;
+        let may_have_waited = entry.topic.settings.ordered
+            && expired.frontier.is_some_and(|frontier| frontier.saturating_add(1) < end);
+        if may_have_waited || expired.consumers.is_none() && !groups.iter().any(has_read) {
             unread.frontier = None;
         }
         let not_due = may_have_headers.then(|| catalog.readers.queues.hold(&unread)).flatten();
