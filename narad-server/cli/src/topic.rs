@@ -226,7 +226,7 @@ pub(super) async fn run(
             }
         }
         TopicCommand::Adopt(AdoptArgs { directory: Some(directory), settings }) => {
-            show(&client.adopt(&directory, &settings).await?, "adopted", out)?;
+            show_adopted(&client.adopt(&directory, &settings).await?, client, out).await?;
         }
         TopicCommand::Adopt(_) => list_directories(client, out).await?,
         TopicCommand::AcceptLoss { topic } => {
@@ -249,8 +249,20 @@ pub(super) async fn run(
 
 /// Adopts a restored directory as a topic.
 pub(super) async fn adopt(directory: &str, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
-    show(&client.adopt(directory, &json!({})).await?, "adopted", out)?;
+    show_adopted(&client.adopt(directory, &json!({})).await?, client, out).await?;
     Ok(Outcome::Complete)
+}
+
+/// Shows an adopted topic, and why the broker does not serve it, if it does not.
+async fn show_adopted(topic: &Topic, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    show(topic, "adopted", out)?;
+    // The topic is adopted even if this request fails.
+    if let Ok(now) = client.topic(&topic.name, None).await
+        && let Some(reason) = now.partition_stats.iter().find_map(|stats| stats.rest.get("reason")?.as_str())
+    {
+        out.remark(reason);
+    }
+    Ok(())
 }
 
 async fn list(client: &Client, out: &mut Output) -> Result<(), CliError> {

@@ -150,6 +150,7 @@ async fn a_message_under_a_missing_key_waits_for_the_key_and_is_not_passed_over(
         let names_it = answer.text.contains("key 1, which is not there");
         assert!(answer.status.is_server_error() && names_it, "{path}: {} {}", answer.status, answer.text);
     }
+    assert!(narad.get("/readyz").await.text.contains("key 1, which is not there"));
     let dir = narad.stop().await;
     keys.hold(&[ONE, TWO]);
     let narad = start_in(dir).await;

@@ -51,6 +51,9 @@ pub(super) async fn readiness(shard: &Shard) -> Readiness {
         degraded.extend(ailing(shard));
     }
     add_failing(shard, &mut degraded);
+    for ((topic, partition), reason) in shard.queues.failed_reads() {
+        degraded.push(format!("{topic}/{partition}: consumers cannot read it: {reason}"));
+    }
     degraded.extend(shard.queues.crowded().into_iter().map(crowded));
     degraded.extend(shard.queues.blocked().iter().map(blocked));
     Readiness::Ready { degraded }

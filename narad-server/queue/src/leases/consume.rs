@@ -137,7 +137,15 @@ impl Reader<'_> {
                     self.pass_over(partition, run.start..next);
                     next
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    let failed = Some((run.start, error.to_string()));
+                    self.queue.with(|state| {
+                        if let Some(cell) = state.cell(partition) {
+                            cell.failed_read = failed;
+                        }
+                    });
+                    return Err(error);
+                }
             };
             let done = rest.partition_point(|grant| (grant.partition, grant.offset) < (partition, reached));
             rest = rest.get(done..).unwrap_or_default();
@@ -220,6 +228,9 @@ impl Reader<'_> {
             let length = self.visibility.unwrap_or(state.topic.visibility);
             let mut deliveries = Vec::new();
             for (grant, record) in read {
+                if let Some(cell) = state.cell(grant.partition) {
+                    cell.failed_read.take_if(|(offset, _)| *offset <= grant.offset);
+                }
                 if deliveries.len() == self.wanted {
                     self.waiter.held.push(grant);
                 } else if let Some(count) = state.deliver(&grant, &record, length, self.shared) {

@@ -1,7 +1,7 @@
 //! The queues of all topics, and the calls that the broker makes.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, OnceLock},
 };
 
@@ -275,6 +275,25 @@ impl Queues {
             });
         }
         crowded
+    }
+
+    /// Returns the partitions in which consumers wait for a record that could not be read, each with the reason.
+    #[doc(hidden)]
+    pub fn failed_reads(&self) -> BTreeMap<(Arc<str>, PartitionId), String> {
+        let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
+        let mut failed = BTreeMap::new();
+        for queue in queues {
+            queue.with(|state| {
+                for (cell, partition) in state.cells.iter().zip((0..).map(PartitionId)) {
+                    if let Some((offset, reason)) = &cell.failed_read
+                        && cell.queue.as_ref().is_some_and(|queue| queue.first_unsettled() <= *offset)
+                    {
+                        failed.insert((Arc::clone(&state.topic.spec.name), partition), reason.clone());
+                    }
+                }
+            });
+        }
+        failed
     }
 
     /// Returns the partitions that give out nothing new because one message is never acked.

@@ -61,6 +61,8 @@ pub(super) struct Cell {
     pub(super) log: Option<Log>,
     /// True if the last attempt to open the partition failed. The failure is logged once.
     pub(super) failing: bool,
+    /// The record at which a read for a consumer has failed, and why. `None` once a read gets that far.
+    pub(super) failed_read: Option<(Offset, String)>,
     /// The running attempt to open it, if there is one.
     pub(super) opening: Option<Opening>,
     /// Its stored queue state. `None` until the position is read from disk.
