@@ -7,7 +7,9 @@ use narad_core::{
     metrics::{self, series::Families},
     testkit::{CallKind, Failure, Fault, SimDisk},
 };
-use narad_server::broker::{GivenSettings, GroupStart, Message, PartitionId, Settle};
+use narad_server::broker::{
+    Consume, GivenSettings, GroupStart, IdempotencyKey, Message, PartitionId, Settle,
+};
 use serde_json::json;
 
 use crate::simulated::{HOUR, Simulated, message, text, until};
@@ -167,5 +169,74 @@ async fn the_lag_counts_a_new_message_at_the_offset_of_an_acked_one() {
     narad.put("t", message("new")).await;
 
     until(async || lag(&narad).await == Some(1)).await;
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_70_keys_end_when_the_files_of_a_partition_do_not_show_its_loss() {
+    for (is_old_copy, partitions) in [(true, 1), (false, 1), (true, 3)] {
+        let narad = Simulated::start().await;
+        narad.create("t", json!({"partitions": partitions})).await;
+        for partition in 0..partitions {
+            narad.put("t", to(partition, "old")).await;
+        }
+        let narad = narad.restart().await;
+        let copy = files(&narad.disk, "/data/topics/t");
+        narad.put_once("t", "key", message("lost")).await;
+        let (disk, clock) = narad.stop().await;
+        // A crash leaves `hwm` empty.
+        for (path, bytes) in copy.into_iter().filter(|(path, _)| path.to_string_lossy().contains("/p0")) {
+            disk.plant(path, if is_old_copy { bytes } else { Vec::new() });
+        }
+        let narad = Simulated::start_on(disk, clock).await;
+        narad.put("t", message("at the same offset")).await;
+
+        narad.put_once("t", "key", message("lost")).await;
+
+        let narad = narad.restart().await;
+        narad.put_once("t", "key", message("lost")).await;
+        let stored = narad.drain("t", "").await;
+        assert_eq!(stored.iter().filter(|one| *one == "lost").count(), 1, "{is_old_copy}: {stored:?}");
+        narad.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_70_keys_survive_a_crash_during_the_first_commit() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    let fault = narad.disk.inject(
+        Fault::fail(CallKind::Write, Failure::Io).named("t/p00000/00000000000000000000.log").onwards(),
+    );
+    let key = IdempotencyKey::new("key", [b"first".as_slice()]).unwrap();
+    narad.session.producer("t").unwrap().idempotent(key).produce(message("first")).await.unwrap();
+    until(async || narad.disk.fired(fault) > 0).await;
+    narad.disk.crash_process();
+    narad.disk.clear_faults();
+    let narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
+
+    narad.put_once("t", "key", message("first")).await;
+
+    assert_eq!(narad.drain("t", "").await, ["first"]);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_read_degrades_its_partition_until_a_read_succeeds() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("kept")).await;
+    let narad = narad.restart().await;
+    let healthy = narad.broker.readiness().await;
+    narad.disk.inject(
+        Fault::fail(CallKind::Read, Failure::Io).named("t/p00000/00000000000000000000.log").onwards(),
+    );
+
+    narad.consumer("t", "").consume(Consume { max: 1, ..Consume::default() }).await.unwrap_err();
+
+    assert_ne!(narad.broker.readiness().await, healthy);
+    narad.disk.clear_faults();
+    assert_eq!(narad.take("t", "").await.len(), 1);
+    assert_eq!(narad.broker.readiness().await, healthy);
     narad.stop().await;
 }

@@ -60,6 +60,8 @@ pub(super) struct TopicState {
     pub(super) turns: Arc<tokio::sync::RwLock<()>>,
     /// How many bytes retention should make room for.
     pub(super) wanted_bytes: Mutex<Option<u64>>,
+    /// Set once the logs were compared with the notes of idempotent requests.
+    pub(super) reach_checked: tokio::sync::OnceCell<()>,
 }
 
 /// The state of a partition that survives a change of its topic's record.
@@ -102,6 +104,7 @@ impl Hosted {
                 demand: Demand::default(),
                 turns: Arc::default(),
                 wanted_bytes: Mutex::default(),
+                reach_checked: tokio::sync::OnceCell::new(),
             }),
         };
         let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();

@@ -34,8 +34,12 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Hosted, Shard, durability, reused_offsets::lost_ends};
-use crate::BrokerError;
+use super::{
+    Hosted, Shard, durability,
+    reach::{Reach, Reached},
+    reused_offsets::lost_ends,
+};
+use crate::{BrokerError, tasks::blocking};
 
 /// How long a request is remembered.
 const KEPT: Duration = Duration::from_secs(600);
@@ -139,6 +143,9 @@ struct Note {
     at_ms: i64,
     #[serde(default)]
     place: Place,
+    /// The reach of the first message's partition, and of all that the messages can be in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reach: Option<[Reach; 2]>,
 }
 
 /// Where the messages of a request are stored.
@@ -168,7 +175,7 @@ impl Place {
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     known: Mutex<Known>,
-    loaded: OnceCell<()>,
+    loaded: OnceCell<Reached>,
 }
 
 #[derive(Debug, Default)]
@@ -217,15 +224,27 @@ impl FirstRun {
     /// Returns the note to store with the messages in `staged`.
     pub(super) fn note(
         &mut self,
+        shard: &Shard,
         entry: &Hosted,
         staged: &[Staged],
         is_local: bool,
     ) -> Result<Staged, BrokerError> {
+        let current = current(shard, entry);
+        let entry = current.as_deref().unwrap_or(entry);
         // A message that is not pinned may be rerouted to any partition.
         let is_only =
             |partition: &PartitionId| staged.iter().all(|one| one.pinned && one.partition == *partition);
         let partition = staged.first().map(|first| first.partition).filter(is_only);
         self.note.place = Place::now(entry, partition.map(|partition| partition.0));
+        // A bucket brings back the files that it keeps.
+        let first = staged.first().filter(|_| is_local || shard.bucket.replica().is_none());
+        self.note.reach = first.map(|first| {
+            if partition.is_some() {
+                return [Reach::of(shard, entry, &[first.partition], staged.len()); 2];
+            }
+            let all: Vec<PartitionId> = entry.partitions_here().collect();
+            [Reach::of(shard, entry, &[first.partition], 0), Reach::of(shard, entry, &all, staged.len())]
+        });
         let payload = serde_json::to_vec(&self.note)
             .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;
         Ok(Staged {
@@ -293,7 +312,9 @@ pub(super) async fn claim(
     content: u128,
     window: Duration,
 ) -> Result<Claim, BrokerError> {
-    shard.requests.loaded.get_or_try_init(|| load(shard)).await?;
+    end_lost_keys(shard, entry).await?;
+    let current = current(shard, entry);
+    let entry = current.as_deref().unwrap_or(entry);
     loop {
         let mut running = {
             let mut known = shard.requests.known.lock();
@@ -310,7 +331,8 @@ pub(super) async fn claim(
                 Some(Request::Accepted { .. }) | None => {
                     let (ending, ended) = watch::channel(());
                     known.by_name.insert(name, Request::Running(ended));
-                    let note = Note { name, content, at_ms: clock.unix_ms(), place: Place::default() };
+                    let note =
+                        Note { name, content, at_ms: clock.unix_ms(), place: Place::default(), reach: None };
                     let requests = Arc::clone(&shard.requests);
                     return Ok(Claim::First(Box::new(FirstRun { requests, note, _ended: ending })));
                 }
@@ -321,8 +343,31 @@ pub(super) async fn claim(
     }
 }
 
+/// Returns the newest record of a topic. Its keys may have ended since the caller looked it up.
+fn current(shard: &Shard, entry: &Hosted) -> Option<Arc<Hosted>> {
+    shard.catalog.cached(&entry.topic.name, entry.topic.id)
+}
+
+/// Reads the notes, and ends the keys of a topic that has lost messages. Does each only once.
+async fn end_lost_keys(shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
+    shard.requests.loaded.get_or_try_init(|| load(shard)).await?.check(shard, entry).await
+}
+
+/// Ends the keys of all topics that have lost messages. Call it at a start, before new messages hide the loss. After an
+/// error, the first request with a key tries again.
+pub(super) async fn end_all_lost_keys(shard: Arc<Shard>) -> Result<(), BrokerError> {
+    let notes = if shard.bucket.replica().is_some() { LOCAL_NOTES } else { NOTES };
+    let store = shard.store.clone();
+    if blocking(move || store.has_files(notes)).await?? {
+        for entry in shard.catalog.entries() {
+            end_lost_keys(&shard, &entry).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Reads the notes of an earlier process.
-async fn load(shard: &Shard) -> Result<(), BrokerError> {
+async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
     let not_yet =
         || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
     timeout(PATIENCE, shard.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
@@ -343,11 +388,14 @@ async fn load(shard: &Shard) -> Result<(), BrokerError> {
     let mut known = shard.requests.known.lock();
     let clock = shard.runtime.clock();
     let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
+    let mut reached = Reached::default();
     for note in notes {
+        note.reach.into_iter().flatten().for_each(|reach| reached.add(reach));
         let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
         known.accept(note, now_ms.saturating_sub(age_ms));
     }
-    Ok(())
+    known.forget_old(now_ms);
+    Ok(reached)
 }
 
 /// Like [`open`], but returns only when a crash can no longer take the directory away.

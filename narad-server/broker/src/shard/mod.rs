@@ -33,6 +33,7 @@ mod partition_gauges;
 mod pause;
 mod plugins;
 mod produce_logs;
+mod reach;
 mod reads;
 mod retention;
 mod reused_offsets;

@@ -52,14 +52,19 @@ impl Catalog {
         let (topic, Ok(spec)) = (&entry.topic, entry.spec()) else { return Ok(()) };
         let mut logs = spec.partitions_here().filter_map(|one| self.store().open_stats(spec, one));
         if logs.any(|stats| stats.lost_at_open > 0) {
-            let mut table = TableChange::default();
-            table.set(LOST_ENDS, Some(lost_ends(topic).wrapping_add(1).to_string()));
-            let changed =
-                self.meta().update_table(&topic.name, topic.id, table, TopicChange::default()).await?;
-            let changed = changed.map_err(|refusal| BrokerError::invalid("table", refusal.to_string()))?;
-            let version = changed.version;
-            self.adopt(changed, version).await?;
+            self.end_keys(topic).await?;
         }
+        Ok(())
+    }
+
+    /// Raises [`lost_ends`].
+    pub(super) async fn end_keys(&self, topic: &Topic) -> Result<(), BrokerError> {
+        let mut table = TableChange::default();
+        table.set(LOST_ENDS, Some(lost_ends(topic).wrapping_add(1).to_string()));
+        let changed = self.meta().update_table(&topic.name, topic.id, table, TopicChange::default()).await?;
+        let changed = changed.map_err(|refusal| BrokerError::invalid("table", refusal.to_string()))?;
+        let version = changed.version;
+        self.adopt(changed, version).await?;
         Ok(())
     }
 

@@ -11,11 +11,13 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use super::{Role, Shard, durability, former_codecs, leases};
+use super::{Role, Shard, durability, former_codecs, idempotency, leases};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
 const OPENS_FROM_A_BUCKET: usize = 32;
+/// How long readiness waits for the check of idempotency keys. The check then goes on in the background.
+const KEYS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The progress and the duration of the startup.
 #[derive(Debug)]
@@ -84,6 +86,8 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
         while let Some(shard) = shard.upgrade() {
             match open_all(&shard).await {
                 Ok(failures) => {
+                    let check = tokio::spawn(idempotency::end_all_lost_keys(Arc::clone(&shard)));
+                    _ = tokio::time::timeout(KEYS_PATIENCE, check).await;
                     shard.startup.end(Progress::Done(failures));
                     // A topic may be unserved only because of a missing codec that it no longer needs.
                     return former_codecs::forget_unused(&shard).await;

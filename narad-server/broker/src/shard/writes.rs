@@ -26,7 +26,12 @@ pub(super) async fn store(
     let write = Write::begin(shard, hosted, &staged).await?;
     let messages = staged.len();
     for first_run in &mut first_runs {
-        staged.push(first_run.note(hosted, staged.get(..messages).unwrap_or_default(), write.is_local)?);
+        staged.push(first_run.note(
+            shard,
+            hosted,
+            staged.get(..messages).unwrap_or_default(),
+            write.is_local,
+        )?);
     }
     // A request with a key runs to its end, or a repeat could be stored too. Its caller has a bound of its own.
     let patience = write.patience().filter(|_| first_runs.is_empty());

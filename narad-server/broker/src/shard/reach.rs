@@ -1,0 +1,102 @@
+//! Finds logs that are shorter than the notes of idempotent requests say, and ends the keys of their topics.
+//!
+//! A partition's own files cannot show such a loss after a crash, or if an older copy has replaced them all. A [`Reach`]
+//! is a lower bound, so a crash alone never looks like a loss.
+
+use std::{collections::HashMap, time::Duration};
+
+use narad_core::identity::PartitionId;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{Hosted, Shard, idempotency::digest, reused_offsets::lost_ends};
+use crate::BrokerError;
+
+/// How long a check waits for messages in the produce log. After that, the keys stay.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How far some logs reach at least, once the messages of a request are in them.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Reach {
+    /// See [`name`].
+    logs: u64,
+    /// The sum of their high watermarks.
+    end: u64,
+}
+
+impl Reach {
+    /// Returns the reach of `partitions` with `coming` more messages. A closed log counts as empty.
+    pub(super) fn of(shard: &Shard, entry: &Hosted, partitions: &[PartitionId], coming: usize) -> Self {
+        let end = |&partition: &PartitionId| {
+            let log = entry.spec().ok().and_then(|spec| shard.store.opened(spec, partition));
+            log.map_or_else(|| entry.history.of(partition).start, |log| log.high_watermark()).get()
+        };
+        Self {
+            logs: name(entry, partitions),
+            end: partitions.iter().map(end).fold(coming as u64, u64::saturating_add),
+        }
+    }
+}
+
+/// Names the logs of `partitions`. A restore and each known loss change the name, so that a loss counts only once.
+fn name(entry: &Hosted, partitions: &[PartitionId]) -> u64 {
+    let topic = &entry.topic;
+    let starts = partitions.iter().flat_map(|&one| [u64::from(one.0), entry.history.of(one).start.get()]);
+    let numbers: Vec<u8> = starts.chain([lost_ends(topic)]).flat_map(u64::to_be_bytes).collect();
+    digest([topic.id.to_string().as_bytes(), &topic.adoption.to_be_bytes(), numbers.as_slice()]) as u64
+}
+
+/// The furthest reach that earlier processes have noted under each name.
+#[derive(Debug, Default)]
+pub(super) struct Reached(HashMap<u64, u64>);
+
+impl Reached {
+    pub(super) fn add(&mut self, reach: Reach) {
+        let end = self.0.entry(reach.logs).or_default();
+        *end = reach.end.max(*end);
+    }
+
+    /// Ends the keys of a topic if its logs are too short. Looks once in each process.
+    pub(super) async fn check(&self, shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
+        let (checked, Ok(spec)) = (&entry.state.reach_checked, entry.spec()) else { return Ok(()) };
+        // Missing files may still come back as an older copy.
+        if self.0.is_empty()
+            || checked.initialized()
+            || entry.partitions_here().any(|one| shard.store.is_missing(spec, one))
+        {
+            return Ok(());
+        }
+        checked.get_or_try_init(|| Box::pin(self.end_keys_if_short(shard, entry))).await?;
+        Ok(())
+    }
+
+    async fn end_keys_if_short(&self, shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
+        let all: Vec<PartitionId> = entry.partitions_here().collect();
+        for partitions in all.chunks(1).chain([all.as_slice()]) {
+            if !self.is_short(shard, entry, partitions).await {
+                continue;
+            }
+            if timeout(PATIENCE, shard.produce_logs.clear_of(entry.topic.id)).await.is_err() {
+                break;
+            }
+            if self.is_short(shard, entry, partitions).await {
+                tracing::warn!(topic = %entry.topic.name, "accepted messages are missing; the topic's idempotency keys end");
+                return shard.catalog.end_keys(&entry.topic).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the logs can be opened, and end before their noted reach.
+    async fn is_short(&self, shard: &Shard, entry: &Hosted, partitions: &[PartitionId]) -> bool {
+        let (Some(&noted), Ok(spec)) = (self.0.get(&name(entry, partitions)), entry.spec()) else {
+            return false;
+        };
+        let mut end: u64 = 0;
+        for &partition in partitions {
+            let Ok(log) = shard.store.log_async(spec, partition).await else { return false };
+            end = end.saturating_add(log.high_watermark().get());
+        }
+        end < noted
+    }
+}
