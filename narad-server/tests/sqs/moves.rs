@@ -87,3 +87,22 @@ async fn a_task_fails_if_a_message_has_no_queue_to_go_back_to() {
     assert_eq!(task(&bed).await["FailureReason"], "CouldNotDetermineMessageSource");
     assert_eq!(bodies(&bed.receive("dead").await), ["sent directly"]);
 }
+
+#[tokio::test]
+async fn a_task_does_not_revive_expired_messages() {
+    let bed = Bed::start().await;
+    bed.create("dead", json!({ "MessageRetentionPeriod": "60" })).await;
+    bed.create("q", json!({ "RedrivePolicy": redrive("dead", 1) })).await;
+    for (body, count) in [("expired", 1), ("young", 2)] {
+        bed.send("q", body).await;
+        bed.receive_with("q", json!({ "VisibilityTimeout": 0 })).await;
+        until(async || bed.counts("dead").await[0] == count).await;
+        bed.pass(40);
+    }
+
+    start(&bed, None).await.unwrap();
+    until(async || task(&bed).await["Status"] == "COMPLETED").await;
+
+    assert_eq!(task(&bed).await["ApproximateNumberOfMessagesToMove"], 1);
+    assert_eq!(bodies(&bed.receive("q").await), ["young"]);
+}

@@ -9,7 +9,7 @@ use narad_core::{
 use narad_meta::Action;
 use narad_produce_log::Staged;
 use narad_queue::{
-    headers::{GROUP, own},
+    headers::{DELIVER_AT, GROUP, own},
     leases::{Delivery, Receipt, Settle},
 };
 use narad_security::Caller;
@@ -48,6 +48,8 @@ struct Redrive<'a> {
     payer: &'a Payer,
     from: &'a Hosted,
     to: Option<Arc<TopicEntry>>,
+    /// Messages that were available before this time have expired.
+    since_ms: Option<i64>,
     moved: usize,
     /// Why the first message that a schema refused has stayed.
     refusal: Option<BrokerError>,
@@ -68,6 +70,7 @@ impl Messages {
         to: Option<&str>,
         max: usize,
         before: Option<&[Offset]>,
+        since_ms: Option<i64>,
     ) -> Result<usize, BrokerError> {
         let entry = self.topics.get(from).await?;
         let to = match to {
@@ -83,7 +86,8 @@ impl Messages {
         // quotas.
         let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
         entry.hosted.check_served()?;
-        let mut redrive = Redrive { caller, payer, from: &entry.hosted, to, moved: 0, refusal: None };
+        let mut redrive =
+            Redrive { caller, payer, from: &entry.hosted, to, since_ms, moved: 0, refusal: None };
         // A message that was just rejected may still be in the produce log.
         self.shards.arrived(&entry.hosted).await;
         let mut ends = Vec::new();
@@ -119,6 +123,13 @@ impl Messages {
                 let later =
                     waiting.extract_if(.., |one| one.record.offset >= end).map(|one| one.receipt).collect();
                 self.settle_all(redrive.from, later, Settle::Undelivered).await;
+                if let Some(since_ms) = redrive.since_ms {
+                    let expired = waiting
+                        .extract_if(.., |one| available_at_ms(&one.record) < since_ms)
+                        .map(|one| one.receipt)
+                        .collect();
+                    self.settle_all(redrive.from, expired, Settle::Ack).await;
+                }
                 self.redrive_batch(redrive, waiting).await?;
             }
         }
@@ -207,4 +218,10 @@ impl Messages {
         let is_possible = has_group && caller.may(Action::Produce, name);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
     }
+}
+
+/// Returns when a message was both committed and due.
+fn available_at_ms(record: &Record) -> i64 {
+    let due = own(&record.headers, DELIVER_AT).and_then(|due| str::from_utf8(due).ok()?.parse::<i64>().ok());
+    due.unwrap_or(i64::MIN).max(record.committed_at_ms)
 }

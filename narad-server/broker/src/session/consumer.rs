@@ -114,6 +114,21 @@ impl<'a> Consumer<'a> {
         max: usize,
         before: Option<Vec<Offset>>,
     ) -> Result<usize, BrokerError> {
+        self.redrive_unexpired(to, max, before, None).await
+    }
+
+    /// Like [`redrive_before`](Self::redrive_before), for a protocol whose messages expire. A message that was committed
+    /// and due before `since_ms`, in Unix milliseconds, is acked without a copy, and is not counted.
+    ///
+    /// # Errors
+    /// As [`redrive`](Self::redrive).
+    pub async fn redrive_unexpired(
+        &self,
+        to: Option<&str>,
+        max: usize,
+        before: Option<Vec<Offset>>,
+        since_ms: Option<i64>,
+    ) -> Result<usize, BrokerError> {
         self.take_slot()?;
         let change = Change::new("topic.redrive", self.topic).with("to", to);
         let (topic, to) = (self.topic.to_owned(), to.map(str::to_owned));
@@ -125,7 +140,14 @@ impl<'a> Consumer<'a> {
             session
                 .parts
                 .messages
-                .redrive((&session.caller, &session.payer()), &topic, to.as_deref(), max, before.as_deref())
+                .redrive(
+                    (&session.caller, &session.payer()),
+                    &topic,
+                    to.as_deref(),
+                    max,
+                    before.as_deref(),
+                    since_ms,
+                )
                 .await
         };
         self.session.audited(change, redrive).await

@@ -69,8 +69,9 @@ pub(crate) async fn start(context: &Context<'_>, request: Request) -> Result<Val
         }
         destination = Some(queue.name().to_owned());
     }
-    let (to_move, now_ms) =
-        (session.backlog(source.name(), None).await?.visible, context.state.broker.unix_ms());
+    let now_ms = context.state.broker.unix_ms();
+    let since_ms = source.expired_before_ms(now_ms);
+    let to_move = session.backlog(source.name(), since_ms).await?.visible;
     let ends = ends_of(session, source.name()).await?;
     let task = Task {
         id: Id::random().to_string(),
@@ -98,7 +99,7 @@ pub(crate) async fn start(context: &Context<'_>, request: Request) -> Result<Val
     let (broker, session, stop) = (state.broker.clone(), session.clone(), state.stop.clone());
     let mut moves = state.moves.lock();
     while moves.try_join_next().is_some() {}
-    moves.spawn(Run { broker, session, stop, source: source.topic, destination, ends, task }.run());
+    moves.spawn(Run { broker, session, stop, source: source.topic, destination, ends, since_ms, task }.run());
     Ok(json!({ "TaskHandle": handle }))
 }
 

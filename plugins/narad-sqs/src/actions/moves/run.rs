@@ -21,6 +21,8 @@ pub(super) struct Run {
     pub(super) destination: Option<String>,
     /// The ends of the source at the start. Messages that die again are not moved again.
     pub(super) ends: Vec<Offset>,
+    /// Messages from before this time had expired at the start.
+    pub(super) since_ms: Option<i64>,
     pub(super) task: Task,
 }
 
@@ -69,7 +71,9 @@ impl Run {
             .clone()
             .with_caller(caller.ok_or_else(|| ACCESS_DENIED.says("The key was deleted."))?);
         let consumer = session.consumer(&self.source.name)?;
-        Ok(consumer.redrive_before(self.destination.as_deref(), most, Some(self.ends.clone())).await?)
+        Ok(consumer
+            .redrive_unexpired(self.destination.as_deref(), most, Some(self.ends.clone()), self.since_ms)
+            .await?)
     }
 
     /// Fails if more messages wait in the source than have arrived since the start. Some of them cannot go back then.
