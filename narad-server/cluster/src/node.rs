@@ -100,6 +100,8 @@ impl Node {
             let troubles = self.shared.troubles();
             on_wait(troubles.into_iter().next().unwrap_or_else(|| "the leader does not answer".to_owned()));
         };
+        // The metadata can arrive before the supervisor reports that running nodes have overruled this bucket.
+        self.shared.check_bucket(&self.shared.state.borrow())?;
         if let Some(error) = unserved.into_iter().next() {
             return Err(error.into());
         }
