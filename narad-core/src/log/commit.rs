@@ -278,9 +278,11 @@ impl Inner {
 
     /// Caches the records just encoded if a reader at the tail is likely to want them.
     fn cache_written(&self, base: Offset, batch: Batch) {
-        if batch.size() > CACHED_ON_WRITE || !self.read_since_write.swap(false, Ordering::Relaxed) {
+        if batch.size() > CACHED_ON_WRITE || self.writes_to_cache.load(Ordering::Relaxed) == 0 {
             return;
         }
+        // Only the writer counts down.
+        self.writes_to_cache.fetch_sub(1, Ordering::Relaxed);
         let (count, raw) = batch.into_parts();
         if let Ok(frame) = DecodedFrame::new(base, count, raw.into()) {
             self.runtime.cache().insert(self.cache_id, Arc::new(frame));

@@ -73,8 +73,8 @@ pub(super) struct Inner {
     pub(super) segment_bytes: AtomicU64,
     pub(super) announced: Event,
     pub(super) is_silent: bool,
-    /// True if a record was read since newly written frames were last cached.
-    pub(super) read_since_write: AtomicBool,
+    /// How many more commits put their frames into the cache. Each read renews it.
+    pub(super) writes_to_cache: AtomicU64,
     /// The pending timer call, if there is one.
     pub(super) armed: Mutex<Option<TimerEntry>>,
     pub(super) pass_queued: AtomicBool,

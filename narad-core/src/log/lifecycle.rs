@@ -97,7 +97,7 @@ impl Inner {
             hot: HotSet::default(),
             high_watermark: AtomicU64::new(boundary.get()),
             announced: announcements(),
-            read_since_write: AtomicBool::new(false),
+            writes_to_cache: AtomicU64::new(0),
             armed: Mutex::new(None),
             pass_queued: AtomicBool::new(false),
             cycle_since: Mutex::new(None),

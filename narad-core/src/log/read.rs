@@ -13,6 +13,9 @@ use crate::{
 /// A batch of at most this many records can be answered from memory in the caller's thread.
 const MAX_INLINE: u64 = 512;
 
+/// After a read, the frames of so many commits enter the cache. Busy producers commit several times between two reads.
+const CACHED_WRITES: u64 = 16;
+
 /// The maximum capacity reserved for a result, in records. Its final size is not known in advance.
 const MOST_RESERVED: usize = 1024;
 
@@ -42,7 +45,7 @@ impl Inner {
             return Some(Err(error));
         }
         let frame = self.runtime.cache().get(self.cache_id, offset)?;
-        self.read_since_write.store(true, Ordering::Relaxed);
+        self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         Some(self.record(&frame, offset))
     }
 
@@ -59,10 +62,10 @@ impl Inner {
         max_records: usize,
         max_bytes: usize,
     ) -> Option<Result<ReadBatch>> {
-        if self.high_watermark().get().saturating_sub(from.get()) > MAX_INLINE {
+        if self.high_watermark().since(from).min(max_records as u64) > MAX_INLINE {
             return None;
         }
-        self.read_since_write.store(true, Ordering::Relaxed);
+        self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         let mut is_whole = true;
         let gathered = self.gather(from, max_records, max_bytes, |offset| {
             let frame = self.runtime.cache().get(self.cache_id, offset);
@@ -146,7 +149,7 @@ impl Inner {
     }
 
     pub(super) fn frame_at(&self, offset: Offset, window: &mut ReadWindow) -> Result<At> {
-        self.read_since_write.store(true, Ordering::Relaxed);
+        self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         if let Some(frame) = self.runtime.cache().get(self.cache_id, offset) {
             return Ok(At::Frame(frame));
         }
