@@ -18,7 +18,10 @@ use hyper_util::rt::TokioIo;
 use narad_broker::front_end::Stop;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::timed_io::{Activity, Broken, TimedIo, Times};
+use super::{
+    self_wake,
+    timed_io::{Activity, Broken, TimedIo, Times},
+};
 use crate::{Link, Peer, protocol::Protocol, settings::Http};
 
 /// Room for all headers of a message, beside those of clients and proxies. hyper's default is 100.
@@ -59,7 +62,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     builder.half_close(true);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
-        ended = &mut connection => ended,
+        ended = self_wake::absorb(connection.as_mut()) => ended,
         _ = stop.begun(), if !late => {
             connection.as_mut().graceful_shutdown();
             connection.await

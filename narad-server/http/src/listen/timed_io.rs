@@ -22,6 +22,8 @@ use crate::{Link, TlsStream};
 /// The maximum number of bytes to read ahead while a request runs. Reading ahead detects that a client has left, even
 /// if it pipelined more requests first.
 const AHEAD: usize = 16 << 10;
+/// A response of at most this many bytes is copied into one piece.
+const JOINED: usize = 1 << 10;
 /// How long a closing connection waits for the client to close its side, which shows whether it received the last
 /// response.
 const LINGER: Duration = Duration::from_millis(500);
@@ -319,6 +321,9 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin> AsyncWrite for TimedIo<S> {
         let poll = match bufs {
             // The plain call takes a shorter way through the kernel.
             [only] => Pin::new(&mut self.stream).poll_write(cx, only),
+            [head, body] if head.len() + body.len() <= JOINED => {
+                Pin::new(&mut self.stream).poll_write(cx, &[&**head, body].concat())
+            }
             _ => Pin::new(&mut self.stream).poll_write_vectored(cx, bufs),
         };
         self.timed_write(cx, poll)
