@@ -11,15 +11,16 @@ use opentelemetry::trace::SpanContext;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::{Direct, Lanes, lane::Place, table::State};
+use super::{
+    Lanes,
+    lane::{LANE_SHARE, Place},
+    table::State,
+};
 use crate::{
     Staged,
     log::{commit_notes::NotedCommit, destination::Route},
     spans,
 };
-
-/// One partition may use only an eighth of the memory, so that a slow partition leaves room for others.
-const LANE_SHARE: usize = 8;
 
 /// The messages of one request, while the produce log commits them.
 #[derive(Debug)]
@@ -84,12 +85,12 @@ impl CommitObserver for Entry {
         } else {
             lanes.catch_up_to(&mut state, offsets.end);
         }
-        if Direct::is_bulk(&request.messages) {
-            // The next such request can skip the produce log only if it finds its lane empty.
-            lanes.hurry(&mut state);
-        }
         state.answers.push((request, offsets.start));
         if offsets.end == end {
+            // The other half of the memory is for what arrives until the commits begin.
+            if state.held.fills(2, &lanes.options) {
+                state.hurry();
+            }
             let answers = std::mem::take(&mut state.answers);
             drop(state);
             lanes.answer(answers);
@@ -121,7 +122,7 @@ impl Lanes {
         trace: Option<&SpanContext>,
     ) {
         let (options, fails) = (&*self.options, state.failing.of(&route).is_some());
-        let (needs_driver, held) = state.with_lane(&route, |lane| {
+        let needs_driver = state.with_lane(&route, |lane| {
             for (place, content) in messages {
                 let has_room = !fails && !lane.held().fills(LANE_SHARE, options);
                 lane.push(place, content.filter(|_| has_room), trace, options);
@@ -129,12 +130,11 @@ impl Lanes {
             if lane.has_full_load(options) {
                 lane.wake.notify_waiters();
             }
-            ((!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake)), lane.held())
+            if lane.has_enough(options) {
+                lane.hurried.notify_waiters();
+            }
+            (!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake))
         });
-        // The other half of the memory is for what arrives until the commits begin.
-        if held.fills(2 * LANE_SHARE, options) || state.held.fills(2, options) {
-            self.hurry(state);
-        }
         if let Some(wake) = needs_driver {
             self.spawn(state, Arc::clone(self).drive(route, wake));
         }

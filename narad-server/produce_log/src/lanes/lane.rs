@@ -13,10 +13,13 @@ use tokio::{
     time::Instant,
 };
 
+use super::direct::LARGE;
 use crate::ProduceLogOptions;
 
 /// Most traces that one commit links to.
 const LINKS: usize = 64;
+/// One partition may use only an eighth of the memory, so that a slow partition leaves room for others.
+pub(super) const LANE_SHARE: usize = 8;
 
 /// Where a message is in the produce log.
 #[derive(Debug, Clone, Copy)]
@@ -81,6 +84,8 @@ pub(super) struct Lane {
     pub(super) has_driver: bool,
     /// Ends a wait of the driver.
     pub(super) wake: Arc<Notify>,
+    /// Ends the leisure of the driver, but not the wait of the sync policy.
+    pub(super) hurried: Arc<Notify>,
     /// Held by every commit to the partition: by a driver alone, or by producers together.
     pub(super) turn: Arc<RwLock<()>>,
 }
@@ -138,6 +143,11 @@ impl Lane {
     /// Returns true if more messages would not make the next commit larger.
     pub(super) fn has_full_load(&self, options: &ProduceLogOptions) -> bool {
         self.has_spilled() || self.loads.len() > 1 || self.loads.iter().any(|load| !load.has_room(1, options))
+    }
+
+    /// Returns true if the messages are worth an fsync of their own, or the lane would soon spill.
+    pub(super) fn has_enough(&self, options: &ProduceLogOptions) -> bool {
+        self.held.bytes >= LARGE || self.held.fills(2 * LANE_SHARE, options)
     }
 
     /// Returns true if a spilled message may go to another partition.

@@ -1,26 +1,35 @@
 //! Lets a lane gather for longer while no reader waits for it. The produce log has its messages, so they are safe. The
 //! number of fsyncs then follows the bytes, and not the number of partitions.
 
+use std::sync::Arc;
+
 use tokio::time::timeout;
 
-use super::{Lanes, table::State};
+use super::{Lanes, lane::Lane, table::State};
 use crate::log::destination::Route;
 
 impl Lanes {
-    /// Waits as long as the topic allows, or until [`hurry`](Self::hurry).
+    /// Waits as long as the topic allows, until the lane has enough for a commit, or until [`State::hurry`].
     pub(super) async fn take_time(&self, route: &Route) {
-        let hurried = self.hurried.notified();
+        let hurried = {
+            let state = self.state.lock();
+            let may_wait =
+                |lane: &&Lane| lane.oldest() >= Some(state.hurried_to) && !lane.has_enough(&self.options);
+            let Some(lane) = state.lanes.get(route).filter(may_wait) else { return };
+            Arc::clone(&lane.hurried).notified_owned()
+        };
         let leisure = self.partitions.leisure(&route.topic, route.id);
-        let may_wait = |state: &State| state.has_passed(route, state.hurried_to);
-        if !leisure.is_zero() && may_wait(&self.state.lock()) {
+        if !leisure.is_zero() {
             _ = timeout(leisure, hurried).await;
         }
     }
+}
 
+impl State {
     /// Ends the leisure of all messages that the produce log has now.
-    pub(super) fn hurry(&self, state: &mut State) {
-        if std::mem::replace(&mut state.hurried_to, state.logged) < state.logged {
-            self.hurried.notify_waiters();
+    pub(super) fn hurry(&mut self) {
+        if std::mem::replace(&mut self.hurried_to, self.logged) < self.logged {
+            self.lanes.values().for_each(|lane| lane.hurried.notify_waiters());
         }
     }
 }

@@ -40,7 +40,6 @@ pub(crate) struct Lanes {
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
     changed: Notify,
-    pub(super) hurried: Notify,
     pub(super) tokio: Handle,
 }
 
@@ -127,7 +126,6 @@ impl Lanes {
             state: Mutex::new(state),
             backlog: AtomicU64::new(0),
             changed: Notify::new(),
-            hurried: Notify::new(),
             tokio: Handle::current(),
         });
         lanes.catch_up_to(&mut lanes.state.lock(), lanes.produce_log.high_watermark());
@@ -221,7 +219,7 @@ impl Lanes {
                 let state = &mut *self.state.lock();
                 match look(state) {
                     Some(found) => return found,
-                    None => self.hurry(state),
+                    None => state.hurry(),
                 }
             }
             changed.await;
