@@ -11,8 +11,6 @@ use crate::simulated::{Simulated, message, until};
 const ZERO: PartitionId = PartitionId(0);
 /// The messages of a batch that counts as a crowd.
 const CROWD: u64 = 10;
-/// The longest time between two batches of a crowd.
-const SOON: Duration = Duration::from_millis(5);
 
 /// Starts a broker with the topic `orders`. tokio's clock then moves only by `advance`, until the sender is dropped.
 async fn start() -> (Simulated, std::sync::mpsc::Sender<()>) {
@@ -25,44 +23,34 @@ async fn start() -> (Simulated, std::sync::mpsc::Sender<()>) {
     (simulated, sender)
 }
 
-/// Produces two batches, and lets the usual wait of the second one's lane pass. Returns true if they came soon enough
-/// after each other to be a crowd. A worker thread measures that, so it goes by the real clock.
-async fn crowd(simulated: &Simulated) -> bool {
-    std::thread::sleep(2 * SOON);
-    let began = std::time::Instant::now();
+/// Produces two batches, and lets the usual wait of the second one's lane pass.
+async fn crowd(simulated: &Simulated) {
+    simulated.clock.advance(Duration::from_secs(1));
     for _ in 0..2 {
         until(async || simulated.broker.gauges().await.backlog == 0).await;
         let batch = vec![message("x"); CROWD as usize];
         simulated.session.producer("orders").unwrap().produce_batch(batch).await.unwrap();
     }
-    let is_crowd = began.elapsed() <= SOON;
     for _ in 0..50 {
         advance(Duration::from_millis(1)).await;
         yield_now().await;
     }
-    is_crowd
 }
 
 #[tokio::test]
 async fn each_kind_of_reader_finds_what_has_stayed_in_a_lane() {
     let (simulated, _paused) = start().await;
     let consumer = simulated.consumer("orders", "");
-    let mut end = 0;
-    for reader in ["consume", "describe", "replay", "run"] {
+    for (round, reader) in (1..).zip(["consume", "describe", "replay", "run"]) {
         advance(Duration::from_secs(1)).await;
-        while !crowd(&simulated).await {
-            end += 2 * CROWD;
-            until(async || simulated.end("orders").await == end).await;
-            simulated.drain("orders", "").await;
-            advance(Duration::from_secs(1)).await;
-        }
+        crowd(&simulated).await;
         assert_eq!(simulated.broker.gauges().await.backlog, CROWD, "{reader}");
-        end += 2 * CROWD;
+        let end = round * 2 * CROWD;
         let last = Offset::new(end - 1).unwrap();
         let run = ReadRun { partition: ZERO, from: last, max: 1, max_bytes: 1, wait: Duration::ZERO };
 
         let finds_all = match reader {
-            "consume" => simulated.take("orders", "").await.len() as u64 == 2 * CROWD,
+            "consume" => simulated.take("orders", "").await.len() as u64 == end,
             "describe" => simulated.end("orders").await == end,
             "replay" => consumer.replay(ZERO, last).await.unwrap() != Replayed::PastTheEnd,
             _ => consumer.read_run(run).await.unwrap().records.len() == 1,
@@ -79,7 +67,7 @@ async fn nothing_stays_in_a_lane_while_a_reader_waits() {
     let from = Offset::new(CROWD).unwrap();
     let run = ReadRun { partition: ZERO, from, max: 1, max_bytes: 1, wait: Duration::from_secs(10) };
 
-    let (read, _) = tokio::join!(consumer.read_run(run), crowd(&simulated));
+    let (read, ()) = tokio::join!(consumer.read_run(run), crowd(&simulated));
 
     assert_eq!(read.unwrap().records.len(), 1);
     assert_eq!(began.elapsed(), Duration::from_millis(50));

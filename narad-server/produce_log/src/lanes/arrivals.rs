@@ -2,8 +2,7 @@
 
 use std::{ops::Range, time::Duration};
 
-use narad_core::format::Offset;
-use tokio::time::Instant;
+use narad_core::{clock::Clock, format::Offset};
 
 /// Commits of the produce log with so many messages, so soon after each other, are a crowd.
 const MANY: usize = 8;
@@ -13,17 +12,18 @@ const SOON: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     offsets: Range<Offset>,
-    at: Option<Instant>,
+    /// By the monotonic clock.
+    at: Option<Duration>,
     /// True if it came soon after the one before.
     follows: bool,
 }
 
 impl Arrivals {
     /// Notes a commit. It is given again, in part, for each of its requests.
-    pub(super) fn note(&mut self, offsets: Range<Offset>) {
+    pub(super) fn note(&mut self, offsets: Range<Offset>, clock: &dyn Clock) {
         if offsets.end != self.offsets.end {
-            let now = Instant::now();
-            *self = Self { offsets, at: Some(now), follows: self.at.is_some_and(|at| now - at <= SOON) };
+            let now = clock.monotonic();
+            *self = Self { offsets, at: Some(now), follows: self.at.is_some_and(|at| now <= at + SOON) };
         }
     }
 
@@ -37,21 +37,23 @@ impl Arrivals {
 
 #[cfg(test)]
 mod tests {
+    use narad_core::testkit::ManualClock;
+
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_batch_that_comes_alone_is_no_crowd_and_one_that_follows_is() {
-        let (mut arrivals, at) = (Arrivals::default(), Offset::from);
-        arrivals.note(at(0u32)..at(100));
-        arrivals.note(at(50)..at(100));
+    #[test]
+    fn a_batch_that_comes_alone_is_no_crowd_and_one_that_follows_is() {
+        let (mut arrivals, at, clock) = (Arrivals::default(), Offset::from, ManualClock::new());
+        arrivals.note(at(0u32)..at(100), &clock);
+        arrivals.note(at(50)..at(100), &clock);
         assert_eq!((arrivals.crowd(false), arrivals.crowd(true)), (0, 100));
-        tokio::time::advance(SOON).await;
-        arrivals.note(at(100)..at(108));
+        clock.advance(SOON);
+        arrivals.note(at(100)..at(108), &clock);
         assert_eq!(arrivals.crowd(false), 8);
-        arrivals.note(at(108)..at(115));
+        arrivals.note(at(108)..at(115), &clock);
         assert_eq!(arrivals.crowd(false), 0);
-        tokio::time::advance(SOON * 2).await;
-        arrivals.note(at(115)..at(215));
+        clock.advance(SOON * 2);
+        arrivals.note(at(115)..at(215), &clock);
         assert_eq!(arrivals.crowd(false), 0, "it comes alone again");
     }
 }
