@@ -29,7 +29,7 @@ impl Patience {
     /// Lets the broker work for a moment. Fails with `problem` once that has lasted too long.
     pub(crate) async fn wait(&self, problem: &str) {
         assert!(self.0.elapsed() < PATIENCE, "{problem}");
-        tokio::time::sleep(Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1).max(self.0.elapsed() / 8)).await;
     }
 }
 
