@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use narad_server::broker::{Consume, GroupStart, Settle};
+use narad_server::broker::{Consume, GroupStart, NewTopic, Settle};
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -92,4 +92,18 @@ async fn cl_04_messages_without_key_and_partition_avoid_a_node_that_has_lost_the
         produce(&session, number, None).await.unwrap();
     }
     cluster.kill("c");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_lost_its_membership_makes_no_change_without_its_lock() {
+    let cluster = start(calm()).await;
+    cluster.nodes["c"].to_etcd.set_cut(true);
+    cluster.etcd.expire("c");
+    until("the leader knows it", async || cluster.owners().iter().all(|owner| ["a", "b"].contains(owner)))
+        .await;
+
+    let topic = NewTopic { name: "t".to_owned(), ..NewTopic::default() };
+    let refusal = cluster.session("c").create_topic(topic).await.unwrap_err();
+
+    assert!(refusal.to_string().contains("node c is cut off from etcd"), "{refusal}");
 }

@@ -137,6 +137,7 @@ impl Call for Hold {
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         let ending = at.ending(self.id);
+        require_member(at).await?;
         let busy = || BrokerError::Away("a backup or another change takes long".to_owned());
         let guard = tokio::select! {
             guard = timeout(TAKEOVER, take(at, &self.lock)) => guard.map_err(|_| busy())?,
@@ -152,6 +153,15 @@ impl Call for Hold {
         });
         Ok(*at.shard().metadata().version().borrow())
     }
+}
+
+/// Refuses a node that has lost its membership. Its hold would end at once, as if it had died.
+async fn require_member(at: &At) -> Result<(), BrokerError> {
+    let Some((node, from)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return Ok(()) };
+    let mut view = node.view.clone();
+    let seen = timeout(HAND_OVER, view.wait_for(|view| view.member(from).is_some())).await;
+    seen.map(drop)
+        .map_err(|_| BrokerError::Away(format!("node {from} is cut off from etcd: use another one")))
 }
 
 async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
