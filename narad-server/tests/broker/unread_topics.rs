@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use narad_core::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{Offset, PartitionId, ReadRun, Replayed};
 use serde_json::json;
 use tokio::{task::yield_now, time::advance};
 
-use crate::simulated::{Simulated, message, until};
+use crate::simulated::{PATIENCE, Simulated, message};
 
 const ZERO: PartitionId = PartitionId(0);
 /// The messages of a batch that counts as a crowd.
@@ -17,17 +18,26 @@ async fn start() -> (Simulated, std::sync::mpsc::Sender<()>) {
     let simulated = Simulated::start().await;
     simulated.create("orders", json!({})).await;
     let (sender, dropped) = std::sync::mpsc::channel();
-    tokio::task::spawn_blocking(move || dropped.recv_timeout(Duration::from_secs(30)));
+    tokio::task::spawn_blocking(move || dropped.recv_timeout(Duration::from_secs(300)));
     tokio::time::pause();
     advance(Duration::from_secs(1)).await;
     (simulated, sender)
+}
+
+/// Waits until the lanes are empty, without reading the topic.
+async fn arrival(simulated: &Simulated) {
+    let began = std::time::Instant::now();
+    while simulated.broker.gauges().await.backlog > 0 {
+        assert!(began.elapsed() < PATIENCE, "messages stay in their lane");
+        yield_now().await;
+    }
 }
 
 /// Produces two batches, and lets the usual wait of the second one's lane pass.
 async fn crowd(simulated: &Simulated) {
     simulated.clock.advance(Duration::from_secs(1));
     for _ in 0..2 {
-        until(async || simulated.broker.gauges().await.backlog == 0).await;
+        arrival(simulated).await;
         let batch = vec![message("x"); CROWD as usize];
         simulated.session.producer("orders").unwrap().produce_batch(batch).await.unwrap();
     }
@@ -71,4 +81,21 @@ async fn nothing_stays_in_a_lane_while_a_reader_waits() {
 
     assert_eq!(read.unwrap().records.len(), 1);
     assert_eq!(began.elapsed(), Duration::from_millis(50));
+}
+
+#[tokio::test]
+async fn a_reader_waits_for_a_hung_partition_only_briefly_and_then_the_lanes_get_no_leisure() {
+    let (simulated, _paused) = start().await;
+    crowd(&simulated).await;
+    let (gate, consumer) = (Gate::new(), simulated.consumer("orders", ""));
+    simulated.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").at(1));
+
+    let (read, ()) =
+        tokio::join!(biased; consumer.replay(ZERO, Offset::ZERO), advance(Duration::from_secs(1)));
+
+    assert_ne!(read.unwrap(), Replayed::PastTheEnd);
+    gate.open();
+    advance(Duration::from_secs(1)).await;
+    crowd(&simulated).await;
+    arrival(&simulated).await;
 }

@@ -1,6 +1,6 @@
 //! Tells whether a topic is being read. If it is not, its accepted messages may stay in their lanes for a while.
 //!
-//! Every call that looks at the end of a partition runs inside [`reading`], so it never misses such a message.
+//! Every call that looks at the end of a partition runs inside [`reading`], which waits for such messages.
 
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ use super::{Hosted, Shard};
 const LEISURE: Duration = Duration::from_millis(250);
 /// A topic counts as read for this long after a call, because consumers pause between their requests.
 const PAUSE: Duration = Duration::from_millis(100);
+/// After a reader has waited in vain for a slow partition, the topic counts as read for this long.
+const AFTER_A_STALL: Duration = Duration::from_secs(60);
 
 /// The readers of a topic.
 #[derive(Debug, Default)]
@@ -21,7 +23,7 @@ pub(super) struct Demand(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     readers: usize,
-    last_left: Option<Instant>,
+    read_until: Option<Instant>,
     /// True if a lane was given leisure, and no reader has waited for it since.
     is_behind: bool,
 }
@@ -33,7 +35,7 @@ impl Demand {
     /// Returns how long a lane may gather from now on.
     pub(super) fn give_leisure(&self) -> Duration {
         let mut state = self.0.lock();
-        if state.readers > 0 || state.last_left.is_some_and(|at| at.elapsed() < PAUSE) {
+        if state.readers > 0 || state.read_until > Some(Instant::now()) {
             return Duration::ZERO;
         }
         state.is_behind = true;
@@ -50,8 +52,12 @@ pub(super) async fn reading<'a>(shard: &Shard, hosted: &'a Hosted) -> Reading<'a
         (Reading(demand), state.is_behind)
     };
     if is_behind {
-        _ = Box::pin(timeout(LEISURE, shard.produce_logs.clear_of(hosted.topic.id))).await;
-        demand.0.lock().is_behind = false;
+        let arrived = Box::pin(timeout(LEISURE, shard.produce_logs.clear_of(hosted.topic.id))).await;
+        let mut state = demand.0.lock();
+        state.is_behind = false;
+        if arrived.is_err() {
+            state.read_until = Some(Instant::now() + AFTER_A_STALL);
+        }
     }
     reading
 }
@@ -61,7 +67,7 @@ impl Drop for Reading<'_> {
         let mut state = self.0.0.lock();
         state.readers -= 1;
         if state.readers == 0 {
-            state.last_left = Some(Instant::now());
+            state.read_until = state.read_until.max(Some(Instant::now() + PAUSE));
         }
     }
 }
