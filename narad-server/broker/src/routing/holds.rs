@@ -137,12 +137,12 @@ impl Call for Hold {
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         let ending = at.ending(self.id);
-        require_member(at).await?;
         let busy = || BrokerError::Away("a backup or another change takes long".to_owned());
         let guard = tokio::select! {
             guard = timeout(TAKEOVER, take(at, &self.lock)) => guard.map_err(|_| busy())?,
             () = at.served.leaves() => return Err(BrokerError::ShuttingDown),
         };
+        require_member(at).await?;
         let holder = at.clone();
         tokio::spawn(async move {
             tokio::select! {

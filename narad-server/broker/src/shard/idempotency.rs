@@ -359,8 +359,11 @@ pub(super) async fn end_all_lost_keys(shard: Arc<Shard>) -> Result<(), BrokerErr
     let notes = if shard.bucket.replica().is_some() { LOCAL_NOTES } else { NOTES };
     let store = shard.store.clone();
     if blocking(move || store.has_files(notes)).await?? {
+        let reached = shard.requests.loaded.get_or_try_init(|| load(&shard)).await?;
         for entry in shard.catalog.entries() {
-            end_lost_keys(&shard, &entry).await?;
+            if let Err(error) = reached.check(&shard, &entry).await {
+                tracing::warn!(topic = %entry.topic.name, %error, "the topic's idempotency keys could not be ended yet");
+            }
         }
     }
     Ok(())

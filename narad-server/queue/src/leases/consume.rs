@@ -229,7 +229,7 @@ impl Reader<'_> {
             let mut deliveries = Vec::new();
             for (grant, record) in read {
                 if let Some(cell) = state.cell(grant.partition) {
-                    cell.failed_read.take_if(|(offset, _)| *offset <= grant.offset);
+                    cell.failed_read.take_if(|(offset, _)| *offset == grant.offset);
                 }
                 if deliveries.len() == self.wanted {
                     self.waiter.held.push(grant);

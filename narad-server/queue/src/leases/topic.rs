@@ -61,7 +61,7 @@ pub(super) struct Cell {
     pub(super) log: Option<Log>,
     /// True if the last attempt to open the partition failed. The failure is logged once.
     pub(super) failing: bool,
-    /// The record at which a read for a consumer has failed, and why. `None` once a read gets that far.
+    /// The record at which a read for a consumer has failed, and why. `None` once that record was read.
     pub(super) failed_read: Option<(Offset, String)>,
     /// The running attempt to open it, if there is one.
     pub(super) opening: Option<Opening>,
