@@ -111,9 +111,18 @@ impl History {
     pub(crate) async fn back_up(&mut self) {
         let url = format!("sim://backup-{}", self.trace.len());
         self.note(format!("back up to {url}"));
-        self.machine.session().begin_backup(&url).await.unwrap();
-        let state = self.end_of_backup().await;
-        assert!(matches!(state, BackupState::Done { .. }), "{state:?}");
+        let patience = Patience::new();
+        loop {
+            self.machine.session().begin_backup(&url).await.unwrap();
+            match self.end_of_backup().await {
+                BackupState::Done { .. } => break,
+                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
+                BackupState::Failed { error } if error.contains("no answer in time") => {
+                    patience.wait(&error).await
+                }
+                state => panic!("{state:?}"),
+            }
+        }
         self.backup = Some((url, self.model.clone()));
     }
 
@@ -215,6 +224,13 @@ impl History {
     /// Loses the last commit of a partition. New messages get its offsets, and must reach every group and the child.
     pub(crate) async fn lose_end_of_log(&mut self) {
         let Some(partition) = self.partition_to_damage() else { return self.produce().await };
+        self.restart_without_last_frame(partition).await;
+        self.check_figures().await;
+        self.resend().await;
+        self.produce().await;
+    }
+
+    pub(crate) async fn restart_without_last_frame(&mut self, partition: u32) {
         let topic = self.machine.session().topic(ORDERS).await.unwrap();
         self.stop().await;
         self.machine.lose_last_frame(&topic, partition);
@@ -228,9 +244,6 @@ impl History {
             *start = end.min(*start);
         }
         self.model.topic(ORDERS).has_lost_an_end = true;
-        self.check_figures().await;
-        self.resend().await;
-        self.produce().await;
     }
 
     /// Returns the partition of the newest message, unless a bucket would bring its files back.

@@ -212,6 +212,30 @@ fn a_message_at_a_reused_offset_is_new_for_the_group_and_the_child() {
 }
 
 #[test]
+fn a_message_at_a_reused_offset_inherits_neither_deliveries_nor_an_ack() {
+    for is_acked in [false, true] {
+        run(ON_A_DISK, async |history| {
+            history.make_orders_plain().await;
+            history.produce_with_a_key().await;
+            history.produce_with_a_key().await;
+            for _ in 0..3 {
+                history.consume(ORDERS, DEFAULT, 10).await;
+                history.pass(Duration::from_secs(60)).await;
+            }
+            if is_acked {
+                history.drain(ORDERS, DEFAULT).await;
+            }
+
+            history.restart_without_last_frame(0).await;
+            history.produce_with_a_key().await;
+            history.restart().await;
+
+            history.drain(ORDERS, DEFAULT).await;
+        });
+    }
+}
+
+#[test]
 fn text_is_accepted_again_once_the_schema_is_removed() {
     run(ON_A_DISK, async |history| {
         let id = history.compose(Duration::ZERO, false);
