@@ -35,7 +35,7 @@ impl History {
     }
 
     /// Waits for the copy of a dead letter that `group` has rejected. The copy must name the first death too.
-    pub(crate) async fn check_second_death(&self, group: Name, place: Place) {
+    pub(crate) async fn check_second_death(&mut self, group: Name, place: Place) {
         let (session, patience) = (self.machine.session(), Patience::new());
         let Stored { record: letter, may_go, .. } = &self.model.topics[DEAD].records[&place];
         let is_its_copy = |copy: &Record| {
@@ -53,6 +53,8 @@ impl History {
             // Retention does not wait for a lease.
             let partitions = session.describe(DEAD, None, None).await.unwrap().partitions;
             if *may_go && place.offset < partitions[place.partition as usize].oldest().get() {
+                // The broker may count it as lost.
+                self.model.topic(DEAD).claim(group, place).is_uncertain = true;
                 return;
             }
             patience.wait("a rejected dead letter does not move").await;
