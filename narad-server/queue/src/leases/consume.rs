@@ -137,6 +137,8 @@ impl Reader<'_> {
                     self.pass_over(partition, run.start..next);
                     next
                 }
+                // Only the next consume would show that such an error has passed, so it is not kept.
+                Err(error @ (Error::Io { .. } | Error::Closed)) => return Err(error),
                 Err(error) => {
                     let failed = Some((run.start, error.to_string()));
                     self.queue.with(|state| {
