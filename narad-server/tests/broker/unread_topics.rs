@@ -24,13 +24,18 @@ async fn start() -> (Simulated, std::sync::mpsc::Sender<()>) {
     (simulated, sender)
 }
 
-/// Waits until the lanes are empty, without reading the topic.
-async fn arrival(simulated: &Simulated) {
+/// Waits until `is_so` returns true. Its deadline goes by the real clock.
+async fn until(is_so: impl AsyncFn() -> bool) {
     let began = std::time::Instant::now();
-    while simulated.broker.gauges().await.backlog > 0 {
-        assert!(began.elapsed() < PATIENCE, "messages stay in their lane");
+    while !is_so().await {
+        assert!(began.elapsed() < PATIENCE, "what is waited for does not come");
         yield_now().await;
     }
+}
+
+/// Waits until the lanes are empty, without reading the topic.
+async fn arrival(simulated: &Simulated) {
+    until(async || simulated.broker.gauges().await.backlog == 0).await;
 }
 
 /// Produces two batches, and lets the usual wait of the second one's lane pass.
@@ -90,8 +95,11 @@ async fn a_reader_waits_for_a_hung_partition_only_briefly_and_then_the_lanes_get
     let (gate, consumer) = (Gate::new(), simulated.consumer("orders", ""));
     simulated.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").at(1));
 
-    let (read, ()) =
-        tokio::join!(biased; consumer.replay(ZERO, Offset::ZERO), advance(Duration::from_secs(1)));
+    let hang = async {
+        until(async || gate.arrived() == 1).await;
+        advance(Duration::from_secs(1)).await;
+    };
+    let (read, ()) = tokio::join!(consumer.replay(ZERO, Offset::ZERO), hang);
 
     assert_ne!(read.unwrap(), Replayed::PastTheEnd);
     gate.open();
