@@ -86,7 +86,7 @@ async fn ms_34_a_message_that_dies_again_lies_behind_the_ends_of_its_redrive() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ms_34_one_request_does_not_move_what_arrives_meanwhile() {
-    let narad = Narad::start().await;
+    let narad = Narad::start_with(|config| config.fanout.linger_ms = 0).await;
     narad.create_single("from", json!({})).await;
     narad.create_single("to", json!({})).await;
     // Each moved message comes back as a copy.

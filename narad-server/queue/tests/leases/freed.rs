@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use narad_core::{
     format::Batch,
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
 use narad_queue::{
     headers::GROUP,
@@ -67,35 +67,42 @@ async fn a_reject_frees_its_place_in_flight_before_the_copy_is_made() {
     bed.topic.max_in_flight = 1;
     bed.put(0, &["first", "second"]);
     let first = bed.next().await;
-    let parked = bed.park(wait(HOUR)).await;
+    // From the cache, the consumer gets its record in one poll.
+    bed.log(0).read(1u32.into()).unwrap();
+    let mut waiting = Box::pin(bed.consume(wait(HOUR)));
+    assert!(poll(&mut waiting).is_none());
     rest().await;
 
     let mut reject = Box::pin(bed.queues.reject(&bed.topic, first.receipt, "why".into()));
 
     assert!(poll(&mut reject).is_none(), "the dead-letter topic hangs");
-    assert_eq!(woken(parked).await, ["second"]);
+    // No other task has run since the reject.
+    assert_eq!(texts(&poll(&mut waiting).unwrap().unwrap()), ["second"]);
 }
 
 #[tokio::test]
 async fn a_message_for_another_group_frees_its_place_in_flight() {
-    let mut bed = Bed::open(&SimDisk::new(seed()));
+    let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+    let mut bed = Bed::open(&disk);
     bed.topic.max_in_flight = 2;
     assert_eq!(bed.now().await, None);
     bed.put(0, &["first"]);
     bed.put_with("", &[(GROUP, "other")], "not for us");
-    // With so many behind them, records are read on another thread.
     bed.log(0).commit(std::iter::repeat_n((b"", b"second"), 600).collect::<Batch>()).unwrap();
+    // Without the cache, records are read on another thread.
+    bed.log(0).uncache(0u32.into()..2u32.into());
+    disk.inject(Fault::hold(CallKind::Read, &gate).named("*.log").at(1));
     rest().await;
     // The second consumer joins the line between the assignment and the lease of the first one.
     let mut first = Box::pin(bed.consume(Consume { max: 2, ..pinned(0, HOUR) }));
-    let early = poll(&mut first);
+    assert!(poll(&mut first).is_none());
     let other = bed.clone();
     let mut second = Box::pin(async move { other.consume(wait(HOUR)).await });
-    let served = poll(&mut second);
+    assert!(poll(&mut second).is_none());
+    rest().await;
 
-    let first = if let Some(first) = early { first } else { first.await };
+    gate.open();
 
-    assert_eq!(texts(&first.unwrap()), ["first"]);
-    let second = tokio::spawn(async move { if let Some(served) = served { served } else { second.await } });
-    assert_eq!(woken(second).await, ["second"]);
+    assert_eq!(texts(&first.await.unwrap()), ["first"]);
+    assert_eq!(woken(tokio::spawn(second)).await, ["second"]);
 }
