@@ -89,7 +89,8 @@ async fn a_message_for_another_group_frees_its_place_in_flight() {
     bed.put(0, &["first"]);
     bed.put_with("", &[(GROUP, "other")], "not for us");
     bed.log(0).commit(std::iter::repeat_n((b"", b"second"), 600).collect::<Batch>()).unwrap();
-    // Without the cache, records are read on another thread.
+    // Only the first consumer has to read from the disk.
+    bed.log(0).read(2u32.into()).unwrap();
     bed.log(0).uncache(0u32.into()..2u32.into());
     disk.inject(Fault::hold(CallKind::Read, &gate).named("*.log").at(1));
     rest().await;
@@ -104,5 +105,5 @@ async fn a_message_for_another_group_frees_its_place_in_flight() {
     gate.open();
 
     assert_eq!(texts(&first.await.unwrap()), ["first"]);
-    assert_eq!(woken(tokio::spawn(second)).await, ["second"]);
+    assert_eq!(texts(&poll(&mut second).unwrap().unwrap()), ["second"]);
 }
