@@ -4,7 +4,7 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -41,6 +41,8 @@ use crate::{
 pub(crate) const DATA: &str = "/data";
 /// The year 2100. The restore of one topic reads the real clock, which must not be ahead.
 const START_MS: i64 = 4_102_444_800_000;
+/// Loaded once, because each load builds the schema of the configuration.
+static CONFIG: LazyLock<Config> = LazyLock::new(|| config(Path::new(DATA)));
 
 /// What runs under a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,12 +102,8 @@ impl Machine {
     }
 
     fn new_cluster(&self) -> SimCluster {
-        let mut cluster = SimCluster::new(
-            self.seed,
-            Arc::new(self.clock.clone()),
-            new_bucket(self.seed),
-            config(Path::new(DATA)),
-        );
+        let mut cluster =
+            SimCluster::new(self.seed, Arc::new(self.clock.clone()), new_bucket(self.seed), CONFIG.clone());
         (cluster.adjust, cluster.backups) = (sweep_often, self.backups.clone());
         cluster.etcd.keep_leases();
         cluster
@@ -189,7 +187,7 @@ impl Machine {
         }
         let mut options = RuntimeOptions::default();
         (options.disk, options.clock) = (disk, Arc::new(self.clock.clone()));
-        let mut settings = BrokerSettings::from(&config(Path::new(DATA)));
+        let mut settings = BrokerSettings::from(&*CONFIG);
         settings.shards = if self.shape == Shape::Shards { 3 } else { 1 };
         settings.max_waiting_messages = self.max_waiting_messages;
         let broker =
