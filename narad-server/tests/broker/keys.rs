@@ -123,6 +123,25 @@ async fn a_start_refuses_another_key_for_the_frames_of_a_former_codec() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_missing_key_degrades_its_partition_until_a_read_succeeds() {
+    const CONSUME: &str = "/v1/topics/secrets/consume?wait=10s";
+    let keys = tempfile::tempdir().unwrap();
+    let dir = with_topic(&codec(&keys.path().join("keys"), &[ONE]), &["before"]).await.stop().await;
+    codec(&keys.path().join("keys"), &[TWO]);
+    let narad = start(dir).await;
+    let healthy = narad.get("/readyz").await.text;
+    assert!(!healthy.contains("key 1"), "{healthy}");
+
+    assert!(narad.get(CONSUME).await.status.is_server_error());
+
+    assert!(narad.get("/readyz").await.text.contains("key 1, which is not there"));
+    set_codec(&narad, &codec(&keys.path().join("both"), &[ONE, TWO])).await.is(200);
+    assert_eq!(narad.get(CONSUME).await.is(200).json()["payload"], "before");
+    assert_eq!(narad.get("/readyz").await.text, healthy);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_created_again_may_have_another_key() {
     let keys = tempfile::NamedTempFile::new().unwrap();
     let narad = with_topic(&codec(keys.path(), &[ONE]), &["before"]).await;

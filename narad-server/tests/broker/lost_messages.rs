@@ -222,7 +222,7 @@ async fn ms_70_keys_survive_a_crash_during_the_first_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_read_degrades_its_partition_until_a_read_succeeds() {
+async fn an_io_error_of_a_read_fails_only_its_consume() {
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;
     narad.put("t", message("kept")).await;
@@ -234,9 +234,10 @@ async fn a_failed_read_degrades_its_partition_until_a_read_succeeds() {
 
     narad.consumer("t", "").consume(Consume { max: 1, ..Consume::default() }).await.unwrap_err();
 
-    assert_ne!(narad.broker.readiness().await, healthy);
-    narad.disk.clear_faults();
-    assert_eq!(narad.take("t", "").await.len(), 1);
     assert_eq!(narad.broker.readiness().await, healthy);
+    narad.disk.clear_faults();
+    let leased = narad.take("t", "").await;
+    assert_eq!(leased.iter().map(text).collect::<Vec<_>>(), ["kept"]);
+    assert_eq!(leased[0].deliveries, 1);
     narad.stop().await;
 }
