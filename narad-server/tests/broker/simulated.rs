@@ -136,14 +136,16 @@ impl Simulated {
     }
 }
 
-/// Waits until `is_so` returns true.
+/// Waits until `is_so` returns true. The deadline also holds while tokio's clock is paused.
 pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
+    let began = std::time::Instant::now();
     let wait = async {
         while !is_so().await {
+            assert!(began.elapsed() < PATIENCE, "what is waited for does not come");
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.expect("what is waited for does not come");
+    tokio::time::timeout(PATIENCE, wait).await.expect("what is waited for does not come, or its check hangs");
 }
 
 pub(crate) fn message(payload: &str) -> Message {

@@ -7,7 +7,7 @@ use narad_server::broker::{Offset, PartitionId, ReadRun, Replayed};
 use serde_json::json;
 use tokio::{task::yield_now, time::advance};
 
-use crate::simulated::{PATIENCE, Simulated, message};
+use crate::simulated::{Simulated, message, until};
 
 const ZERO: PartitionId = PartitionId(0);
 /// The messages of a batch that counts as a crowd.
@@ -22,15 +22,6 @@ async fn start() -> (Simulated, std::sync::mpsc::Sender<()>) {
     tokio::time::pause();
     advance(Duration::from_secs(1)).await;
     (simulated, sender)
-}
-
-/// Waits until `is_so` returns true. Its deadline goes by the real clock.
-async fn until(is_so: impl AsyncFn() -> bool) {
-    let began = std::time::Instant::now();
-    while !is_so().await {
-        assert!(began.elapsed() < PATIENCE, "what is waited for does not come");
-        yield_now().await;
-    }
 }
 
 /// Waits until the lanes are empty, without reading the topic.
