@@ -362,3 +362,31 @@ async fn ms_40_retention_keeps_what_has_waited_behind_a_delayed_message_of_its_k
     assert_eq!(narad.kept("t").await, 0);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_keeps_a_retry_and_what_has_waited_behind_it_for_an_hour() {
+    for is_ordered in [true, false] {
+        let narad = Simulated::start().await;
+        narad.create("t", json!({"ordered": is_ordered, "retention_ms": 3_600_000})).await;
+        let put = async |payload| narad.put("t", Message { key: "k".into(), ..message(payload) }).await;
+        put("retried").await;
+        let leased = narad.take("t", "").await;
+        narad.settle("t", "", &leased[0], Settle::Release { after: 3 * HOUR }).await;
+        put("behind").await;
+        put("never acked").await;
+        narad.pass(3 * HOUR).await;
+
+        let leased = narad.take("t", "").await;
+        narad.pass(SECOND).await;
+        assert_eq!(narad.kept("t").await, 3, "ordered: {is_ordered}");
+        narad.settle("t", "", &leased[0], Settle::Ack).await;
+        narad.pass(60 * SECOND).await;
+
+        if is_ordered {
+            assert_eq!(narad.drain("t", "").await, ["behind"]);
+            narad.pass(HOUR).await;
+        }
+        assert_eq!(narad.kept("t").await, 0, "ordered: {is_ordered}");
+        narad.stop().await;
+    }
+}

@@ -3,7 +3,12 @@
 //! The messages are found by reading what is about to be deleted, as far as it is not settled. So this needs no
 //! consumer, and nothing on disk. Only the queues know which messages wait for a retry or for the dead-letter topic.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_core::{
     Error,
@@ -47,6 +52,8 @@ pub(super) struct Expiries {
     recent: VecDeque<(Offset, i64)>,
     /// The records below this have been expired for longer than [`KEPT_FOR_RETRIES`].
     overdue: Offset,
+    /// The retries that have held retention up, with their times. A queue forgets such a time once it has come.
+    retries: BTreeMap<Offset, Due>,
 }
 
 impl Expiries {
@@ -67,6 +74,7 @@ impl Expiries {
 impl Queues {
     /// Returns the first message among `expired` that a consumer has given back until a later time, or that waits for
     /// the dead-letter topic. The former is kept as long as a delayed message, but at most 13 hours after it has expired.
+    /// On an ordered topic, so are the unsettled messages behind it, which may have waited for it.
     /// Only the default group and `groups` count, because the files can still have a deleted one. Does no I/O.
     pub fn hold_returned(
         &self,
@@ -84,16 +92,29 @@ impl Queues {
             drop(shared.runtime.run_blocking(&spec.name, move || _ = loader.details(&topic, partition)));
             return Some(from.max(start));
         };
+        let retries = RefCell::new(Vec::new());
         let holds = |offset: Offset, due: Option<Due>| {
-            offset >= start && due.is_none_or(|due| offset >= from && shared.keeps(due))
+            let is_held = offset >= start && due.is_none_or(|due| offset >= from && shared.keeps(due));
+            retries.borrow_mut().extend(due.filter(|_| is_held).map(|due| (offset, due)));
+            is_held
         };
         let mut firsts = details.first_returned(&holds);
         firsts.retain(|group, _| *group == 0 || groups.contains(group));
+        let mut is_ordered = false;
         for queue in shared.queues_of(expired.incarnation) {
+            is_ordered |= queue.with(|state| state.topic.ordered);
             let open = queue.with(|state| Some(state.queue(partition)?.first_returned(end, &holds)));
             firsts.extend(open.map(|first| (queue.id.group, first)));
         }
-        firsts.into_values().flatten().min()
+        let waiting = firsts.into_values().flatten().min();
+        let retries = retries.into_inner().into_iter().filter(|(offset, _)| Some(*offset) == waiting);
+        let unsettled = first_unsettled(expired, start).max(from);
+        let mut expiries = shared.expiries.lock();
+        let known = &mut expiries.entry(key).or_default().retries;
+        known.extend(retries.max_by_key(|(_, due)| due.left(now)));
+        known.retain(|&offset, due| shared.keeps(*due) && (is_ordered || offset >= unsettled));
+        let retried = known.keys().next().map(|&offset| offset.max(unsettled)).filter(|&offset| offset < end);
+        waiting.into_iter().chain(retried).min()
     }
 
     /// Returns the first message among `expired` that is not settled, and is not due or has been due for less than
@@ -101,7 +122,7 @@ impl Queues {
     pub fn hold(&self, expired: &Expired<'_>) -> Option<Offset> {
         let (shared, key) = (&self.shared, (expired.incarnation, expired.partition));
         let (start, end) = (expired.segments.first()?.start, expired.segments.last()?.end);
-        let unsettled = expired.frontier.map_or(start, |frontier| frontier.saturating_add(1).max(start));
+        let unsettled = first_unsettled(expired, start);
         let before = shared.searched.lock().get(&key).copied().filter(|before| before.offset >= unsettled);
         let mut searched = before.unwrap_or(Searched { offset: unsettled, found: Found::Nothing });
         if let Some(log) = expired.log {
@@ -130,6 +151,11 @@ impl Queues {
             Found::Nothing => None,
         }
     }
+}
+
+/// Returns the first offset from `start` on that a group or a child has not settled.
+fn first_unsettled(expired: &Expired<'_>, start: Offset) -> Offset {
+    expired.frontier.map_or(start, |frontier| frontier.saturating_add(1).max(start))
 }
 
 impl Shared {
