@@ -19,6 +19,9 @@ pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 /// How long an idempotency key counts.
 const KEY_WINDOW_MS: i64 = 600_000;
 
+/// A consume that waits.
+type Waiting = tokio::task::JoinHandle<Result<Vec<Delivery>, BrokerError>>;
+
 fn consumer<'a>(session: &'a Session, topic: Name, group: Name) -> Consumer<'a> {
     let consumer = session.consumer(topic).unwrap();
     if group == DEFAULT { consumer } else { consumer.in_group(group, GroupStart::Latest) }
@@ -261,11 +264,7 @@ impl History {
             self.produce_two_of_a_key().await;
         }
         while self.consume(topic, group, 100).await {}
-        self.note(format!("{group:?} of {topic} waits"));
-        let (session, wait) = (self.machine.session(), Duration::from_secs(3600));
-        let waiting =
-            tokio::spawn(async move { consumer(&session, topic, group).consume(request(1, wait)).await });
-        self.catch_up().await;
+        let waiting = self.begin_to_wait(topic, group, 1).await;
         let (leased, known) = (self.leased(topic, group), &self.model.topics[topic]);
         let blocker =
             leased.iter().copied().find(|place| known.has_dead_letter && known.holds_up(group, *place));
@@ -279,6 +278,21 @@ impl History {
         } else {
             self.settle_any(topic, group).await;
         }
+        self.end_wait(topic, group, waiting).await;
+    }
+
+    /// Starts a consume that waits for up to `max` messages.
+    pub(crate) async fn begin_to_wait(&mut self, topic: Name, group: Name, max: usize) -> Waiting {
+        self.note(format!("{group:?} of {topic} waits"));
+        let (session, wait) = (self.machine.session(), Duration::from_secs(3600));
+        let waiting =
+            tokio::spawn(async move { consumer(&session, topic, group).consume(request(max, wait)).await });
+        self.catch_up().await;
+        waiting
+    }
+
+    /// Ends a waiting consume. It must get a message if one is available.
+    pub(crate) async fn end_wait(&mut self, topic: Name, group: Name, waiting: Waiting) {
         let patience = Patience::new();
         while !waiting.is_finished() {
             self.catch_up().await;

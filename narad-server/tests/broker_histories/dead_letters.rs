@@ -81,7 +81,16 @@ impl History {
         let earlier =
             partitions.map(|partition| Offset::new(self.model.topics[DEAD].end(partition) / 2).unwrap());
         let before = self.rng.random_bool(0.3).then(|| earlier.collect::<Vec<_>>());
-        let answer = session.consumer(DEAD).unwrap().redrive_before(None, 1000, before.clone()).await;
+        let patience = Patience::new();
+        let answer = loop {
+            match session.consumer(DEAD).unwrap().redrive_before(None, 1000, before.clone()).await {
+                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
+                Err(error) if error.to_string().contains("no answer in time") => {
+                    patience.wait(&error.to_string()).await
+                }
+                answer => break answer,
+            }
+        };
         self.note(format!("redrive before {before:?}: {answer:?}"));
         let (orders, dead) = (&self.model.topics[ORDERS], &self.model.topics[DEAD]);
         let is_meant = |place: &Place| {
@@ -99,6 +108,10 @@ impl History {
         let claims = dead.groups[DEFAULT].claims.iter();
         let most = claims.filter(|(place, claim)| is_meant(place) && claim.may_be_open()).count();
         assert!(before.is_none() || moved <= most, "a redrive moves {moved}, but only {most} were there");
+        self.expect_redriven(moved);
+    }
+
+    pub(crate) fn expect_redriven(&mut self, moved: usize) {
         self.model.topic(ORDERS).coming.extend(vec![Coming { id: REDRIVEN, at_ms: 0, from: None }; moved]);
     }
 

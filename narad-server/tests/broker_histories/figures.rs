@@ -6,7 +6,7 @@ use narad_core::metrics::{series::Families, text};
 
 use crate::{
     history::{History, Patience},
-    model::{AUDIT, DEFAULT, Name, ORDERS},
+    model::{AUDIT, DEAD, DEFAULT, Name, ORDERS},
 };
 
 impl History {
@@ -35,6 +35,13 @@ impl History {
         }
     }
 
+    /// Scrapes while a partition of `orders` is missing. The lag of a named group is a sum, so it is unknown.
+    pub(crate) async fn check_unknown_sums(&self) {
+        let (metrics, series) =
+            (self.scrape().await, format!("narad_group_lag_messages{{topic=\"{ORDERS}\""));
+        assert_eq!(metrics.lines().find(|line| line.starts_with(&series)), None, "an unknown lag is shown");
+    }
+
     pub(crate) async fn scrape(&self) -> String {
         let mut metrics = String::new();
         for broker in self.machine.brokers() {
@@ -61,7 +68,7 @@ impl History {
                 let what = format!("the lag of {group:?} in {name}/{partition}");
                 compare(&what, Some(report.lag()), &topic.lag(group, partition))?;
                 total += report.lag();
-                if named.is_none() {
+                if name != DEAD {
                     let labels = format!("{{topic=\"{name}\",partition=\"{partition}\"}}");
                     series(format!("narad_consumer_lag_messages{labels}"), self.shown_lag(name, partition))?;
                 }
@@ -87,7 +94,10 @@ impl History {
         let own = topic.lag(DEFAULT, partition);
         let named = || topic.groups.keys().skip(1).map(|group| topic.lag(group, partition));
         let least = named().map(|lag| *lag.start()).max().unwrap_or(*own.start());
-        let most = named().map(|lag| *lag.end()).max().unwrap_or(0);
+        let most = named().map(|lag| *lag.end()).max().unwrap_or(*own.end());
+        if !topic.uses_default_group {
+            return least..=most;
+        }
         least.min(*own.start())..=most.max(*own.end())
     }
 }

@@ -154,7 +154,8 @@ impl History {
     }
 
     pub(crate) fn note(&mut self, what: String) {
-        self.trace.push(what);
+        // Some scripts have large payloads.
+        self.trace.push(format!("{what:.1000}"));
     }
 
     pub(crate) fn pick<T>(&mut self, choices: impl IntoIterator<Item = T>) -> T {

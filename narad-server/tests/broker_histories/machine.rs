@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    ops::RangeInclusive,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::{Arc, LazyLock},
@@ -16,6 +17,7 @@ use narad_bucket::{
 use narad_core::{
     clock::Clock,
     disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
+    format::HEADER_LEN,
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
     testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival},
@@ -23,7 +25,7 @@ use narad_core::{
 use narad_server::{
     broker::{
         Broker, PartitionId, Readiness, Session, Topic,
-        backup::{Manifest, restore, separate_topic},
+        backup::{BackupDir, Manifest, damaged_segments, restore, separate_topic},
         default_plugins,
         settings::BrokerSettings,
     },
@@ -67,6 +69,8 @@ pub(crate) struct Machine {
     disk: SimDisk,
     bucket: Option<SimBucket>,
     backups: SimDisk,
+    /// True while backups go to the disk of the broker, which links sealed segments instead of copying them.
+    can_link: bool,
     keys: tempfile::TempDir,
     running: Option<Running>,
 }
@@ -74,6 +78,15 @@ pub(crate) struct Machine {
 struct Running {
     broker: Broker,
     bucket: Option<Arc<BucketDisk>>,
+}
+
+/// Calls that hang on the disk. They go on when this is dropped, so that a failed history ends too.
+pub(crate) struct Hang(pub(crate) Gate);
+
+impl Drop for Hang {
+    fn drop(&mut self) {
+        self.0.open();
+    }
 }
 
 impl Machine {
@@ -94,6 +107,7 @@ impl Machine {
             disk,
             bucket,
             backups,
+            can_link: false,
             keys,
             running: None,
         };
@@ -159,16 +173,16 @@ impl Machine {
         json!({"name": "aead", "keys": {"file": self.keys.path().join("keys")}})
     }
 
-    /// Returns a codec with other keys under the numbers 1 to `count`.
-    pub(crate) fn wrong_aead(&self, count: u8) -> Value {
+    /// Returns a codec with other keys under these numbers.
+    pub(crate) fn wrong_aead(&self, numbers: RangeInclusive<u8>) -> Value {
         let file = self.keys.path().join("wrong");
-        write_keys(&file, count, 1);
+        write_keys(&file, numbers, 1);
         json!({"name": "aead", "keys": {"file": file}})
     }
 
     /// Writes the keys 1 to `count`. Another `secret` gives other keys under the same numbers.
     pub(crate) fn write_keys(&self, count: u8, secret: u8) {
-        write_keys(&self.keys.path().join("keys"), count, secret);
+        write_keys(&self.keys.path().join("keys"), 1..=count, secret);
     }
 
     pub(crate) async fn start(&mut self) {
@@ -194,8 +208,8 @@ impl Machine {
             Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, sweep_often)
                 .await
                 .unwrap();
-        let backups = self.backups.clone();
-        broker.set_backup_stores(move |url| Ok(backup_dir(&backups, url)));
+        let (backups, can_link) = (self.backups.clone(), self.can_link);
+        broker.set_backup_stores(move |url| Ok(BackupDir { can_link, ..backup_dir(&backups, url) }));
         let patience = Patience::new();
         while let Readiness::Starting { reason } = broker.readiness().await {
             patience.wait(&reason).await;
@@ -253,6 +267,7 @@ impl Machine {
     }
 
     fn replace_disk(&mut self) {
+        self.can_link = false;
         self.disk = SimDisk::with_clock(self.seed, Arc::new(self.clock.clone()));
     }
 
@@ -279,6 +294,33 @@ impl Machine {
         let result = work.await;
         self.disk.clear_faults();
         result
+    }
+
+    /// Makes the calls hang that `fault` holds at its gate.
+    pub(crate) fn hang(&self, fault: impl FnOnce(&Gate) -> Fault) -> Hang {
+        let gate = Gate::new();
+        self.disk.inject(fault(&gate));
+        Hang(gate)
+    }
+
+    /// Puts backups on the disk of the broker, from its next start on.
+    pub(crate) fn link_backups(&mut self) {
+        (self.backups, self.can_link) = (self.disk.clone(), true);
+    }
+
+    /// Returns true if a restore names a linked segment in which one bit is flipped. The bit is put back.
+    pub(crate) fn names_damaged_link(&self, url: &str) -> bool {
+        let (backup, scratch, to) =
+            (backup_dir(&self.backups, url), SimDisk::new(self.seed), Path::new(DATA));
+        let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
+        let linked = manifest.files.iter().find(|file| file.sha256.is_none()).expect("no segment is linked");
+        let path = backup.dir.join("data").join(&linked.path);
+        let flip = || self.backups.alter(&path, |bytes| bytes[HEADER_LEN] ^= 1);
+        flip();
+        scratch.create_dir_all_durable(to).unwrap();
+        restore(&backup, &manifest, |_| true, &scratch, to).unwrap();
+        flip();
+        damaged_segments(&manifest, |_| true, &scratch, to).unwrap() == [linked.path.as_str()]
     }
 
     /// Makes the target of backups hang, until the returned gate is opened.
@@ -321,6 +363,7 @@ impl Machine {
         let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
         self.disk.create_dir_all_durable(Path::new(DATA)).unwrap();
         restore(&backup, &manifest, |_| true, &self.disk, Path::new(DATA)).unwrap();
+        assert_eq!(damaged_segments(&manifest, |_| true, &self.disk, Path::new(DATA)).unwrap(), [""; 0]);
         if self.cluster.is_some() {
             let cluster = self.new_cluster();
             cluster.upload(&self.disk).await;
@@ -329,15 +372,17 @@ impl Machine {
     }
 
     /// Puts the directory of one topic in place, as `narad restore --topic` does. That needs a real directory.
-    pub(crate) async fn restore_topic(&self, url: &str, topic: &str) {
+    /// Returns true if the restore finds no encrypted frame.
+    pub(crate) async fn restore_topic(&self, url: &str, topic: &str) -> bool {
         let (backup, scratch) = (backup_dir(&self.backups, url), tempfile::tempdir().unwrap());
         let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
         let dir = Path::new("topics").join(topic);
         let wants = |path: &Path| !path.starts_with("topics") || path.starts_with(&dir);
         restore(&backup, &manifest, wants, &OsDisk, scratch.path()).unwrap();
         let settings = (&config(scratch.path())).into();
-        Box::pin(separate_topic(default_plugins().unwrap(), settings, topic)).await.unwrap();
+        let is_plain = Box::pin(separate_topic(default_plugins().unwrap(), settings, topic)).await.unwrap();
         copy_dir(&scratch.path().join(&dir), &self.disk, &Path::new(DATA).join(dir));
+        is_plain
     }
 }
 
@@ -349,9 +394,9 @@ fn partition_dir(topic: &Topic, partition: u32) -> PathBuf {
     format!("{DATA}{shard}/topics/{}/p{partition:05}", topic.name).into()
 }
 
-fn write_keys(file: &Path, count: u8, secret: u8) {
+fn write_keys(file: &Path, numbers: RangeInclusive<u8>, secret: u8) {
     let line = |number: u8| format!("{number}:{}", BASE64_STANDARD.encode([number, secret].repeat(16)));
-    fs::write(file, (1..=count).map(line).collect::<Vec<_>>().join("\n")).unwrap();
+    fs::write(file, numbers.map(line).collect::<Vec<_>>().join("\n")).unwrap();
     fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap();
 }
 

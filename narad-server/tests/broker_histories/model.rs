@@ -81,6 +81,7 @@ pub(crate) struct Stored {
     pub(crate) id: Id,
     pub(crate) record: Record,
     due_ms: i64,
+    is_encrypted: bool,
     /// True for a dead letter whose topic and group still exist.
     pub(crate) can_return: bool,
     /// True once retention has had the right to delete it.
@@ -161,7 +162,9 @@ impl Model {
         let id = str::from_utf8(&record.payload).unwrap().trim_start_matches("text-").parse().unwrap();
         let is_redriven = is_redriven(&record);
         let due_ms = if name == DEAD || is_redriven { 0 } else { due_ms(id) };
-        let mut stored = Stored { id, record, due_ms, can_return: false, may_go: false, is_deleted: false };
+        let is_encrypted = self.topics[name].is_encrypted;
+        let mut stored =
+            Stored { id, record, due_ms, is_encrypted, can_return: false, may_go: false, is_deleted: false };
         if name == DEAD {
             stored.can_return = self.died(&stored);
         } else if is_redriven && name == ORDERS {
@@ -272,6 +275,10 @@ impl Claim {
         !self.is_settled || self.is_uncertain
     }
 
+    pub(crate) fn waits_for_retry(&self, now_ms: i64) -> bool {
+        self.lease.is_none() && now_ms < self.busy_until_ms
+    }
+
     pub(crate) fn must_die(&self, limit: u32) -> bool {
         let is_used_up = limit > 0 && self.deliveries >= limit && self.lease.is_none();
         !self.is_settled && (self.is_rejected || is_used_up)
@@ -297,6 +304,19 @@ impl Topic {
 
     pub(crate) fn claim(&mut self, group: &str, place: Place) -> &mut Claim {
         self.groups.get_mut(group).unwrap().claims.get_mut(&place).unwrap()
+    }
+
+    /// Returns true if it is certain that an encrypted message is still stored, whatever the codec is today.
+    pub(crate) fn has_encrypted_messages(&self) -> bool {
+        self.records.values().any(|stored| stored.is_encrypted && !stored.may_go)
+    }
+
+    /// Returns true if a check of keys must meet an encrypted message. Of an older segment, it reads only the first frame.
+    pub(crate) fn shows_encrypted_messages(&self) -> bool {
+        let is_newest =
+            |place: &Place| place.offset + 1 == self.end(place.partition) && !self.has_lost_an_end;
+        let mut shown = self.records.iter().filter(|(place, _)| place.offset == 0 || is_newest(place));
+        shown.any(|(_, stored)| stored.is_encrypted && !stored.may_go)
     }
 
     pub(crate) fn has_uncertain_claims(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl History {
-    async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         self.machine.stop().await;
         self.model.topics.values_mut().for_each(|topic| topic.restarted(false));
     }
@@ -33,10 +33,18 @@ impl History {
 
     /// Tries other keys under the same numbers: in a change of the codec, and at a start.
     pub(crate) async fn try_wrong_keys(&mut self) {
-        if !std::mem::replace(&mut self.model.topic(ORDERS).is_encrypted, true) {
+        // Stored messages need their keys under any codec. A bucket may not give their frames in time for the check.
+        if self.model.topics[ORDERS].shows_encrypted_messages() && !self.machine.has_bucket() {
+            let answer =
+                self.edit(ORDERS, json!({"codec": self.machine.wrong_aead(u8::MAX..=u8::MAX)})).await;
+            assert!(
+                answer.as_ref().is_err_and(|error| error.to_string().contains("which is not there")),
+                "a missing key gives {answer:?}"
+            );
+        } else if !std::mem::replace(&mut self.model.topic(ORDERS).is_encrypted, true) {
             self.edit(ORDERS, json!({"codec": self.machine.aead()})).await.unwrap();
         }
-        let answer = self.edit(ORDERS, json!({"codec": self.machine.wrong_aead(self.key_count)})).await;
+        let answer = self.edit(ORDERS, json!({"codec": self.machine.wrong_aead(1..=self.key_count)})).await;
         assert!(
             answer.as_ref().is_err_and(|error| error.to_string().contains("wrong key")),
             "a wrong key gives {answer:?}"
@@ -192,7 +200,11 @@ impl History {
         let (url, mut model) = self.backup.clone().unwrap();
         self.delete_topic(ORDERS).await;
         self.note(format!("restore orders from {url}"));
-        self.machine.restore_topic(&url, ORDERS).await;
+        let is_plain = self.machine.restore_topic(&url, ORDERS).await;
+        assert!(
+            !is_plain || !model.topics[ORDERS].has_encrypted_messages(),
+            "a restore overlooks encrypted frames"
+        );
         self.machine.session().adopt_topic(ORDERS, GivenSettings::default()).await.unwrap();
         let mut orders = model.topics.remove(ORDERS).unwrap();
         (orders.retention, orders.has_dead_letter, orders.max_deliveries) = (Retention::Forever, false, 0);
@@ -215,6 +227,7 @@ impl History {
         let names_it =
             matches!(&state, BackupState::Failed { error } if error.contains(&format!("orders/{partition}")));
         assert!(names_it, "a backup without a partition is {state:?}");
+        self.check_unknown_sums().await;
         session.accept_loss(&session.topic(ORDERS).await.unwrap()).await.unwrap();
         self.forget_from(partition, 0);
         self.catch_up().await;

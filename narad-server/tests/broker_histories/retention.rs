@@ -6,6 +6,9 @@ use serde_json::{Value, json};
 
 use crate::model::{AUDIT, Claim, DEFAULT, Group, HOUR_MS, Model, Name, ORDERS, Place, Topic};
 
+/// For how long retries can keep a message that has expired.
+const KEPT_FOR_RETRIES_MS: i64 = 13 * HOUR_MS;
+
 /// A retention policy.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) enum Retention {
@@ -16,6 +19,8 @@ pub(crate) enum Retention {
     Consumed(u32),
     /// A size that every segment exceeds.
     Tiny,
+    /// A size in bytes of several segments, in a topic with one partition. At least half of it stays.
+    Size(usize),
     /// A size that no history reaches.
     Huge,
     Any(&'static [Self]),
@@ -44,6 +49,7 @@ impl Retention {
             Self::Age(ms) => json!({"name": "age", "retention_ms": ms}),
             Self::Consumed(seconds) => json!({"name": "consumed", "keep": format!("{seconds}s")}),
             Self::Tiny => json!({"name": "size", "max": 1}),
+            Self::Size(max) => json!({"name": "size", "max": max}),
             Self::Huge => json!({"name": "size", "max": "1GiB"}),
             Self::Any(parts) => json!({"name": "any", "of": of(parts)}),
             Self::All(parts) => json!({"name": "all", "of": of(parts)}),
@@ -59,14 +65,15 @@ impl Retention {
         }
     }
 
-    fn expires(self, age_ms: i64, is_settled: bool) -> bool {
+    fn expires(self, age_ms: i64, is_settled: bool, newer_bytes: usize) -> bool {
         match self {
             Self::Forever | Self::Huge => false,
             Self::Age(ms) => age_ms >= ms,
             Self::Consumed(_) => is_settled,
             Self::Tiny => true,
-            Self::Any(parts) => parts.iter().any(|part| part.expires(age_ms, is_settled)),
-            Self::All(parts) => parts.iter().all(|part| part.expires(age_ms, is_settled)),
+            Self::Size(max) => newer_bytes >= max / 2,
+            Self::Any(parts) => parts.iter().any(|part| part.expires(age_ms, is_settled, newer_bytes)),
+            Self::All(parts) => parts.iter().all(|part| part.expires(age_ms, is_settled, newer_bytes)),
         }
     }
 }
@@ -82,7 +89,8 @@ impl Model {
         let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
         let waited_for: Vec<_> =
             groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
-        for (place, stored) in records.iter_mut() {
+        let mut newer_bytes = 0;
+        for (place, stored) in records.iter_mut().rev() {
             // A message is settled before the model can see its dead letter.
             let is_over = |claim: &Claim| {
                 claim.is_settled
@@ -91,14 +99,19 @@ impl Model {
             };
             let has_settled = |group: &&Group| group.claims.get(place).is_none_or(is_over);
             let is_settled = waited_for.iter().all(has_settled) && !uncopied.contains_key(place);
-            let is_held = !is_settled && stored.delivery_ms().is_some_and(|at| now_ms < at + HOUR_MS)
+            let age_ms = now_ms - stored.record.committed_at_ms;
+            let mut claims = groups.values().filter_map(|group| group.claims.get(place));
+            let is_retried = claims.any(|claim| !is_over(claim) && claim.waits_for_retry(now_ms));
+            let is_held = is_retried && age_ms < KEPT_FOR_RETRIES_MS
+                || !is_settled && stored.delivery_ms().is_some_and(|at| now_ms < at + HOUR_MS)
                 || uncopied.get(place).is_some_and(|at| now_ms < *at);
-            stored.may_go |=
-                !is_held && retention.expires(now_ms - stored.record.committed_at_ms, is_settled);
+            stored.may_go |= !is_held && retention.expires(age_ms, is_settled, newer_bytes);
+            newer_bytes += stored.record.payload.len();
             stored.is_deleted = place.offset < oldest[place.partition as usize];
             assert!(
                 stored.may_go || !stored.is_deleted,
-                "{retention:?} deleted {stored:?} of {name} at {now_ms}"
+                "{retention:?} deleted {} of {name} at {place:?}, {age_ms} ms old",
+                stored.id
             );
         }
         if name == ORDERS {

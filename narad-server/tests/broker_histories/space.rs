@@ -54,7 +54,7 @@ impl History {
         }
     }
 
-    async fn set_retention(&mut self, name: Name, retention: Retention) {
+    pub(crate) async fn set_retention(&mut self, name: Name, retention: Retention) {
         self.edit(name, json!({"retention": retention.setting()})).await.unwrap();
         self.model.topic(name).retention = retention;
     }

@@ -23,6 +23,20 @@ fn due_tomorrow() -> Message {
 }
 
 impl History {
+    /// Produces a message behind those that wait, and consumes until it comes.
+    async fn get_urgent_message_through(&self) {
+        let session = self.machine.session();
+        let urgent = Message { payload: "urgent".into(), ..Message::default() };
+        session.producer(CROWDED).unwrap().produce(urgent).await.unwrap();
+        let (patience, mut has_come) = (Patience::new(), false);
+        while !has_come {
+            patience.wait("waiting messages hold up another").await;
+            let request = Consume { max: 100, max_bytes: 1 << 20, ..Consume::default() };
+            let deliveries = session.consumer(CROWDED).unwrap().consume(request).await.unwrap();
+            has_come = deliveries.iter().any(|one| one.record.payload.starts_with(b"urgent"));
+        }
+    }
+
     async fn create_crowded(&self, is_ordered: bool) -> Topic {
         let settings = settings(json!({"partitions": 1, "ordered": is_ordered, "retention": "forever"}));
         let new = NewTopic { name: CROWDED.to_owned(), settings, ..NewTopic::default() };
@@ -41,16 +55,9 @@ fn very_many_waiting_messages_hold_up_no_other() {
                 session.producer(CROWDED).unwrap().produce_batch(vec![waiting.clone(); 1000]).await.unwrap();
             }
 
-            let urgent = Message { payload: "urgent".into(), ..Message::default() };
-            session.producer(CROWDED).unwrap().produce(urgent).await.unwrap();
+            history.note(format!("many messages wait, ordered: {is_ordered}"));
+            history.get_urgent_message_through().await;
 
-            let (patience, mut has_come) = (Patience::new(), false);
-            while !has_come {
-                patience.wait(&format!("waiting messages hold up another, ordered: {is_ordered}")).await;
-                let request = Consume { max: 100, max_bytes: 1 << 20, ..Consume::default() };
-                let deliveries = session.consumer(CROWDED).unwrap().consume(request).await.unwrap();
-                has_come = deliveries.iter().any(|one| one.record.payload.starts_with(b"urgent"));
-            }
             session.delete_topic(&topic).await.unwrap();
         }
     });
@@ -68,6 +75,26 @@ fn a_delayed_message_past_the_limit_is_refused_with_the_cause() {
         let error = session.producer(CROWDED).unwrap().produce(due_tomorrow()).await.unwrap_err();
 
         assert!(matches!(error, BrokerError::Quota(Exceeded::Waiting { most: 50, .. })), "{error}");
+    });
+}
+
+#[test]
+fn a_long_line_of_one_key_counts_towards_the_limit() {
+    run(ON_A_DISK, async |history| {
+        history.machine.max_waiting_messages = Some(50);
+        history.restart().await;
+        history.create_crowded(true).await;
+        let session = history.machine.session();
+        let of_one_key = Message { key: "busy".into(), payload: "next".into(), ..Message::default() };
+        // The limit counts the messages that are kept as one bit: those after the first thousand.
+        for count in [1000, 100] {
+            session.producer(CROWDED).unwrap().produce_batch(vec![of_one_key.clone(); count]).await.unwrap();
+        }
+        history.get_urgent_message_through().await;
+
+        let answer = session.producer(CROWDED).unwrap().produce(of_one_key).await;
+
+        assert!(matches!(answer, Err(BrokerError::Quota(Exceeded::Waiting { most: 50, .. }))), "{answer:?}");
     });
 }
 

@@ -3,4 +3,5 @@
 mod crowds;
 mod delivery;
 mod recoveries;
+mod retention;
 mod setup;

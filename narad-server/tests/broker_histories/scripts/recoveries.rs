@@ -2,16 +2,30 @@
 
 use std::time::Duration;
 
-use narad_server::broker::NewTopic;
+use narad_server::broker::{GroupStart, NewTopic};
 use serde_json::json;
 
 use super::setup::{ON_A_DISK, WITH_A_BUCKET};
 use crate::{
+    clients::GROUPS,
+    history::History,
     machine::Shape,
     model::{DEFAULT, ORDERS},
     operators::settings,
     run, run_on,
 };
+
+impl History {
+    /// Stores an encrypted message in `orders`, and then gives the topic a codec without keys.
+    async fn encrypt_one_message(&mut self) {
+        self.make_orders_plain().await;
+        for (codec, is_encrypted) in [(self.machine.aead(), true), ("zstd".into(), false)] {
+            self.edit(ORDERS, json!({"codec": codec})).await.unwrap();
+            self.model.topic(ORDERS).is_encrypted = is_encrypted;
+            self.produce_of("a").await;
+        }
+    }
+}
 
 #[test]
 fn the_first_idempotency_key_of_a_local_topic_survives_a_crash() {
@@ -184,4 +198,52 @@ fn a_message_at_a_reused_offset_inherits_neither_deliveries_nor_an_ack() {
             history.drain(ORDERS, DEFAULT).await;
         });
     }
+}
+
+#[test]
+fn the_messages_of_a_former_codec_need_their_key_at_a_change_and_at_a_start() {
+    run(ON_A_DISK, async |history| {
+        history.encrypt_one_message().await;
+
+        history.try_wrong_keys().await;
+    });
+}
+
+#[test]
+fn a_restore_finds_the_encrypted_messages_of_a_former_codec() {
+    run(ON_A_DISK, async |history| {
+        history.encrypt_one_message().await;
+        history.back_up().await;
+
+        history.restore_orders().await;
+    });
+}
+
+#[test]
+fn a_restore_tells_a_damaged_linked_segment_from_a_whole_one() {
+    run(ON_A_DISK, async |history| {
+        history.machine.link_backups();
+        history.restart().await;
+        history.make_orders_plain().await;
+        history.fill_two_segments().await;
+
+        history.back_up().await;
+
+        let (url, _) = history.backup.as_ref().unwrap();
+        assert!(history.machine.names_damaged_link(url), "a restore takes a damaged segment in silence");
+        history.restore_all().await;
+    });
+}
+
+#[test]
+fn the_lag_of_a_named_group_is_unknown_until_a_loss_is_accepted() {
+    run(ON_A_DISK, async |history| {
+        history.make_orders_plain().await;
+        history.create_group(ORDERS, GROUPS[0], GroupStart::Earliest).await;
+        history.produce_with_a_key().await;
+
+        history.lose_partition().await;
+
+        history.check_figures().await;
+    });
 }
