@@ -10,7 +10,7 @@ use crate::{
     client::{Client, model::PartitionStats},
     error::CliError,
     output::{Output, table},
-    topic::time_text,
+    topic_text::time_text,
 };
 
 /// How many messages to move with one request.

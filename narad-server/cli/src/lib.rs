@@ -34,6 +34,7 @@ mod target;
 mod terminal;
 mod token;
 mod topic;
+mod topic_text;
 mod user;
 
 pub use cluster::ClusterCommand;

@@ -7,7 +7,8 @@ use crate::{
     client::{Client, model::Token},
     error::{CliError, Outcome},
     output::{Output, table},
-    topic::{millis, time_text},
+    topic::millis,
+    topic_text::time_text,
 };
 
 /// The subcommands of `narad user token`.

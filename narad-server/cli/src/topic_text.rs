@@ -1,0 +1,226 @@
+//! Prints topics: as a list, as one line, and in full.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use narad_core::units::{count::counted, duration::shown, text::escaped};
+use serde_json::{Number, Value};
+
+use crate::{
+    client::{Client, model::Topic},
+    error::CliError,
+    links,
+    output::{Output, human_bytes, table},
+    quotas,
+};
+
+/// Shows an adopted topic, and why the broker does not serve it, if it does not.
+pub(super) async fn show_adopted(topic: &Topic, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    show(topic, "adopted", out)?;
+    // The topic is adopted even if this request fails.
+    if let Ok(now) = client.topic(&topic.name, None).await
+        && let Some(reason) = now.partition_stats.iter().find_map(|stats| stats.rest.get("reason")?.as_str())
+    {
+        out.remark(reason);
+    }
+    Ok(())
+}
+
+pub(super) async fn list(client: &Client, out: &mut Output) -> Result<(), CliError> {
+    let topics = client.all_topics().await?;
+    if out.is_json() {
+        return Ok(topics.iter().try_for_each(|topic| out.object(topic))?);
+    }
+    if topics.is_empty() {
+        out.remark("no topics yet; `narad topic add NAME` creates one");
+        return Ok(());
+    }
+    let rows: Vec<[String; 7]> = topics
+        .iter()
+        .map(|topic| {
+            [
+                topic.name.clone(),
+                topic.partitions.to_string(),
+                retention_of(topic),
+                shown(topic.visibility_timeout_ms),
+                field(topic, "role").unwrap_or_else(|| "-".to_owned()),
+                field(topic, "owner").unwrap_or_else(|| "-".to_owned()),
+                time_text(&topic.created_at),
+            ]
+        })
+        .collect();
+    let names = ["TOPIC", "PARTITIONS", "RETENTION", "VISIBILITY", "ROLE", "OWNER", "CREATED"];
+    Ok(out.line(table(names, [false, true, false, false, false, false, false], &rows))?)
+}
+
+pub(super) async fn list_directories(client: &Client, out: &mut Output) -> Result<(), CliError> {
+    let found = client.directories().await?.directories;
+    if out.is_json() {
+        return Ok(found.iter().try_for_each(|directory| out.object(directory))?);
+    }
+    if found.is_empty() {
+        out.remark("every directory has a topic");
+        return Ok(());
+    }
+    let rows: Vec<[String; 5]> = found
+        .into_iter()
+        .map(|found| {
+            let set_aside = if found.quarantined { "yes" } else { "no" };
+            let id = found.id.unwrap_or_else(|| "-".to_owned());
+            [found.directory, found.topic, id, found.partitions.to_string(), set_aside.to_owned()]
+        })
+        .collect();
+    let names = ["DIRECTORY", "TOPIC", "ID", "PARTITIONS", "SET ASIDE"];
+    Ok(out.line(table(names, [false, false, false, true, false], &rows))?)
+}
+
+/// Prints one line about a topic after a change.
+pub(super) fn show(topic: &Topic, done: &str, out: &mut Output) -> Result<(), CliError> {
+    if out.is_json() {
+        return Ok(out.object(topic)?);
+    }
+    let has_schema = field(topic, "schema_version").filter(|version| version != "0");
+    let own = [
+        ("codec", field(topic, "codec")),
+        ("schema version", has_schema),
+        ("dead letters", dead_letters(topic)),
+    ];
+    let own: String =
+        own.into_iter().flat_map(|(name, value)| value.map(|value| format!(", {name} {value}"))).collect();
+    let durability = field(topic, "durability")
+        .map_or_else(String::new, |durability| format!(", durability {durability}"));
+    let limits = quotas::text(&topic.rest).map_or_else(String::new, |limits| format!(", limits: {limits}"));
+    Ok(out.line(format_args!(
+        "{done} {}: {}, retention {}, visibility timeout {}{durability}{own}{limits}",
+        topic.name,
+        counted(u64::from(topic.partitions), "partition"),
+        retention_of(topic),
+        shown(topic.visibility_timeout_ms),
+    ))?)
+}
+
+/// Says where dead letters go, and which ones.
+fn dead_letters(topic: &Topic) -> Option<String> {
+    let to = field(topic, "dead_letter")?;
+    Some(match field(topic, "max_deliveries") {
+        Some(most) => format!("to {to} after delivery {most}"),
+        None => format!("to {to} only if rejected (see --max-deliveries)"),
+    })
+}
+
+pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
+    if out.is_json() {
+        return Ok(out.object(topic)?);
+    }
+    let schema_version = field(topic, "schema_version").filter(|version| version != "0");
+    let facts = [
+        ("topic", Some(topic.name.clone())),
+        ("id", Some(topic.id.clone())),
+        ("partitions", Some(topic.partitions.to_string())),
+        ("retention", Some(retention_of(topic))),
+        ("visibility timeout", Some(shown(topic.visibility_timeout_ms))),
+        ("max in flight", field(topic, "max_in_flight_per_partition")),
+        ("max acked ahead", field(topic, "max_acked_ahead_per_partition")),
+        ("durability", field(topic, "durability")),
+        ("dead letters", field(topic, "dead_letter")),
+        ("max deliveries", field(topic, "max_deliveries")),
+        ("limits", quotas::text(&topic.rest)),
+        ("order", field(topic, "ordered").map(|_| "one message of a key at a time".to_owned())),
+        (
+            "records",
+            field(topic, "record_version").map(|version| {
+                format!("version {version}, with headers or times, which the first release cannot read")
+            }),
+        ),
+        ("created", Some(time_text(&topic.created_at))),
+        ("codec", field(topic, "codec")),
+        ("owner", field(topic, "owner")),
+        ("linked", links::linked(topic)),
+        ("schema version", schema_version),
+    ];
+    for (name, value) in facts.into_iter().filter_map(|(name, value)| Some((name, value?))) {
+        out.line(format_args!("{name:<20}{value}"))?;
+    }
+    if topic.partition_stats.is_empty() {
+        return Ok(());
+    }
+    let known = |offset: Option<u64>| offset.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+    let rows: Vec<[String; 8]> = topic
+        .partition_stats
+        .iter()
+        .map(|stats| {
+            [
+                stats.index.to_string(),
+                // The broker reports all of these values or none.
+                known(stats.high_watermark.and(stats.segments)),
+                known(stats.oldest_offset),
+                known(stats.next_offset),
+                known(stats.high_watermark),
+                known(stats.lag_messages),
+                stats.high_watermark.and(stats.size_bytes).map_or_else(|| "-".to_owned(), human_bytes),
+                stats.status.clone().unwrap_or_default(),
+            ]
+        })
+        .collect();
+    let names = ["PARTITION", "SEGMENTS", "OLDEST", "NEXT", "WATERMARK", "LAG", "SIZE", "STATUS"];
+    out.line("")?;
+    out.line(table(names, [true, true, true, true, true, true, true, false], &rows))?;
+    for stats in &topic.partition_stats {
+        if let Some((shard, node)) =
+            stats.rest.get("shard").zip(stats.rest.get("owner_node").and_then(Value::as_str))
+        {
+            out.line(format_args!(
+                "partition {}: in shard {shard} at {}",
+                stats.index,
+                escaped(if node.is_empty() { "no node" } else { node })
+            ))?;
+        } else if let Some(node) =
+            stats.rest.get("owner_addr").and(stats.rest.get("owner_node")).and_then(Value::as_str)
+        {
+            out.line(format_args!("partition {}: on the disk of {}", stats.index, escaped(node)))?;
+        }
+        if let Some(reason) = stats.rest.get("reason").and_then(Value::as_str) {
+            out.line(format_args!("partition {}: {}", stats.index, escaped(reason)))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a field of the broker's answer as text, or `None` if the topic has no such field.
+pub(super) fn field(topic: &Topic, name: &str) -> Option<String> {
+    topic.rest.get(name).filter(|value| !value.is_null()).map(plugin_text)
+}
+
+fn retention_of(topic: &Topic) -> String {
+    field(topic, "retention").unwrap_or_else(|| retention_text(topic.retention_ms))
+}
+
+fn plugin_text(spec: &Value) -> String {
+    escaped(&spec.as_str().map_or_else(|| spec.to_string(), str::to_owned)).into_owned()
+}
+
+fn retention_text(ms: u64) -> String {
+    if ms == 0 { "forever".to_owned() } else { shown(ms) }
+}
+
+pub(super) fn time_text(unix_seconds: &Number) -> String {
+    let since_epoch = unix_seconds.as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    // RFC 3339 ends with the year 9999, and its formatter fails after it.
+    let since_epoch = since_epoch.filter(|since| since.as_secs() < 253_402_300_800);
+    match since_epoch.and_then(|since| UNIX_EPOCH.checked_add(since)) {
+        Some(time) => humantime::format_rfc3339_seconds(time).to_string(),
+        None => unix_seconds.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_and_durations_are_for_people() {
+        assert_eq!(time_text(&Number::from(1_700_000_000)), "2023-11-14T22:13:20Z");
+        assert_eq!(time_text(&Number::from(253_402_300_800_u64)), "253402300800");
+        assert_eq!(retention_text(0), "forever");
+        assert_eq!(retention_text(604_800_000), "7d");
+    }
+}
