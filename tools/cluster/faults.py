@@ -22,16 +22,11 @@ from collections.abc import Callable
 
 from load import TOPIC, Load
 from relays import Relays
-from rig import BUCKET, Failure, Node, Process, Rig, rig, wait_until
+from rig import BUCKET, Failure, Node, Process, Rig, refuses, require, rig, wait_until
 
 WARM_UP = float(sys.argv[2]) if len(sys.argv) > 2 else 2
 TAKEOVERS: list[float] = []
 RELAYS = Relays()
-
-
-def require(holds: object, what: str) -> None:
-    if not holds:
-        raise Failure(f"it is not true that {what}")
 
 
 def owner_of(cluster: Rig, shard: int) -> Node:
@@ -277,12 +272,6 @@ def try_one(cluster: Rig, load: Load, disturb: Callable[[Rig], None]) -> None:
     name, took = disturb.__name__.replace("_", " "), time.monotonic() - begun
     print(f"{name}: {took:.0f} s, {len(load.failures)} failed requests, the slowest {load.slowest:.1f} s, {load.repeats} repeats", flush=True)
     require(disturb not in UNNOTICED or not (load.failures or load.repeats), f"no client has noticed it: {load.failures[:5]}")
-
-
-def refuses(broker: Node, reason: str) -> None:
-    broker.start()
-    wait_until(f"{broker.name} ends", lambda: broker.child and broker.child.poll() is not None)
-    require(broker.end() == 1 and reason in broker.log.read_text(), f"{broker.name} is refused because of {reason}")
 
 
 def certificates(cluster: Rig, name: str) -> dict[str, str]:

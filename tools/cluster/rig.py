@@ -30,6 +30,11 @@ class Failure(Exception):
     """The cluster does not do what it should."""
 
 
+def require(holds: object, what: str) -> None:
+    if not holds:
+        raise Failure(f"it is not true that {what}")
+
+
 def free_port() -> int:
     """Returns a port that is free, and free 10,000 above too: SeaweedFS needs both. The system gives neither to a client."""
     while True:
@@ -102,6 +107,12 @@ class Node(Process):
     def wait_until_ready(self) -> None:
         wait_until(f"{self.name} is ready", lambda: self.call("GET", "/readyz"))
         self.is_up = True
+
+
+def refuses(broker: Node, reason: str) -> None:
+    broker.start()
+    wait_until(f"{broker.name} ends", lambda: broker.child and broker.child.poll() is not None)
+    require(broker.end() == 1 and reason in broker.log.read_text(), f"{broker.name} is refused because of {reason}")
 
 
 class Rig:
