@@ -89,6 +89,15 @@ def aws_cli_2() -> pathlib.Path:
     return conda("aws-cli", "awscli=2.36.47") / "aws"
 
 
+def tofu() -> pathlib.Path:
+    return conda("opentofu", "opentofu=1.11.5") / "tofu"
+
+
+def tofu_plugins() -> pathlib.Path:
+    """Returns a directory with Terraform's AWS provider. With it, OpenTofu asks no registry."""
+    return conda("terraform-provider-aws", "terraform-provider-aws=6.46.0").parent / "plugins"
+
+
 def rust_client() -> pathlib.Path:
     """Returns the program of `rust-client/`. Only a failed download counts as missing: a failed build is an error."""
     manifest = ["--locked", "--quiet", "--manifest-path", str(HERE / "rust-client/Cargo.toml")]

@@ -1,4 +1,4 @@
-"""Tests the SQS front end with clients made by others. `bash .ci/sqs [PART...]` runs it. Without a part, all of them run.
+"""Tests the SQS front end with clients made by others. `bash .ci/sqs [PART...]` runs it. Without a part, these run:
 
   moto    moto's own SQS tests, as a server test. expected/moto.txt lists those that fail
   kombu   kombu's own integration tests. expected/kombu.txt lists those that fail
@@ -9,6 +9,7 @@
   node    our tests with @aws-sdk/client-sqs and sqs-consumer: under --dev, and with signatures over TLS
   celery  Celery does every task while workers and brokers are killed. NARAD_SEED repeats a plan of kills
 
+The part `terraform` runs only when it is named, because its AWS provider takes 1.3 GB. OpenTofu creates, changes and destroys queues.
 Longer runs: `bash .ci/sqs celery --tasks 10000`, also with `--nodes 3`, which needs etcd and SeaweedFS as `.ci/cluster` does.
 """
 
@@ -33,8 +34,8 @@ from installs import HERE, Missing
 
 # How many of moto's tests must pass.
 MOTO_MINIMUM = 130
-# How long a suite may take, in seconds. Only one that hangs comes near it.
-DEADLINE = 600
+# How long a suite may take, in seconds. The slowest is `terraform`, whose provider waits for more than six minutes in all.
+DEADLINE = 1200
 
 
 @dataclasses.dataclass
@@ -153,7 +154,12 @@ def celery(options: argparse.Namespace) -> Result:
     return Result(failed=1) if subprocess.run(command, env=env, check=False).returncode else Result(passed=1)
 
 
-PARTS = {part.__name__: part for part in (moto, kombu, boto3, query, cli, rust, node, celery)}
+def terraform(options: argparse.Namespace) -> Result:
+    env = {"TOFU_COMMAND": str(installs.tofu()), "TOFU_PLUGINS": str(installs.tofu_plugins())}
+    return own_tests(options.narad, ["test_terraform.py"], env)
+
+
+PARTS = {part.__name__: part for part in (moto, kombu, boto3, query, cli, rust, node, celery, terraform)}
 
 
 def run_part(name: str, options: argparse.Namespace) -> Result:
@@ -180,7 +186,7 @@ def main() -> None:
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"there is no part {', '.join(unknown)}")
 
-    parts = options.parts or list(PARTS)
+    parts = options.parts or [name for name in PARTS if name != "terraform"]
     if "rust" in parts:
         # Its build would disturb the suites that measure time. The part reports a failure.
         with contextlib.suppress(Missing, subprocess.CalledProcessError):
