@@ -6,9 +6,10 @@ use futures_util::{FutureExt, future::join_all};
 use narad_cluster::Network;
 use narad_server::broker::{DeliverTime, ErrorKind, Message};
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::{
-    sim_cluster::Point,
+    sim_cluster::{PATIENCE, Point},
     support::{calm, contents, create, message, partition_at, produce, series, start, stored, until},
 };
 
@@ -31,6 +32,23 @@ async fn requests_that_come_together_share_calls_of_a_bounded_size_and_outlive_t
     assert_eq!(stored(&cluster).await, 14);
     let all = contents(&session, "t", at_b).await;
     assert!(payloads.iter().all(|payload| all.contains(payload)));
+}
+
+#[tokio::test]
+async fn a_shared_call_that_hangs_holds_no_later_request_back() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let at_b = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+    let caught = cluster.snares.set(Point::Before("hangs"));
+    let overtake = async {
+        let _caught = caught.await;
+        timeout(PATIENCE, produce(&session, "later", Some(at_b))).await.unwrap().unwrap();
+    };
+
+    tokio::join!(join_all((0..2).map(|_| produce(&session, "hangs", Some(at_b)))), overtake);
+
+    assert_eq!(stored(&cluster).await, 3);
+    assert_eq!(contents(&session, "t", at_b).await, ["later", "hangs", "hangs"]);
 }
 
 #[tokio::test]

@@ -1,22 +1,24 @@
 //! Stores the small requests for a partition that reach a node together as one batch. A call to a shard costs more than a
 //! small message, above all between nodes.
 
-use std::{mem::take, sync::Arc};
+use std::{mem::take, sync::Arc, time::Duration};
 
 use foldhash::HashMap;
 use narad_core::identity::PartitionId;
 use narad_meta::Topic;
 use narad_produce_log::{Staged, spans};
 use parking_lot::Mutex;
-use tokio::{sync::oneshot, task::yield_now};
+use tokio::{sync::oneshot, task::yield_now, time::timeout};
 
 use super::{Origin, Shards};
 use crate::{BrokerError, shard::Parcel};
 
 /// A batch stays below the size with which it would skip the produce log, and could hang with its partition.
 const MOST_BYTES: usize = 48 << 10;
+/// While a shared call to another node runs, the next batch gathers for this long. The owner is busy with a write anyway.
+const PAUSE: Duration = Duration::from_millis(1);
 
-/// The requests that wait for others to join them.
+/// The requests that wait for others to join them. Each entry has a task that sends its batches.
 #[derive(Default)]
 pub(super) struct Gathering(Mutex<HashMap<Target, Batch>>);
 
@@ -58,22 +60,28 @@ impl Target {
 }
 
 impl Gathering {
-    /// Lets the other tasks run for as long as they bring more requests, and takes the batch out.
-    async fn take_when_quiet(&self, target: Target) -> Batch {
+    /// Lets the other tasks run for as long as they bring more requests, and takes the batch out. Removes the entry if
+    /// no request has come.
+    async fn take_when_quiet(&self, target: Target) -> Option<Batch> {
         let mut count = 1;
         loop {
             yield_now().await;
             let mut batches = self.0.lock();
-            match batches.get(&target).map(|batch| batch.requests.len()) {
-                Some(now) if now > count => count = now,
-                _ => return batches.remove(&target).unwrap_or_default(),
+            let batch = batches.get_mut(&target)?;
+            match batch.requests.len() {
+                0 => {
+                    batches.remove(&target);
+                    return None;
+                }
+                now if now > count => count = now,
+                _ => return Some(take(batch)),
             }
         }
     }
 }
 
 impl Shards {
-    /// Stores a request together with those that are ready to run now. It waits for no timer and no other call.
+    /// Stores a request together with others for the same target.
     pub(super) async fn gather(
         self: &Arc<Self>,
         topic: &Arc<Topic>,
@@ -84,26 +92,36 @@ impl Shards {
             (oneshot::channel(), parcels.iter().map(Parcel::size).sum::<usize>());
         let (is_first, full) = {
             let mut batches = self.gathering.0.lock();
+            let is_first = !batches.contains_key(&target);
             let batch = batches.entry(target).or_default();
-            let (is_first, full) =
-                (batch.requests.is_empty(), (batch.bytes + bytes > MOST_BYTES).then(|| take(batch)));
+            let full = (batch.bytes + bytes > MOST_BYTES).then(|| take(batch));
             batch.bytes += bytes;
             batch.requests.push((parcels, answer));
             (is_first, full)
         };
-        if is_first || full.is_some() {
-            // A task of its own, because any of the producers may go away.
+        // Tasks of their own, because any of the producers may go away.
+        if is_first {
+            tokio::spawn(Arc::clone(self).send_batches(Arc::clone(topic), target));
+        }
+        if let Some(full) = full {
             tokio::spawn(Box::pin(Arc::clone(self).store_batch(Arc::clone(topic), target, full)));
         }
         answered.await.unwrap_or(Outcome::Shared(Err(BrokerError::Stopped)))
     }
 
-    /// Stores a batch that is `full`, or else the one that gathers for `target`.
-    async fn store_batch(self: Arc<Self>, topic: Arc<Topic>, target: Target, full: Option<Batch>) {
-        let Batch { requests, .. } = match full {
-            Some(batch) => batch,
-            None => self.gathering.take_when_quiet(target).await,
-        };
+    /// Stores the batches of `target` until no more requests come.
+    async fn send_batches(self: Arc<Self>, topic: Arc<Topic>, target: Target) {
+        let shard = topic.shard_of(target.partition);
+        while let Some(batch) = self.gathering.take_when_quiet(target).await {
+            let call =
+                tokio::spawn(Box::pin(Arc::clone(&self).store_batch(Arc::clone(&topic), target, batch)));
+            if !self.served.borrow().contains_key(&shard) {
+                _ = timeout(PAUSE, call).await;
+            }
+        }
+    }
+
+    async fn store_batch(self: Arc<Self>, topic: Arc<Topic>, target: Target, Batch { requests, .. }: Batch) {
         let mut stored = None;
         if requests.len() > 1 {
             let parcels = requests.iter().flat_map(|(parcels, _)| parcels).cloned().collect();
