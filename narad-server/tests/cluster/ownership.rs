@@ -6,16 +6,32 @@ use std::{
 };
 
 use narad_bucket::testkit::Faults;
+use narad_cluster::Network;
 use narad_core::{disk::DiskExt, testkit::SimDisk};
 use narad_server::broker::{Consume, ErrorKind, PartitionId, Settle, cluster::Order};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::sim_cluster::PATIENCE;
 use crate::support::{
     LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
-    request, start, until,
+    request, shard_at, start, until,
 };
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_10_a_node_refuses_a_call_for_another_shard_and_names_its_owner() {
+    let cluster = start(calm()).await;
+    let header = json!({"call": "ping", "shard": shard_at(&cluster, "b"), "from": "a", "version": 0});
+    let ping = [header, json!({})].map(|part| rmp_serde::to_vec(&part).unwrap()).concat();
+    let ask = async |node| {
+        let reply = cluster.network.call(node, ping.clone().into()).await.unwrap();
+        let reply: Value = rmp_serde::from_slice(&reply).unwrap();
+        json!([reply["outcome"], reply["owner"]])
+    };
+
+    assert_eq!(ask("c").await, json!([null, "b"]));
+    assert_eq!(ask("b").await, json!([{"Ok": null}, null]));
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_12_others_serve_all_that_a_dead_leader_has_accepted() {

@@ -289,8 +289,11 @@ impl Shards {
                             shard = to;
                             continue;
                         }
-                        Ok(Reply { version, outcome: Some(outcome) }) => {
+                        Ok(Reply { version, outcome: Some(outcome), .. }) => {
                             return (version, outcome.map_err(Into::into));
+                        }
+                        Ok(Reply { owner: Some(next), .. }) if next != *owner => {
+                            format!("node {owner} says that node {next} owns it")
                         }
                         Ok(_) => format!("node {owner} does not serve it yet"),
                         Err(CallError::Lost(why)) if !C::CAN_REPEAT => {

@@ -134,13 +134,13 @@ impl ShardHost {
     pub async fn answer(&self, request: Bytes) -> Bytes {
         let (header, arguments) = match wire::split_request(&request) {
             Ok(parts) => parts,
-            Err(error) => return wire::reply::<()>(0, Some(Err(error))),
+            Err(error) => return wire::reply::<()>(0, Err(error)),
         };
         macro_rules! one_of {
             ($($call:ty),*) => {
                 match &*header.call {
                     $(<$call>::NAME => Box::pin(self.run::<$call>(&header, arguments)).await,)*
-                    other => wire::reply::<()>(0, Some(Err(wire::unreadable(format!("there is no call {other}"))))),
+                    other => wire::reply::<()>(0, Err(wire::unreadable(format!("there is no call {other}")))),
                 }
             };
         }
@@ -222,8 +222,14 @@ impl ShardHost {
             .traceparent
             .as_ref()
             .map_or_else(tracing::Span::none, |parent| spans::call_of_node(C::NAME, &header.from, parent));
-        let outcome = run.instrument(span).await;
-        wire::reply(shards.version(), outcome)
+        match run.instrument(span).await {
+            Some(outcome) => wire::reply(shards.version(), outcome),
+            None => wire::not_served(shards.version(), header.shard.and_then(|shard| self.owner_of(shard))),
+        }
+    }
+
+    fn owner_of(&self, shard: u32) -> Option<Arc<str>> {
+        Some(Arc::clone(&self.0.node.as_ref()?.view.borrow().owner(shard)?.id))
     }
 
     async fn served(&self, shard: Option<u32>) -> Option<Arc<Served>> {

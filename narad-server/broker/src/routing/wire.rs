@@ -1,6 +1,6 @@
 //! Calls and their answers as bytes. They are MessagePack with named fields, so that a later version can add some.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::format::Offset;
@@ -26,6 +26,9 @@ pub(super) struct Reply<T> {
     pub(super) version: u64,
     /// `None` if the node does not serve the shard.
     pub(super) outcome: Option<Result<T, Refusal>>,
+    /// Without an outcome: the owner of the shard, as far as the node knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) owner: Option<Arc<str>>,
 }
 
 /// A [`BrokerError`] on its way. It keeps its variant only if the calling broker looks at that.
@@ -104,9 +107,14 @@ pub(super) fn split_request(mut request: &[u8]) -> Result<(Header, &[u8]), Broke
 }
 
 /// Returns the bytes of a reply. If there are none, the caller says that it cannot read the answer.
-pub(super) fn reply<T: Serialize>(version: u64, outcome: Option<Result<T, BrokerError>>) -> Bytes {
-    let reply = Reply { version, outcome: outcome.map(|outcome| outcome.map_err(Refusal::from)) };
+pub(super) fn reply<T: Serialize>(version: u64, outcome: Result<T, BrokerError>) -> Bytes {
+    let reply = Reply { version, outcome: Some(outcome.map_err(Refusal::from)), owner: None };
     rmp_serde::to_vec_named(&reply).unwrap_or_default().into()
+}
+
+/// Returns the reply of a node that does not serve the shard.
+pub(super) fn not_served(version: u64, owner: Option<Arc<str>>) -> Bytes {
+    rmp_serde::to_vec_named(&Reply::<()> { version, outcome: None, owner }).unwrap_or_default().into()
 }
 
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BrokerError> {
