@@ -1,7 +1,8 @@
 //! Picks the partition for messages without a key: each in turn.
 //!
 //! While many producers send single messages at once, they stay with a partition for a moment. Their messages then
-//! share its fsync, and the cost of a message does not grow with the number of partitions.
+//! share its fsync, and the cost of a message does not grow with the number of partitions. So does a long stream of
+//! messages: an fsync also writes the file's time if that has changed, and it changes only once in a few milliseconds.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -15,6 +16,10 @@ use parking_lot::Mutex;
 const CROWD: usize = 8;
 /// How long a crowd stays with a partition, and how long it counts after it was last seen.
 const STAY: Duration = Duration::from_millis(20);
+/// So many single messages without a pause count as a crowd too.
+const STREAM: u32 = 1000;
+/// The pause that ends a stream.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// Whose turn it is among the partitions of a topic.
 #[derive(Debug, Default)]
@@ -30,6 +35,9 @@ struct State {
     /// When the current turn ends for a crowd, by the monotonic clock.
     ends_at: Duration,
     crowded_until: Duration,
+    /// How many single messages have come since the last pause.
+    in_a_row: u32,
+    last_at: Duration,
 }
 
 /// A running produce.
@@ -60,7 +68,10 @@ impl Turns {
         if moves_on {
             state.ends_at = now.saturating_add(STAY);
         }
-        if self.producers.load(Ordering::Relaxed) >= CROWD {
+        let has_paused = now.saturating_sub(state.last_at) >= PAUSE;
+        state.in_a_row = if has_paused { 1 } else { state.in_a_row.saturating_add(1) };
+        state.last_at = now;
+        if state.in_a_row >= STREAM || self.producers.load(Ordering::Relaxed) >= CROWD {
             state.crowded_until = now.saturating_add(STAY);
         }
         state.take(moves_on, partitions)
@@ -93,5 +104,16 @@ mod tests {
 
         drop((few, one_more));
         assert_eq!(at(&[141, 160, 160, 160]), [1, 2, 0, 1], "the crowd may be about to send again");
+    }
+
+    #[test]
+    fn a_long_stream_stays_with_each_partition_until_it_pauses() {
+        let turns = Turns::default();
+        let at = |ms| turns.for_one(10, Duration::from_millis(ms)).0;
+        assert!((0..STREAM).all(|number| at(0) == number % 10));
+
+        assert_eq!([0, 19, 20, 21, 270, 270].map(at), [9, 9, 0, 0, 1, 1]);
+
+        assert_eq!([520, 520, 520].map(at), [2, 3, 4]);
     }
 }
