@@ -19,8 +19,9 @@ use crate::ApiError;
 
 /// The maximum number of bodies that are processed off the async threads at a time.
 const AT_ONCE: usize = 4;
-/// The largest plain body that is parsed on the async thread, in bytes.
-const SMALL: usize = 64 << 10;
+/// The largest plain body that is parsed on the async thread, in bytes. That saves two changes of threads for a
+/// thousand small messages.
+const SMALL: usize = 512 << 10;
 
 /// How a body is encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
