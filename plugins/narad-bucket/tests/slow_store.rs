@@ -98,6 +98,19 @@ async fn a_process_that_cannot_list_the_log_does_not_disturb_the_owner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_bucket_counts_as_away_while_a_proof_of_ownership_waits() {
+    let owner = open(&cloud(900)).await.unwrap();
+    owner.settled().await.unwrap();
+    let (mut proof, waited) = (owner.prove_ownership(), Duration::from_millis(300));
+
+    timeout(waited, &mut proof).await.unwrap_err();
+
+    assert_eq!(owner.away_for(), waited);
+    drop(proof);
+    assert_eq!(owner.away_for(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_takeover_that_meets_an_outage_goes_on_in_the_same_session() {
     let bucket = cloud(10);
     let old = open(&bucket).await.unwrap();

@@ -48,6 +48,28 @@ fn cost(change: &Change) -> usize {
     change.kind.as_ref().map_or(0, |kind| kind.cost())
 }
 
+/// A proof of ownership in flight. Entries wait behind it, so its time counts as theirs does, until its caller gives up.
+struct Proving<'a> {
+    shared: &'a Shared,
+    /// When an entry was sent that has no answer yet.
+    earlier: Option<Instant>,
+}
+
+impl<'a> Proving<'a> {
+    fn begin(shared: &'a Shared) -> Self {
+        let since = &mut shared.state.lock().sending_since;
+        let earlier = *since;
+        since.get_or_insert_with(Instant::now);
+        Self { shared, earlier }
+    }
+}
+
+impl Drop for Proving<'_> {
+    fn drop(&mut self) {
+        self.shared.state.lock().sending_since = self.earlier;
+    }
+}
+
 impl Shared {
     /// Sends one entry. Returns false if there was nothing to send.
     pub(super) async fn send(&self) -> Result<bool, Error> {
@@ -80,6 +102,7 @@ impl Shared {
     /// See [`Replica::prove_ownership`](narad_core::disk::Replica::prove_ownership).
     pub(super) async fn prove_ownership(&self) -> Result<(), Error> {
         let _sending = self.sending.lock().await;
+        let _proving = Proving::begin(self);
         let nothing = Changes::default().encode_to_vec();
         let at = self.log.append_patiently(&nothing).await.inspect_err(|_| self.note_replaced())?;
         let mut state = self.state.lock();
