@@ -81,14 +81,20 @@ async fn sq_03_04_05_urls_have_the_host_of_the_request_and_only_their_names_coun
 #[tokio::test]
 async fn a_body_above_the_limit_is_refused_before_it_is_sent() {
     let bed = Bed::start().await;
-    let mut stream = TcpStream::connect(bed.addr).await.unwrap();
+    for (action, error) in
+        [("SendMessage", "shorter than 1048576 bytes"), ("SendMessageBatch", "#BatchRequestTooLong")]
+    {
+        let mut stream = TcpStream::connect(bed.addr).await.unwrap();
 
-    let head = "POST / HTTP/1.1\r\nhost: localhost\r\nx-amz-target: AmazonSQS.SendMessage\r\ncontent-length: 5000000\r\n\r\n";
-    stream.write_all(head.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
+        let head = format!(
+            "POST / HTTP/1.1\r\nhost: localhost\r\nx-amz-target: AmazonSQS.{action}\r\ncontent-length: 5000000\r\n\r\n"
+        );
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
 
-    assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("shorter than 1048576 bytes"), "{answer}");
+        assert!(answer.starts_with("HTTP/1.1 400") && answer.contains(error), "{answer}");
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{
     BoxError,
-    http::{HeaderValue, Method, Request, header, request::Parts},
+    http::{HeaderValue, Method, Request, StatusCode, header, request::Parts},
     response::Response,
 };
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use narad_broker::{
     series::{Kind, Labels, Metric},
 };
 use narad_http::{
-    Link, Peer,
+    ApiError, Link, Peer,
     protocol::{self, Protocol},
     settings::Http,
     spans,
@@ -27,7 +27,7 @@ use tracing::{Instrument, Span};
 
 use crate::{
     actions::{self, Action, Context, State},
-    fault::{BAD_ACTION, Result, UNKNOWN_KEY},
+    fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, UNKNOWN_KEY},
     message::MAX_BYTES,
     signature::Signature,
     wire::{self, Dialect},
@@ -85,8 +85,10 @@ impl Service {
         let (parts, mut body) = request.into_parts();
         // Until its signature is checked, a body counts against the memory of its address.
         let session = broker.session(Caller::anybody()).at(peer.0);
-        let mut read =
-            async || protocol::read_body(&mut body, MAX_BODY, &self.limits, broker, &session).await;
+        let mut read = async || {
+            let read = protocol::read_body(&mut body, MAX_BODY, &self.limits, broker, &session).await;
+            read.map_err(|error| unread(error, &parts))
+        };
         let (caller, (body, _held)) = match guest {
             Some(guest) => (guest, read().await?),
             None => {
@@ -122,6 +124,15 @@ impl Service {
         let context = Context { state: &self.state, session, request: &parts, link, scheme: self.scheme };
         actions::run(known, &context, input).await
     }
+}
+
+/// Returns the fault of a request whose body was not read. Only the JSON protocol names its action before the body.
+fn unread(error: ApiError, request: &Parts) -> Fault {
+    let is_batch = request.headers.get(wire::TARGET).is_some_and(|name| name == "AmazonSQS.SendMessageBatch");
+    if is_batch && error.status() == StatusCode::PAYLOAD_TOO_LARGE {
+        return BATCH_TOO_LONG.says(format!("Batch requests cannot be longer than {MAX_BYTES} bytes."));
+    }
+    error.into()
 }
 
 fn method_name(method: &Method) -> &'static str {
