@@ -1,20 +1,17 @@
 """Shows a cluster on this machine: `python3 tools/cluster/demo.py [NARAD [KILLS]]`.
 
-It starts three nodes, puts load on them, and kills one after the other with `kill -9`. NARAD is `target/release/narad` by default.
+It starts three nodes, puts load on them, and kills one after the other with `kill -9`.
 """
 
+import argparse
 import contextlib
 import http.client
 import itertools
-import sys
 import time
 from collections.abc import Callable
 
 from load import Load
 from rig import Failure, Rig, rig
-
-NARAD = sys.argv[1] if len(sys.argv) > 1 else "target/release/narad"
-KILLS = int(sys.argv[2]) if len(sys.argv) > 2 else 3
 
 
 def show(cluster: Rig, load: Load, until: Callable[[], bool]) -> None:
@@ -31,12 +28,16 @@ def show(cluster: Rig, load: Load, until: Callable[[], bool]) -> None:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("narad", nargs="?", default="target/release/narad", help="the program (%(default)s)")
+    parser.add_argument("kills", nargs="?", type=int, default=3, help="how often a node is killed (%(default)s)")
+    options = parser.parse_args()
     print("starting etcd, a store and three nodes", flush=True)
-    with rig(NARAD, etcd_servers=1) as cluster:
+    with rig(options.narad, etcd_servers=1) as cluster:
         cluster.start_nodes()
         print("consoles:", *(f"{node.url}/console/" for node in cluster.nodes))
         load = Load(cluster, pause=0)
-        for node in itertools.islice(itertools.cycle(cluster.nodes), KILLS):
+        for node in itertools.islice(itertools.cycle(cluster.nodes), options.kills):
             show(cluster, load, lambda: len(set(cluster.owners())) == 3 and cluster.is_served())
             print(f"kill -9 of node {node.name}")
             node.is_up = False

@@ -16,7 +16,7 @@ import time
 from collections import defaultdict
 
 from load import TOPIC, Load
-from rig import Node, Rig, rig, wait_until
+from rig import Node, Rig, require, rig, wait_until
 
 ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 5
 MINUTES = float(sys.argv[3]) if len(sys.argv) > 3 else 10
@@ -85,6 +85,22 @@ def produce(cluster: Rig) -> None:
     single.end(signal.SIGTERM)
 
 
+def wake(cluster: Rig) -> None:
+    """Times messages from a produce at one node to a consumer that waits at another. They go to the partitions in turn."""
+    producer, consumer, _ = cluster.nodes
+    producer.call("POST", "/v1/topics", {"name": "wake", "partitions": 6, "visibility_timeout_ms": 600_000})
+    seconds = []
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        for _message in range(60):
+            waiting = pool.submit(consumer.call, "GET", "/v1/topics/wake/consume?wait=10s")
+            time.sleep(0.05)
+            begun = time.monotonic()
+            producer.call("POST", "/v1/topics/wake/produce", "wake up")
+            require(waiting.result(), "the consumer gets the message")
+            seconds.append(time.monotonic() - begun)
+    print(f"from a produce to a consumer that waits at another node: {statistics.median(seconds) * 1000:.0f} ms in the median")
+
+
 def change_owners(cluster: Rig) -> None:
     load, hand_overs, takeovers = Load(cluster, pause=0.01), [], []
     time.sleep(MINUTES * 60)
@@ -111,6 +127,7 @@ def main() -> None:
         grow(cluster)
         cluster.settle(is_even=False)
         produce(cluster)
+        wake(cluster)
         change_owners(cluster)
 
 
