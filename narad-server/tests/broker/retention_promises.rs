@@ -382,10 +382,8 @@ async fn retention_keeps_a_retry_and_what_has_waited_behind_it_for_an_hour() {
         narad.settle("t", "", &leased[0], Settle::Ack).await;
         narad.pass(60 * SECOND).await;
 
-        if is_ordered {
-            assert_eq!(narad.drain("t", "").await, ["behind"]);
-            narad.pass(HOUR).await;
-        }
+        assert_eq!(narad.drain("t", "").await[0], "behind", "ordered: {is_ordered}");
+        narad.pass(HOUR).await;
         assert_eq!(narad.kept("t").await, 0, "ordered: {is_ordered}");
         narad.stop().await;
     }

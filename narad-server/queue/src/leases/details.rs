@@ -50,7 +50,7 @@ impl PartitionDetails {
     pub(super) fn first_returned(
         &self,
         holds: &impl Fn(Offset, Option<Due>) -> bool,
-    ) -> BTreeMap<u64, Option<Offset>> {
+    ) -> BTreeMap<u64, Option<(Offset, Option<Due>)>> {
         self.saved.lock().iter().map(|(group, saved)| (*group, saved.first_returned(holds))).collect()
     }
 

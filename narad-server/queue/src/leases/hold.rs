@@ -4,7 +4,6 @@
 //! consumer, and nothing on disk. Only the queues know which messages wait for a retry or for the dead-letter topic.
 
 use std::{
-    cell::RefCell,
     collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::Duration,
@@ -73,8 +72,8 @@ impl Expiries {
 
 impl Queues {
     /// Returns the first message among `expired` that a consumer has given back until a later time, or that waits for
-    /// the dead-letter topic. The former is kept as long as a delayed message, but at most 13 hours after it has expired.
-    /// On an ordered topic, so are the unsettled messages behind it, which may have waited for it.
+    /// the dead-letter topic. The former and the unsettled messages behind it are kept until an hour after it is due,
+    /// but at most 13 hours after they have expired.
     /// Only the default group and `groups` count, because the files can still have a deleted one. Does no I/O.
     pub fn hold_returned(
         &self,
@@ -92,29 +91,24 @@ impl Queues {
             drop(shared.runtime.run_blocking(&spec.name, move || _ = loader.details(&topic, partition)));
             return Some(from.max(start));
         };
-        let retries = RefCell::new(Vec::new());
         let holds = |offset: Offset, due: Option<Due>| {
-            let is_held = offset >= start && due.is_none_or(|due| offset >= from && shared.keeps(due));
-            retries.borrow_mut().extend(due.filter(|_| is_held).map(|due| (offset, due)));
-            is_held
+            offset >= start && due.is_none_or(|due| offset >= from && shared.keeps(due))
         };
         let mut firsts = details.first_returned(&holds);
         firsts.retain(|group, _| *group == 0 || groups.contains(group));
-        let mut is_ordered = false;
         for queue in shared.queues_of(expired.incarnation) {
-            is_ordered |= queue.with(|state| state.topic.ordered);
             let open = queue.with(|state| Some(state.queue(partition)?.first_returned(end, &holds)));
             firsts.extend(open.map(|first| (queue.id.group, first)));
         }
         let waiting = firsts.into_values().flatten().min();
-        let retries = retries.into_inner().into_iter().filter(|(offset, _)| Some(*offset) == waiting);
-        let unsettled = first_unsettled(expired, start).max(from);
         let mut expiries = shared.expiries.lock();
-        let known = &mut expiries.entry(key).or_default().retries;
-        known.extend(retries.max_by_key(|(_, due)| due.left(now)));
-        known.retain(|&offset, due| shared.keeps(*due) && (is_ordered || offset >= unsettled));
-        let retried = known.keys().next().map(|&offset| offset.max(unsettled)).filter(|&offset| offset < end);
-        waiting.into_iter().chain(retried).min()
+        let retries = &mut expiries.entry(key).or_default().retries;
+        retries.extend(waiting.and_then(|(offset, due)| Some((offset, due?))));
+        retries.retain(|_, due| shared.keeps(*due));
+        let unsettled = first_unsettled(expired, start).max(from);
+        let retried =
+            retries.keys().next().map(|&offset| offset.max(unsettled)).filter(|&offset| offset < end);
+        waiting.map(|(offset, _)| offset).into_iter().chain(retried).min()
     }
 
     /// Returns the first message among `expired` that is not settled, and is not due or has been due for less than

@@ -31,13 +31,15 @@ impl PartitionQueue {
         &self,
         end: Offset,
         holds: &impl Fn(Offset, Option<Due>) -> bool,
-    ) -> Option<Offset> {
-        let first = self.unsettled.range(Offset::ZERO..end).find(|(offset, message)| match message.wait {
-            Wait::Until(due) => message.deliveries > 0 && holds(*offset, Some(due)),
-            Wait::Nothing | Wait::ForKey => false,
-            Wait::DeadLetter(_) => holds(*offset, None),
-        });
-        first.map(|(offset, _)| offset)
+    ) -> Option<(Offset, Option<Due>)> {
+        self.unsettled.range(Offset::ZERO..end).find_map(|(offset, message)| {
+            let due = match message.wait {
+                Wait::Until(due) if message.deliveries > 0 => Some(due),
+                Wait::DeadLetter(_) => None,
+                Wait::Until(_) | Wait::Nothing | Wait::ForKey => return None,
+            };
+            holds(offset, due).then_some((offset, due))
+        })
     }
 
     /// Makes the messages that are due at `now` available.

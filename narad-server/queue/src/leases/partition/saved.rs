@@ -75,7 +75,7 @@ impl SavedQueue {
     pub(in crate::leases) fn first_returned(
         &self,
         holds: &impl Fn(Offset, Option<Due>) -> bool,
-    ) -> Option<Offset> {
+    ) -> Option<(Offset, Option<Due>)> {
         let was_delivered = |at: &u64| self.deliveries.binary_search_by_key(at, |(at, _)| *at).is_ok();
         let retries = self
             .until
@@ -83,7 +83,10 @@ impl SavedQueue {
             .filter(|(at, _)| was_delivered(at))
             .map(|&(at, time)| (at, Some(Due::Wall(time))));
         let waiting = retries.chain(self.dead.iter().map(|(at, _)| (*at, None)));
-        waiting.filter_map(|(at, due)| Offset::new(at).filter(|&offset| holds(offset, due))).min()
+        waiting
+            .filter_map(|(at, due)| Some((Offset::new(at)?, due)))
+            .filter(|&(at, due)| holds(at, due))
+            .min()
     }
 
     /// Returns the highest offset up to which everything is settled.
