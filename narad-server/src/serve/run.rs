@@ -114,6 +114,8 @@ pub(crate) async fn run_built(
     service_manager::serves();
     let mut outcome = Ok(());
     tokio::select! {
+        // A broker that was told to stop must not start over as a standby.
+        biased;
         signal = signals.first() => tracing::info!(signal, "shutting down"),
         () = server.replaced() => return Err(start_over(program)),
         error = server.failed() => outcome = Err(error),
