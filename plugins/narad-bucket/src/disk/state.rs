@@ -120,7 +120,7 @@ pub(super) struct State {
     pub(super) awaited: u64,
     /// How many calls have begun to wait since the last entry was sent.
     pub(super) waiting: usize,
-    /// When the entry in flight was sent.
+    /// When the entry or the proof of ownership in flight was sent.
     pub(super) sending_since: Option<Instant>,
     /// How many entries were sent, their bytes, and how long they took.
     pub(super) sent: (u64, u64, Duration),
