@@ -17,11 +17,13 @@ use crate::{
     lease::Stamp,
     plan,
     shared::{Serving, Shared},
-    state::{Phase, owner_key},
+    state::{Phase, State, owner_key},
 };
 
 /// How long the bucket gets for the last changes and the checkpoint of a shard that is given away.
 const GIVING_UP: Duration = Duration::from_secs(4);
+/// How long the leader keeps shard 0 for shards that other nodes are opening.
+const OPENING: Duration = Duration::from_secs(3);
 /// How often a shard is opened before another node may try, and how often its next owner is named.
 const TRIES: usize = 5;
 
@@ -164,7 +166,7 @@ impl Ownership {
             biased;
             () = self.until_other_owner() => None,
             () = disk.log().replaced() => None,
-            wish = self.wished() => wish,
+            wish = self.until_free_to_go() => wish,
             () = self.keep_proving(&disk) => None,
         };
         let why = match &wish {
@@ -255,6 +257,19 @@ impl Ownership {
 
     async fn wished(&self) -> Option<GiveAway> {
         self.wish.subscribe().wait_for(Option::is_some).await.ok()?.clone()
+    }
+
+    /// Waits for the wish to give the shard away. Shard 0 then waits for the shards that are being opened: they need the
+    /// leader, and would be away for two hand-overs.
+    async fn until_free_to_go(&self) -> Option<GiveAway> {
+        let wish = self.wished().await?;
+        if self.shard == 0 && wish.to.is_some() {
+            let all_are_open = |state: &Arc<State>| {
+                state.owners.keys().all(|&shard| shard == 0 || state.served(shard).is_some())
+            };
+            _ = timeout(OPENING, self.shared.state.subscribe().wait_for(all_are_open)).await;
+        }
+        Some(wish)
     }
 
     async fn until_unwanted(&self) {

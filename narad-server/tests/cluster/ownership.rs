@@ -12,7 +12,7 @@ use narad_server::broker::{Consume, ErrorKind, PartitionId, Settle, cluster::Ord
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::sim_cluster::PATIENCE;
+use crate::sim_cluster::{PATIENCE, Point};
 use crate::support::{
     LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
     request, shard_at, start, until,
@@ -31,6 +31,22 @@ async fn cl_10_a_node_refuses_a_call_for_another_shard_and_names_its_owner() {
 
     assert_eq!(ask("c").await, json!([null, "b"]));
     assert_eq!(ask("b").await, json!([{"Ok": null}, null]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_13_the_leader_keeps_shard_0_while_another_node_opens_a_shard() {
+    let cluster = start(calm()).await;
+    let (session, shard) = (cluster.session("c"), shard_at(&cluster, "b"));
+    let opening = cluster.snares.set(Point::Before("confirm_metadata"));
+    session.order(Order::Place { shard, node: "c".to_owned() }).await.unwrap();
+    let opening = opening.await;
+
+    session.order(Order::Drain("a".to_owned())).await.unwrap();
+    sleep(Duration::from_millis(700)).await;
+
+    assert_eq!(cluster.owners()[0], "a");
+    drop(opening);
+    until("shard 0 follows", async || ["b", "c"].contains(&cluster.owners()[0])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
