@@ -171,6 +171,22 @@ async fn a_clock_that_is_set_forward_takes_no_message_from_a_child_with_a_delay(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_is_set_forward_takes_no_message_that_the_fan_out_has_not_looked_at() {
+    let (disk, clock) = Simulated::start().await.stop().await;
+    let narad = Simulated::start_with(disk, clock, |settings| settings.fanout.linger_ms = 60_000).await;
+    let parent = narad.create("t", json!({"retention_ms": 7_200_000})).await;
+    narad.session.attach(&parent, &narad.create("child", json!({})).await, 3_600_000).await.unwrap();
+    narad.pass(SECOND).await;
+    narad.put("t", message("new")).await;
+
+    narad.step_clock(5);
+    narad.pass(SECOND).await;
+
+    assert_eq!(narad.kept("t").await, 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retention_keeps_a_message_for_its_retry_but_not_for_ever() {
     let mut narad = Simulated::start().await;
     narad.create("t", json!({"retention_ms": 3_600_000})).await;

@@ -12,7 +12,7 @@ use narad_core::{
     units::duration::millis,
 };
 
-use super::shared::Shared;
+use super::{cursor::Progress, shared::Shared};
 use crate::leases::KEPT_AFTER_DUE;
 
 /// A placeholder that reports all positions as unknown and holds all records, used until the fan-out has started.
@@ -60,7 +60,12 @@ impl Followers for Children {
         let since = shared.now().steady.saturating_sub(millis(KEPT_AFTER_DUE));
         let delayed = shared.children_of(expired.incarnation).into_iter().filter(|link| link.delay_ms > 0);
         let cursors = delayed.filter_map(|link| link.known_cursor(expired.partition));
-        let waiting = cursors.map(|cursor| cursor.progress());
-        waiting.filter(|one| one.head_due_ms.is_some_and(|due| due > since)).filter_map(|one| one.next).min()
+        // Without a time, no pass has looked at the next record yet.
+        let waits = |one: &Progress| one.head_due_ms.map_or(!one.failing, |due| due > since);
+        cursors
+            .map(|cursor| cursor.progress())
+            .filter(waits)
+            .map(|one| one.next.unwrap_or(Offset::ZERO))
+            .min()
     }
 }
