@@ -133,6 +133,8 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
             narad.put("t", message(payload)).await;
         }
         narad.disk.clear_faults();
+        // The error can hide the end of the partition, and `put` then returns too early.
+        until(async || narad.broker.gauges().await.backlog == 0).await;
 
         if crashes {
             narad.disk.power_loss();
