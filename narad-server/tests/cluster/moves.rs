@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use narad_core::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
     BrokerError, Consume, ErrorKind, GroupStart, IdempotencyKey, NewTopic, Offset, PartitionId, ReadRun,
     Session, Settle, Topic, cluster::MoveState,
@@ -314,4 +315,29 @@ async fn cl_19_a_move_that_cannot_be_made_is_refused() {
     assert!(matches!(order("t", 0, 3).await, Err(BrokerError::NotInCluster(_))));
     assert_eq!(session.spread(Some("other")).await.unwrap_err().kind(), ErrorKind::NotFound);
     assert_eq!(session.moves().await.unwrap(), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_lease_that_begins_while_its_shard_pauses_stays_valid() {
+    let cluster = start(calm()).await;
+    let (session, gate) = (cluster.session("a"), Gate::new());
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+    produce(&session, "read slowly", Some(partition)).await.unwrap();
+    assert_eq!(stored(&cluster).await, 1);
+    let (freeze, to) = (cluster.snares.set(Point::Before("move_freeze")), shard_at(&cluster, "c"));
+    session.move_partition("t", partition, to).await.unwrap();
+    let freeze = freeze.await;
+    cluster.disks["b"].inject(Fault::hold(CallKind::Read, &gate).named("*.log").at(1));
+    let consumer = session.consumer("t").unwrap();
+    let pause = async {
+        until("the consume reads", async || gate.arrived() == 1).await;
+        drop(freeze);
+        sleep(Duration::from_millis(500)).await;
+        gate.open();
+    };
+
+    let (leased, ()) = tokio::join!(consumer.consume(request(PATIENCE)), pause);
+    until_moved(&cluster, "t", partition, to).await;
+
+    consumer.settle(leased.unwrap()[0].receipt, Settle::Ack).await.unwrap();
 }

@@ -43,6 +43,8 @@ impl Shard {
 
     /// Like [`close`](Self::close), but leaves the metastore open.
     pub(crate) async fn close_partitions(&self) -> Result<(), BrokerError> {
+        // This also saves the leases of consumes that were still reading when the pause began.
+        self.stop_consumes();
         self.produce_logs.close(DEADLINE).await;
         group_expiry::store_uses(self).await;
         close_files(None, self.store.clone()).await
