@@ -1,8 +1,10 @@
 //! Picks the partition for messages without a key: each in turn.
 //!
 //! While many producers send single messages at once, they stay with a partition for a moment. Their messages then
-//! share its fsync, and the cost of a message does not grow with the number of partitions. So does a long stream of
-//! messages: an fsync also writes the file's time if that has changed, and it changes only once in a few milliseconds.
+//! share its fsync, and the cost of a message does not grow with the number of partitions.
+//!
+//! A long stream of messages stays too. An fsync also writes a file's modification time if that has changed, which
+//! happens once in a few milliseconds. If each message went to another file, almost every fsync would pay for that.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},

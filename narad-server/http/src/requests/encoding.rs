@@ -19,8 +19,8 @@ use crate::ApiError;
 
 /// The maximum number of bodies that are processed off the async threads at a time.
 const AT_ONCE: usize = 4;
-/// The largest plain body that is parsed on the async thread, in bytes. That saves two changes of threads for a
-/// thousand small messages.
+/// The largest plain body that is parsed on the async thread, in bytes. A full batch of small messages fits, and so
+/// needs no change of threads.
 const SMALL: usize = 512 << 10;
 
 /// How a body is encoded.

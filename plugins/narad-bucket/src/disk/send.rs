@@ -48,7 +48,7 @@ fn cost(change: &Change) -> usize {
     change.kind.as_ref().map_or(0, |kind| kind.cost())
 }
 
-/// A proof of ownership in flight. Entries wait behind it, so its time counts as theirs does, until its caller gives up.
+/// A proof of ownership in flight. Entries wait behind it, so the bucket counts as away while it has no answer.
 struct Proving<'a> {
     shared: &'a Shared,
     /// When an entry was sent that has no answer yet.

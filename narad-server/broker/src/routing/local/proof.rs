@@ -3,7 +3,7 @@
 //! Only a shard that no member announces can be forgotten, and the leader confirms no shard meanwhile. So a node is safe
 //! while it has been a member without a break since it last caught up with the leader. Otherwise it asks the leader before
 //! a call, and again after a write.
-//! The same check refuses a node whose directory another node serves.
+//! This check also refuses a node whose directory another node serves.
 
 use std::sync::Arc;
 
