@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use narad_core::disk::{DiskExt, File, FileExt, OpenMode, parent_of};
+use narad_core::disk::{DirEntry, DiskExt, File, FileExt, FileKind, OpenMode, parent_of};
 
 use super::{
     extents::{Extent, Source},
@@ -21,12 +21,19 @@ use super::{
 const READS: usize = 16;
 /// The MiB that all fetches together may hold in memory. Each request counts as 2 MiB more.
 pub(super) const FETCH_MIB: u32 = 128;
+/// The end of the name of a copy while it is fetched.
+const UNFINISHED: &str = ".fetched";
 
 /// An open local copy.
 #[derive(Debug)]
 pub(super) struct LocalCopy {
     pub(super) id: CopyId,
     pub(super) file: Box<dyn File>,
+}
+
+/// Returns true for a copy that is being fetched. Users of the disk must not see it: it goes without their doing.
+pub(super) fn is_unfinished(entry: &DirEntry) -> bool {
+    entry.kind == FileKind::File && entry.name.as_encoded_bytes().ends_with(UNFINISHED.as_bytes())
 }
 
 /// Reads `range` of a local file, or as much of it as the file has.
@@ -149,7 +156,7 @@ impl Shared {
         let fetching = gate.lock().await;
         let mut fetched = Ok(());
         if let Some(known) = self.with_file(file, FileState::clone).filter(|known| known.copy.is_none()) {
-            let path = self.dir.join(format!("{}.fetched", known.path));
+            let path = self.dir.join(format!("{}{UNFINISHED}", known.path));
             fetched = self.copy(file, &known, &path).await;
             if let Err(error) = &fetched {
                 _ = self.local.remove_file(&path);
@@ -171,7 +178,10 @@ impl Shared {
         self.evict_for(known.len)?;
         // An earlier attempt may have left it.
         _ = self.local.remove_file(path);
-        let copy = self.in_kept_dir(parent_of(path), || self.local.open(path, OpenMode::CreateNew))?;
+        let copy = {
+            let _names = self.names.lock();
+            self.in_kept_dir(parent_of(path), || self.local.open(path, OpenMode::CreateNew))?
+        };
         let fetch = |extent: Extent| async move {
             let mib = u32::try_from(extent.len() >> 20).unwrap_or(FETCH_MIB).saturating_add(2).min(FETCH_MIB);
             let memory = self.fetch_memory.acquire_many(mib).await.map_err(io::Error::other)?;

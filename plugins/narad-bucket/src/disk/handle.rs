@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use super::{
     Figures,
     change::{Exclude, Kind, Rename},
-    copy::LocalCopy,
+    copy::{LocalCopy, is_unfinished},
     excluded::if_there,
     file::OpenFile,
     local_file::LocalFile,
@@ -205,7 +205,8 @@ impl Disk for BucketDisk {
             return shared.local.list(path);
         };
         // The disk can have more: what stays on this machine, and what a user has added.
-        let local = if_there(shared.local.list(path))?.unwrap_or_default();
+        let mut local = if_there(shared.local.list(path))?.unwrap_or_default();
+        local.retain(|entry| !is_unfinished(entry));
         let mut entries: BTreeMap<_, _> = local.into_iter().map(|entry| (entry.name, entry.kind)).collect();
         let state = shared.state.lock();
         let kept =
@@ -263,8 +264,13 @@ impl Disk for BucketDisk {
         let shared = &self.shared;
         let Some(name) = shared.name_of(path)? else { return shared.local.remove_dir(path) };
         let _names = shared.names.lock();
-        if shared.is_kept_dir(&name) && shared.state.lock().tree.children(&name).next().is_some() {
-            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        if shared.is_kept_dir(&name) {
+            if shared.state.lock().tree.children(&name).next().is_some() {
+                return Err(io::ErrorKind::DirectoryNotEmpty.into());
+            }
+            for entry in if_there(shared.local.list(path))?.into_iter().flatten().filter(is_unfinished) {
+                if_there(shared.local.remove_file(&path.join(entry.name)))?;
+            }
         }
         self.unless_copy_is_missing(&name, shared.local.remove_dir(path))?;
         shared.record(Kind::Remove(name))

@@ -313,3 +313,29 @@ async fn a_process_whose_disk_is_full_does_not_stop_the_owner() {
     assert!(refused.to_string().contains("space"), "{refused}");
     first.shared.log.check_is_newest().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_is_being_fetched_is_not_listed_and_holds_up_no_removal() {
+    let names = |disk: &dyn Disk, dir| {
+        let mut names: Vec<_> = disk.list(&path(dir)).unwrap().into_iter().map(|entry| entry.name).collect();
+        names.sort();
+        names
+    };
+    let bucket = SimBucket::new(0, Faults { delay: Duration::from_millis(50), ..Faults::default() });
+    let first = owner(&SimDisk::new(0), &bucket).await;
+    first.create_dir(&path("topic")).unwrap();
+    put(&first, "topic/0.log", &pattern(400_000));
+    first.close().await.unwrap();
+    let disk = SimDisk::new(1);
+    let owned = owner(&disk, &bucket).await;
+
+    let mut fetch = Box::pin(owned.shared.fetch(owned.shared.find("topic/0.log").unwrap()));
+    assert!(futures_util::FutureExt::now_or_never(&mut fetch).is_none());
+
+    assert_eq!(names(&owned, "topic"), ["0.log"]);
+    assert_eq!(names(&disk, "topic"), ["0.log.fetched"]);
+    owned.remove_file(&path("topic/0.log")).unwrap();
+    owned.remove_dir(&path("topic")).unwrap();
+    fetch.await.unwrap();
+    assert_eq!(names(&disk, ""), ["BUCKET"]);
+}
