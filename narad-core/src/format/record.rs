@@ -369,7 +369,15 @@ fn time_field(record: &mut [u8]) -> Option<&mut [u8; TIME_LEN]> {
 
 /// Reads an unsigned LEB128 number. Returns the number and the bytes after it, or `None` if it is cut short or exceeds
 /// 64 bits.
+#[inline]
 pub(super) fn read_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    match bytes.split_first()? {
+        (&short, rest) if short < 0x80 => Some((u64::from(short), rest)),
+        _ => read_long_varint(bytes),
+    }
+}
+
+fn read_long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0u64;
     for (index, &byte) in bytes.iter().enumerate().take(MAX_VARINT_LEN) {
         let bits = u64::from(byte & 0x7F);

@@ -39,14 +39,12 @@ impl Window {
     }
 
     /// Returns the `len` bytes at `pos`, or fewer if the file or the view ends.
+    #[inline]
     pub(crate) fn get(&mut self, pos: u64, len: usize) -> io::Result<&[u8]> {
         let left = usize::try_from(self.limit.saturating_sub(pos)).unwrap_or(usize::MAX);
         let len = len.min(left);
         if !self.holds(pos, len) {
-            self.buf.resize(len.max(self.chunk).min(left), 0);
-            let filled = self.file.read_full_at(&mut self.buf, pos)?;
-            self.buf.truncate(filled);
-            self.start = pos;
+            self.fill(pos, len.max(self.chunk).min(left))?;
         }
         let from = usize::try_from(pos - self.start).unwrap_or(usize::MAX).min(self.buf.len());
         let to = from.saturating_add(len).min(self.buf.len());
@@ -55,6 +53,7 @@ impl Window {
 
     /// Returns some bytes at `pos`, at most `most`. Uses buffered bytes if there are any, and reads otherwise. Empty at
     /// the end of the file or the view.
+    #[inline]
     pub(super) fn some(&mut self, pos: u64, most: usize) -> io::Result<&[u8]> {
         let end = self.start + self.buf.len() as u64;
         let here = if pos >= self.start { end.saturating_sub(pos) } else { 0 };
@@ -63,6 +62,15 @@ impl Window {
             Ok(here) => here,
         };
         self.get(pos, len.min(most))
+    }
+
+    #[cold]
+    fn fill(&mut self, pos: u64, len: usize) -> io::Result<()> {
+        self.buf.resize(len, 0);
+        let filled = self.file.read_full_at(&mut self.buf, pos)?;
+        self.buf.truncate(filled);
+        self.start = pos;
+        Ok(())
     }
 
     fn holds(&self, pos: u64, len: usize) -> bool {
