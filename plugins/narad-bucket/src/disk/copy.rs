@@ -31,7 +31,7 @@ pub(super) struct LocalCopy {
     pub(super) file: Box<dyn File>,
 }
 
-/// Returns true for a copy that is being fetched. Users of the disk must not see it: it goes without their doing.
+/// Returns true for a copy that is being fetched. Listings hide it, because the fetch renames it at any time.
 pub(super) fn is_unfinished(entry: &DirEntry) -> bool {
     entry.kind == FileKind::File && entry.name.as_encoded_bytes().ends_with(UNFINISHED.as_bytes())
 }
