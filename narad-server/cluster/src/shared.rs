@@ -32,6 +32,7 @@ use tokio::{
 use crate::{
     Coordinator, Error, Network, NetworkError, Write,
     lease::{Lease, Stamp},
+    missing::Missing,
     state::{PROTOCOL, Phase, Record, State, drain_key, place_key},
 };
 
@@ -123,6 +124,7 @@ pub(crate) struct Shared {
     pub(crate) takeovers: Histogram,
     /// How long shards took to open after a hand-over.
     pub(crate) hand_overs: Histogram,
+    missing: Mutex<Missing>,
     view: watch::Sender<Arc<View>>,
 }
 
@@ -144,6 +146,7 @@ impl Shared {
             has_failed: Notify::new(),
             takeovers: Histogram::new(WAIT_BOUNDS),
             hand_overs: Histogram::new(WAIT_BOUNDS),
+            missing: Mutex::default(),
             view: watch::Sender::default(),
             services,
             options,
@@ -198,13 +201,15 @@ impl Shared {
     fn adopt(&self, state: &Arc<State>, replaces: impl FnOnce(i64) -> bool) {
         self.shards.fetch_max(state.shards.value, Relaxed);
         self.state.send_if_modified(|known| {
-            let is_news = *known != *state && replaces(known.revision);
-            if is_news {
+            let before = Arc::clone(known);
+            if replaces(known.revision) {
                 *known = Arc::clone(state);
-                let view = Arc::new(state.view(self.shards.load(Relaxed)));
-                self.view.send_if_modified(|known| std::mem::replace(known, Arc::clone(&view)) != view);
             }
-            is_news
+            let mut missing = self.missing.lock();
+            missing.follow(self.name(), &before, known, self.options.lease);
+            let view = Arc::new(missing.added_to(State::clone(known)).view(self.shards.load(Relaxed)));
+            self.view.send_if_modified(|known| std::mem::replace(known, Arc::clone(&view)) != view);
+            *known != before
         });
     }
 
@@ -325,6 +330,7 @@ impl Cluster for Shared {
 
     async fn call(&self, node: &str, request: Bytes) -> Result<Bytes, CallError> {
         let addr = self.state.borrow().members.get(node).map(|member| member.value.addr.clone());
+        let addr = addr.or_else(|| self.missing.lock().addr(node));
         let addr = addr.ok_or_else(|| CallError::NotSent("it is no member".to_owned()))?;
         let answer = self.services.network.call(&addr, request).await;
         // The check before the join misses a refused certificate if the connection ends before its reason is read.

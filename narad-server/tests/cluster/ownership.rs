@@ -6,7 +6,7 @@ use std::{
 };
 
 use narad_bucket::testkit::Faults;
-use narad_cluster::Network;
+use narad_cluster::{Coordinator, Network};
 use narad_core::{disk::DiskExt, testkit::SimDisk};
 use narad_server::broker::{Consume, ErrorKind, PartitionId, Settle, cluster::Order};
 use serde_json::{Value, json};
@@ -273,6 +273,26 @@ async fn cl_22_cl_23_cl_24_all_goes_on_without_etcd_and_no_shard_changes_its_own
     sleep(LEASE * 3).await;
     cluster.settle().await;
     assert_eq!(epochs(&cluster).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_23_a_node_that_is_late_at_an_empty_etcd_gets_its_calls_for_a_lease() {
+    let mut cluster = calm();
+    cluster.options.lease = Duration::from_secs(5);
+    let cluster = start(cluster).await;
+    let (session, shard) = (cluster.session("a"), shard_at(&cluster, "b") as usize);
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+
+    cluster.nodes["b"].to_etcd.set_cut(true);
+    cluster.etcd.wipe();
+    let is_back = async || cluster.etcd.list().await.unwrap().entries.iter().any(|one| one.key == "member/a");
+    until("a has written its keys", is_back).await;
+
+    assert_eq!(cluster.owners()[shard], "b");
+    produce(&session, 0, Some(partition)).await.unwrap();
+    until("b is given up", async || session.members().len() == 2).await;
+    until("its shard has a new owner", async || ["a", "c"].contains(&cluster.owners()[shard])).await;
+    receive(&session, 0..1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
