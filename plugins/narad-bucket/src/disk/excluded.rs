@@ -108,7 +108,7 @@ impl Shared {
         if let Some(found) = self.find(name) {
             return Ok(Some(found));
         }
-        // A backup reads the marker. It must stay out of the tree, because it is removed behind the tree's back.
+        // The marker must stay out of the tree, because it is removed behind the tree's back.
         if path.ends_with(MARKER) || !self.state.lock().tree.is_inside_excluded(name) {
             return Ok(None);
         }
