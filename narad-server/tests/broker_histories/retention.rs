@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::model::{AUDIT, Claim, DEFAULT, Group, HOUR_MS, Model, Name, ORDERS, Place, Topic};
+use crate::model::{AUDIT, Claim, DEAD, DEFAULT, Group, HOUR_MS, Model, Name, ORDERS, Place, Topic};
 
 /// For how long retries can keep a message that has expired.
 const KEPT_FOR_RETRIES_MS: i64 = 13 * HOUR_MS;
@@ -89,7 +89,7 @@ impl Model {
         let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
         let waited_for: Vec<_> =
             groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
-        let mut newer_bytes = 0;
+        let (mut newer_bytes, mut dying) = (0, Vec::new());
         for (place, stored) in records.iter_mut().rev() {
             // A message is settled before the model can see its dead letter.
             let is_over = |claim: &Claim| {
@@ -108,6 +108,12 @@ impl Model {
             stored.may_go |= !is_held && retention.expires(age_ms, is_settled, newer_bytes);
             newer_bytes += stored.record.payload.len();
             stored.is_deleted = place.offset < oldest[place.partition as usize];
+            for claim in groups.values().filter_map(|group| group.claims.get(place)) {
+                // Nobody waits for the dead letter of a deleted message, but its move may have begun.
+                if stored.is_deleted && claim.must_die(*max_deliveries) {
+                    dying.push(stored.id);
+                }
+            }
             assert!(
                 stored.may_go || !stored.is_deleted,
                 "{retention:?} deleted {} of {name} at {place:?}, {age_ms} ms old",
@@ -118,6 +124,7 @@ impl Model {
             let deleted: BTreeSet<Place> =
                 records.iter().filter(|(_, one)| one.is_deleted).map(|(place, _)| *place).collect();
             self.give_up_copies(|place| deleted.contains(&place));
+            self.topic(DEAD).may_come.extend(dying);
         }
     }
 }
