@@ -51,6 +51,8 @@ impl Headers {
                     reason: "its name is empty".to_owned(),
                 });
             }
+            // Saves the first steps of growth.
+            entries.reserve(256_usize.saturating_sub(entries.len()));
             write_varint(name.len() as u64, &mut entries);
             entries.extend_from_slice(name.as_bytes());
             write_varint(value.map_or(0, |value| value.len() as u64 + 1), &mut entries);
@@ -74,6 +76,18 @@ impl Headers {
     /// Returns true if there are no headers.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
+    }
+
+    /// Returns the value of the first header called `name`, unless that is null.
+    pub fn get(&self, name: &str) -> Option<&[u8]> {
+        let mut rest = self.iter().0;
+        loop {
+            let ((found, value), later) = split_bytes(rest)?;
+            if found == name.as_bytes() {
+                return value;
+            }
+            rest = later;
+        }
     }
 
     /// Returns how many bytes the headers take in a record. 0 if there are none.
@@ -170,9 +184,16 @@ impl fmt::Debug for HeadersRef<'_> {
 
 /// Splits off the header at the start of `bytes`. Returns `None` if it is malformed.
 fn split_header(bytes: &[u8]) -> Option<(Header<'_>, &[u8])> {
+    let ((name, value), rest) = split_bytes(bytes)?;
+    Some(((str::from_utf8(name).ok().filter(|name| !name.is_empty())?, value), rest))
+}
+
+/// A header whose name is not checked.
+type RawHeader<'a> = (&'a [u8], Option<&'a [u8]>);
+
+fn split_bytes(bytes: &[u8]) -> Option<(RawHeader<'_>, &[u8])> {
     let (name_len, rest) = read_varint(bytes)?;
     let (name, rest) = rest.split_at_checked(usize::try_from(name_len).ok()?)?;
-    let name = std::str::from_utf8(name).ok().filter(|name| !name.is_empty())?;
     let (len_plus_one, rest) = read_varint(rest)?;
     let Some(len) = len_plus_one.checked_sub(1) else { return Some(((name, None), rest)) };
     let (value, rest) = rest.split_at_checked(usize::try_from(len).ok()?)?;
@@ -191,6 +212,7 @@ mod tests {
         let headers = Headers::new(given).unwrap();
 
         assert!(headers.iter().eq(given));
+        assert_eq!(["b", "a", "ü", "c"].map(|name| headers.get(name)), [given[0].1, None, given[3].1, None]);
         assert!(
             headers.view().as_bytes().starts_with(b"\x04\x01b\x021\x01a\0\x01b\x01\x02\xc3\xbc\xc9\x01v")
         );

@@ -1,8 +1,11 @@
 //! Encodes records into a frame.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::LazyLock,
+};
 
-use memchr::memmem;
+use memchr::memmem::Finder;
 
 use crate::{
     error::{Error, Result},
@@ -80,7 +83,8 @@ fn encode_at(
 /// if it contains a valid header, or the start of one that the next frame may complete. Offsets are ignored, because
 /// the plausible ones depend on how many earlier frames are lost too.
 pub(crate) fn may_hold_frame(stored: &[u8]) -> bool {
-    memmem::find_iter(stored, &FRAME_MAGIC).any(|at| {
+    static MAGIC: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(&FRAME_MAGIC));
+    MAGIC.find_iter(stored).any(|at| {
         let header = stored.get(at..).and_then(<[u8]>::first_chunk).map(FrameHeader::decode);
         header.is_none_or(|header| header.is_ok())
     })

@@ -16,5 +16,5 @@ pub const OF_FRONT_END: &str = "narad-x-";
 
 /// Returns the value of one of the broker's headers.
 pub fn own<'h>(headers: &'h Headers, name: &str) -> Option<&'h [u8]> {
-    headers.iter().find(|(found, _)| *found == name).and_then(|(_, value)| value)
+    headers.get(name)
 }

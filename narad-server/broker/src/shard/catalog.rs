@@ -152,7 +152,7 @@ impl Catalog {
     /// Returns true if a lookup would find `entry` again.
     pub(super) fn is_current(&self, entry: &Hosted) -> bool {
         entry.checked.load(Ordering::Acquire) == *self.version.borrow()
-            && !entry.is_retry_due(self.runtime.clock().monotonic())
+            && !entry.is_retry_due(&**self.runtime.clock())
     }
 
     /// Reads the topic from the metastore. If it was deleted, its leases end and its groups are forgotten.
@@ -221,7 +221,7 @@ impl Catalog {
     ) -> Result<Arc<Hosted>, Option<Arc<Hosted>>> {
         let Some(entry) = cached else { return Err(None) };
         if entry.topic.version < topic.version
-            || (entry.topic.version == topic.version && entry.is_retry_due(self.runtime.clock().monotonic()))
+            || (entry.topic.version == topic.version && entry.is_retry_due(&**self.runtime.clock()))
         {
             return Err(Some(entry));
         }

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use narad_core::{
+    clock::Clock,
     format::Headers,
     identity::PartitionId,
     plugin::RegistryError,
@@ -200,8 +201,10 @@ impl Hosted {
     }
 
     /// Returns true if it is time to try again to build the topic's plugins.
-    pub(super) fn is_retry_due(&self, now: Duration) -> bool {
-        self.served.as_ref().is_err_and(|unserved| now >= unserved.since.saturating_add(TRY_AGAIN))
+    pub(super) fn is_retry_due(&self, clock: &dyn Clock) -> bool {
+        self.served
+            .as_ref()
+            .is_err_and(|unserved| clock.monotonic() >= unserved.since.saturating_add(TRY_AGAIN))
     }
 }
 
