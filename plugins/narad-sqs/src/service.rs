@@ -1,6 +1,6 @@
 //! Takes a request through its steps: it is let in, read, run and answered. Then it is counted.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
 use axum::{
     BoxError,
@@ -22,7 +22,6 @@ use narad_http::{
     spans,
 };
 use parking_lot::Mutex;
-use serde_json::Value;
 use tracing::{Instrument, Span};
 
 use crate::{
@@ -30,7 +29,7 @@ use crate::{
     fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, UNKNOWN_KEY},
     message::MAX_BYTES,
     signature::Signature,
-    wire::{self, Dialect},
+    wire::{self, Dialect, Output},
 };
 
 /// The largest body. Escapes make text three times as long, and bytes four times.
@@ -54,7 +53,6 @@ pub(crate) struct Service {
 
 /// A request that was let in, with its body.
 struct Admitted {
-    parts: Parts,
     body: Bytes,
     session: Session,
     _held: Held,
@@ -72,27 +70,32 @@ impl Service {
         Self { state, scheme: if has_tls { "https" } else { "http" }, limits: Http::default(), counts }
     }
 
+    /// Returns the caller if the request needs no signature.
+    fn guest<B>(&self, request: &Request<B>) -> Result<Option<Caller>> {
+        let Some(guest) = self.state.broker.guest() else { return Ok(None) };
+        protocol::refuse_browsers(request, &self.state.broker)?;
+        Ok(Some(guest))
+    }
+
     /// Finds the caller and reads the body. All that can be checked without the body is checked first.
     async fn admit<B: Body<Data = Bytes> + Unpin>(
         &self,
-        request: Request<B>,
+        parts: &Parts,
+        mut body: B,
+        guest: Option<Caller>,
         peer: Peer,
     ) -> Result<Admitted> {
-        let (broker, guest) = (&self.state.broker, self.state.broker.guest());
-        if guest.is_some() {
-            protocol::refuse_browsers(&request, broker)?;
-        }
-        let (parts, mut body) = request.into_parts();
+        let broker = &self.state.broker;
         // Until its signature is checked, a body counts against the memory of its address.
         let session = broker.session(Caller::anybody()).at(peer.0);
         let mut read = async || {
             let read = protocol::read_body(&mut body, MAX_BODY, &self.limits, broker, &session).await;
-            read.map_err(|error| unread(error, &parts))
+            read.map_err(|error| unread(error, parts))
         };
         let (caller, (body, _held)) = match guest {
             Some(guest) => (guest, read().await?),
             None => {
-                let signature = Signature::of(&parts)?;
+                let signature = Signature::of(parts)?;
                 signature.check_time(broker.unix_ms())?;
                 let key = async || {
                     let unknown =
@@ -103,25 +106,31 @@ impl Service {
                 let (body, held) = read().await?;
                 // The key or its grants may have changed while the body arrived.
                 let key = key().await?;
-                signature.verify(&parts, &body, &key.secret)?;
+                signature.verify(parts, &body, &key.secret)?;
                 (key.caller, (body, held))
             }
         };
-        Ok(Admitted { parts, body, session: session.with_caller(caller), _held })
+        Ok(Admitted { body, session: session.with_caller(caller), _held })
     }
 
     /// Runs a request. Tells its action as soon as that is known.
-    async fn run(&self, admitted: Admitted, link: Link, action: &mut Option<Action>) -> Result<Value> {
-        let Admitted { parts, body, session, _held } = admitted;
+    async fn run(
+        &self,
+        parts: &Parts,
+        admitted: Admitted,
+        link: Link,
+        action: &mut Option<Action>,
+    ) -> Result<Output> {
+        let Admitted { body, session, _held } = admitted;
         if !matches!(parts.method, Method::GET | Method::POST) {
             return Err(
                 BAD_ACTION.says(format!("The method {} is not valid for this endpoint.", parts.method))
             );
         }
-        let (name, input) = wire::read(&parts, body)?;
+        let (name, input) = wire::read(parts, body)?;
         let known = *action.insert(Action::named(&name)?);
         spans::routed(&Span::current(), method_name(&parts.method), known.name());
-        let context = Context { state: &self.state, session, request: &parts, link, scheme: self.scheme };
+        let context = Context { state: &self.state, session, request: parts, link, scheme: self.scheme };
         actions::run(known, &context, input).await
     }
 }
@@ -151,12 +160,16 @@ impl Protocol for Service {
         let (method, dialect) = (method_name(request.method()), Dialect::of(request.headers()));
         let span = spans::request(method, None, self.scheme, request.uri().path(), request.headers());
         let (mut action, mut is_admitted) = (None, false);
-        let run = async {
-            let admitted = self.admit(request, peer).await?;
+        let guest = self.guest(&request);
+        let (parts, body) = request.into_parts();
+        // Pinned, because the future is large and would be copied into its span.
+        let outcome = pin!(async {
+            let admitted = self.admit(&parts, body, guest?, peer).await?;
             is_admitted = true;
-            self.run(admitted, link, &mut action).await
-        };
-        let outcome = run.instrument(span.clone()).await;
+            self.run(&parts, admitted, link, &mut action).await
+        })
+        .instrument(span.clone())
+        .await;
         let action = action.map_or("none", Action::name);
         let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");
         *self.counts.lock().entry((action, code)).or_default() += 1;

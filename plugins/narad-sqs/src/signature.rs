@@ -131,7 +131,7 @@ impl Signature {
             return Err(BAD_SIGNATURE.says("The SignedHeaders must be sorted, and none may repeat."));
         }
         // Otherwise the signature of one action would do for another.
-        for name in ["host", TARGET].into_iter().filter(|name| request.headers.contains_key(*name)) {
+        for name in ["host", TARGET.as_str()].into_iter().filter(|name| request.headers.contains_key(*name)) {
             if !self.headers.split(';').any(|signed| signed == name) {
                 return Err(BAD_SIGNATURE
                     .says(format!("'{name}' must be a 'SignedHeader' in the AWS Authorization.")));

@@ -4,7 +4,6 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use narad_broker::{Amend, Amended, Consume, Consumer, Delivery, Proof, Received, Runs, Settle};
 use serde::Deserialize;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -13,6 +12,7 @@ use crate::{
     fault::{OVER_LIMIT, Result, within},
     message::{MAX_BYTES, Wanted, age_from_ms, check_id, describe},
     queue::{Queue, VISIBILITY, WAIT},
+    wire::Output,
 };
 
 /// How long a receive goes on dropping expired messages after its wait is over.
@@ -31,7 +31,7 @@ pub(super) struct Request {
     receive_request_attempt_id: Option<String>,
 }
 
-pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<Value> {
+pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<Output> {
     let queue = context.queue(request.queue_url.as_deref()).await?;
     let consumer = context.session.consumer(queue.name())?;
     let seconds = |given: Option<u32>, number| {
@@ -75,7 +75,7 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<V
         Wanted { system: system.collect(), of_message: request.message_attribute_names.unwrap_or_default() };
     let now_ms = context.state.broker.unix_ms();
     let messages = deliveries.iter().map(|delivery| describe(delivery, &queue, &wanted, context, now_ms));
-    Ok(Value::from_iter([("Messages", Value::from_iter(messages))]))
+    Ok(Output::Received { messages: messages.collect() })
 }
 
 /// Leases messages, and deletes those that are older than the queue keeps them. Retention deletes only whole segments.

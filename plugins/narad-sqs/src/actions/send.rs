@@ -1,7 +1,7 @@
 //! `SendMessage` and `SendMessageBatch`.
 
 use narad_broker::{BrokerError, Producer};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     Context,
@@ -10,12 +10,18 @@ use super::{
 use crate::{
     fault::{BAD_VALUE, BATCH_TOO_LONG, EMPTY_VALUE, Fault, MISSING, Result, missing},
     message::{Draft, MAX_BYTES, Outgoing},
+    wire::Output,
 };
 
-pub(super) async fn one(context: &Context<'_>, draft: Draft) -> Result<Value> {
+pub(super) async fn one(context: &Context<'_>, draft: Draft) -> Result<Output> {
     let queue = context.queue(draft.queue_url.as_deref()).await?;
     let producer = context.session.producer(queue.name())?;
-    store(&producer, vec![draft.prepare(&queue, context)], true).await?.pop().unwrap_or(Ok(Value::Null))
+    let Outgoing { envelope, answer } = draft.prepare(&queue, context)?;
+    match producer.publish(vec![envelope]).await {
+        Ok(mut firsts) => Ok(Output::Sent(answer.or_repeat_of(firsts.pop().flatten()))),
+        Err(BrokerError::Message { source, .. }) => Err((*source).into()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(super) async fn batch(context: &Context<'_>, batch: Batch<Draft>) -> Result<Value> {
@@ -77,5 +83,8 @@ async fn store(
         }
     };
     let mut firsts = firsts.into_iter();
-    Ok(messages.into_iter().map(|message| Ok(message?.answer(firsts.next().flatten()))).collect())
+    Ok(messages
+        .into_iter()
+        .map(|message| Ok(json!(message?.answer.or_repeat_of(firsts.next().flatten()))))
+        .collect())
 }

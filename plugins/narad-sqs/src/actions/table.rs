@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Context, listing, moves, queues, receive, send, settle, tags};
 use crate::{
     fault::{BAD_ACTION, Fault, Result, UNSUPPORTED},
-    wire::Input,
+    wire::{Input, Output},
 };
 
 macro_rules! actions {
@@ -32,15 +32,15 @@ macro_rules! actions {
             }
         }
 
-        /// Runs an action. Returns `null` if it has no result.
-        pub(crate) async fn run(action: Action, context: &Context<'_>, input: Input) -> Result<Value> {
+        /// Runs an action.
+        pub(crate) async fn run(action: Action, context: &Context<'_>, input: Input) -> Result<Output> {
             let is_for_no_queue = matches!(action, Action::CreateQueue | Action::ListQueues);
             if is_for_no_queue && matches!(input, Input::Form(_)) && context.is_at_a_queue() {
                 return Err(not_here(action.name()));
             }
             // Boxed, or each connection would have room for the largest of these futures.
             match action {
-                $(Action::$name => Box::pin($run(context, input.parse()?)).await,)*
+                $(Action::$name => Box::pin($run(context, input.parse()?)).await.map(Output::from),)*
             }
         }
     };

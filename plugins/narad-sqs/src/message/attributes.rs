@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     TYPE_OF,
+    checksum::Checksum,
     number::{self, MAX_DIGITS},
 };
 use crate::{
@@ -89,7 +90,7 @@ impl Attributes {
     }
 
     /// Returns the checksum that clients verify, or `None` without attributes.
-    pub(super) fn md5(&self) -> Option<String> {
+    pub(super) fn md5(&self) -> Option<Checksum> {
         let mut digest = Md5::new();
         let with_length = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
         for (name, (data_type, value)) in &self.0 {
@@ -98,7 +99,7 @@ impl Attributes {
             digest.update([if data_type.starts_with(BINARY) { 2 } else { 1 }]);
             digest.update(with_length(value));
         }
-        (!self.0.is_empty()).then(|| hex::encode(digest.finalize()))
+        (!self.0.is_empty()).then(|| Checksum(digest.finalize().into()))
     }
 
     pub(super) fn into_json(self) -> Value {

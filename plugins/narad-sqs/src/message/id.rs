@@ -1,9 +1,6 @@
 //! The ids of messages and requests. They look like random UUIDs.
 
-use std::{
-    fmt,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use uuid::Uuid;
 
@@ -37,11 +34,9 @@ impl Id {
     pub(crate) fn sequence_number(self) -> String {
         sequence_number((self.0 >> 80 << 16 | self.0 & 0xFFFF) as u64)
     }
-}
 
-impl fmt::Display for Id {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Uuid::from_u128(self.0).hyphenated().encode_lower(&mut Uuid::encode_buffer()))
+    pub(crate) fn text(self) -> String {
+        Uuid::from_u128(self.0).hyphenated().encode_lower(&mut Uuid::encode_buffer()).to_owned()
     }
 }
 
@@ -80,9 +75,9 @@ mod tests {
 
         let ids = [5, 5, 4, 1_800_000_000_000].map(|now_ms| sequence.next(now_ms));
 
-        let numbers = ids.map(|id| Id::parse(&id.to_string()).unwrap().sequence_number());
+        let numbers = ids.map(|id| Id::parse(&id.text()).unwrap().sequence_number());
         assert!(numbers.is_sorted_by(|one, next| one < next), "{numbers:?}");
         assert_eq!(numbers[3], sequence_number_at(1_800_000_000_000, 0));
-        assert!(ids.iter().all(|id| id.to_string().len() == 36 && &id.to_string()[14..15] == "4"));
+        assert!(ids.iter().all(|id| id.text().len() == 36 && &id.text()[14..15] == "4"));
     }
 }

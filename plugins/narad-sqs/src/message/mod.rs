@@ -4,6 +4,7 @@
 //! names begin with `narad-x-sqs-`.
 
 mod attributes;
+mod checksum;
 mod handle;
 mod id;
 mod number;
@@ -13,8 +14,8 @@ mod sent;
 pub(crate) use self::{
     handle::Handle,
     id::{Id, Sequence},
-    received::{Wanted, age_from_ms, describe},
-    sent::{Draft, MAX_BYTES, Outgoing, check_id, too_long},
+    received::{Described, Wanted, age_from_ms, describe},
+    sent::{Draft, MAX_BYTES, Outgoing, Sent, check_id, too_long},
 };
 
 const ID: &str = "narad-x-sqs-id";

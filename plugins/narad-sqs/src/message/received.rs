@@ -1,13 +1,17 @@
 //! Describes a leased record as a message of SQS, whichever protocol has produced it.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine, engine::general_purpose::STANDARD};
 use md5::{Digest, Md5};
 use narad_broker::{Delivery, Record};
-use serde_json::{Map, Value};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{
     DEDUPLICATION_ID, Handle, ID, Id, SENDER, SENT, TRACE,
     attributes::{Attributes, STRING, as_text},
+    checksum::Checksum,
     id::sequence_number_at,
 };
 use crate::{
@@ -19,6 +23,23 @@ use crate::{
 const ENCODING: &str = "narad-encoding";
 /// How long a client can repeat a receive with its `ReceiveRequestAttemptId`.
 const ATTEMPT_MS: i64 = 300_000;
+
+/// A message, as a client receives it.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Described {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<&'static str, String>,
+    body: String,
+    #[serde(rename = "MD5OfBody")]
+    of_body: Checksum,
+    #[serde(rename = "MD5OfMessageAttributes", skip_serializing_if = "Option::is_none")]
+    of_attributes: Option<Checksum>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message_attributes: Option<Value>,
+    message_id: String,
+    receipt_handle: String,
+}
 
 /// The names of the attributes that a receive asks for.
 #[derive(Debug)]
@@ -39,7 +60,7 @@ impl Wanted {
 }
 
 fn header<'r>(record: &'r Record, name: &str) -> Option<&'r str> {
-    as_text(record.headers.iter().find(|(found, _)| *found == name)?.1?)
+    as_text(record.headers.get(name)?)
 }
 
 /// Returns when a message came to this queue or, if that is later, when it was due. Its age counts from then.
@@ -55,7 +76,7 @@ pub(crate) fn describe(
     wanted: &Wanted,
     context: &Context<'_>,
     now_ms: i64,
-) -> Value {
+) -> Described {
     let record = &delivery.record;
     let mut attributes = Attributes::of_headers(&record.headers, |name| wanted.has_of_message(name));
     let body = as_text(&record.payload).map_or_else(
@@ -66,27 +87,28 @@ pub(crate) fn describe(
         },
         str::to_owned,
     );
-    let md5 = Md5::digest(&body);
-    let id = header(record, ID).map_or_else(|| id_by_place(delivery, queue, &md5).to_string(), str::to_owned);
+    let of_body = Checksum::of(&body);
     let first_ms = context.state.first_receives.note(&queue.topic, delivery, now_ms);
-    let mut message = Map::new();
+    let mut system = BTreeMap::new();
     if !wanted.system.is_empty() {
         let all = system_attributes(delivery, queue, context, first_ms).into_iter();
         let is_wanted = |name: &str| wanted.system.iter().any(|wanted| wanted == name || wanted == "All");
-        let chosen = all.filter(|(name, _)| is_wanted(name)).filter_map(|(name, value)| Some((name, value?)));
-        message.insert("Attributes".to_owned(), chosen.collect());
-    }
-    if let Some(md5) = attributes.md5() {
-        message.insert("MD5OfMessageAttributes".to_owned(), md5.into());
-        message.insert("MessageAttributes".to_owned(), attributes.into_json());
+        system
+            .extend(all.filter(|(name, _)| is_wanted(name)).filter_map(|(name, value)| Some((name, value?))));
     }
     // The repeat of an attempt gets the same handle, if the time of that receive is known.
     let may_be_repeat = queue.is_fifo() && delivery.deliveries == 1 && now_ms - first_ms <= ATTEMPT_MS;
-    let handle = Handle::of(delivery, if may_be_repeat { first_ms } else { now_ms }).text(&queue.topic);
-    let always =
-        [("MessageId", id), ("ReceiptHandle", handle), ("MD5OfBody", hex::encode(md5)), ("Body", body)];
-    message.extend(always.map(|(name, text)| (name.to_owned(), Value::from(text))));
-    message.into()
+    Described {
+        attributes: system,
+        body,
+        of_body,
+        of_attributes: attributes.md5(),
+        message_attributes: (!attributes.0.is_empty()).then(|| attributes.into_json()),
+        message_id: header(record, ID)
+            .map_or_else(|| id_by_place(delivery, queue, &of_body.0).text(), str::to_owned),
+        receipt_handle: Handle::of(delivery, if may_be_repeat { first_ms } else { now_ms })
+            .text(&queue.topic),
+    }
 }
 
 /// Returns the id of a message that was not sent over SQS. It is made from the place that the message had first.

@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use md5::{Digest, Md5};
+use axum::http::HeaderName;
 use narad_broker::{DeliverTime, Envelope, Headers, Message, Once};
-use serde::Deserialize;
-use serde_json::Value;
-use sha2::Sha256;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use super::{
     DEDUPLICATION_ID, ID, Id, SENDER, SENT, TRACE,
     attributes::{Attributes, Given, STRING, as_text, check_value},
+    checksum::Checksum,
 };
 use crate::{
     actions::Context,
@@ -22,6 +22,7 @@ use crate::{
 /// The most bytes of a message with its attributes, and of a batch.
 pub(crate) const MAX_BYTES: usize = 1 << 20;
 const TRACE_ATTRIBUTE: &str = "AWSTraceHeader";
+const TRACE_HEADER: HeaderName = HeaderName::from_static("x-amzn-trace-id");
 const MAX_TRACE_BYTES: usize = 4096;
 const NOT_FOR_THIS_QUEUE: &str = "The request include parameter that is not valid for this queue type.";
 
@@ -45,23 +46,31 @@ pub(crate) struct Draft {
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) envelope: Envelope,
-    id: Id,
-    /// The checksums of the body, of the attributes and of the system attributes.
-    sums: (String, Option<String>, Option<String>),
+    pub(crate) answer: Sent,
 }
 
-impl Outgoing {
-    /// Returns the answer for the message. `first` is the id of the message that it repeats, if it does.
-    pub(crate) fn answer(self, first: Option<u128>) -> Value {
-        let id = first.map_or(self.id, Id);
-        let members = [
-            ("MessageId", Some(id.to_string())),
-            ("MD5OfMessageBody", Some(self.sums.0)),
-            ("MD5OfMessageAttributes", self.sums.1),
-            ("MD5OfMessageSystemAttributes", self.sums.2),
-            ("SequenceNumber", self.envelope.once.map(|_| id.sequence_number())),
-        ];
-        members.into_iter().filter_map(|(name, text)| Some((name, text?))).collect()
+/// The answer for a message that is stored.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Sent {
+    #[serde(rename = "MD5OfMessageAttributes", skip_serializing_if = "Option::is_none")]
+    of_attributes: Option<Checksum>,
+    #[serde(rename = "MD5OfMessageBody")]
+    of_body: Checksum,
+    #[serde(rename = "MD5OfMessageSystemAttributes", skip_serializing_if = "Option::is_none")]
+    of_system_attributes: Option<Checksum>,
+    message_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence_number: Option<String>,
+}
+
+impl Sent {
+    /// Takes the id of the `first` message, if this one repeats it.
+    pub(crate) fn or_repeat_of(self, first: Option<u128>) -> Self {
+        match first.map(Id) {
+            Some(id) => Self { message_id: id.text(), sequence_number: Some(id.sequence_number()), ..self },
+            None => self,
+        }
     }
 }
 
@@ -128,7 +137,6 @@ impl Draft {
         fifo?;
         let attributes = Attributes::check(self.message_attributes.unwrap_or_default())?;
         let system = system_attributes(self.message_system_attributes.unwrap_or_default())?;
-        let sums = (hex::encode(Md5::digest(&body)), attributes.md5(), system.md5());
 
         let now_ms = context.state.broker.unix_ms();
         let id = if queue.is_fifo() { context.state.sequence.next(now_ms) } else { Id::random() };
@@ -138,10 +146,10 @@ impl Draft {
         let scope = if queue.deduplicates_by_group() { &*group } else { "" };
         let once = deduplication_id.as_ref().map(|name| Once::new([scope.as_bytes(), name.as_bytes()], id.0));
 
-        let of_request = context.request.headers.get("x-amzn-trace-id").map(|value| value.as_bytes());
+        let of_request = context.request.headers.get(TRACE_HEADER).map(|value| value.as_bytes());
         let trace = system.0.get(TRACE_ATTRIBUTE).map(|(_, value)| &**value).or(of_request);
         let trace = trace.filter(|trace| trace.len() <= MAX_TRACE_BYTES && as_text(trace).is_some());
-        let (id_text, sent, types) = (id.to_string(), now_ms.to_string(), Vec::from_iter(attributes.types()));
+        let (id_text, sent, types) = (id.text(), now_ms.to_string(), Vec::from_iter(attributes.types()));
         let own = [
             (ID, Some(id_text.as_bytes())),
             (SENT, Some(sent.as_bytes())),
@@ -156,6 +164,13 @@ impl Draft {
         let headers = Headers::new(attributes.0.iter().map(|(name, (_, value))| (&**name, Some(&**value))))
             .unwrap_or_default();
 
+        let answer = Sent {
+            of_attributes: attributes.md5(),
+            of_body: Checksum::of(&body),
+            of_system_attributes: system.md5(),
+            message_id: id_text,
+            sequence_number: once.map(|_| id.sequence_number()),
+        };
         let mut envelope = Envelope::from(Message {
             key: group.into(),
             payload: body.into(),
@@ -165,7 +180,7 @@ impl Draft {
             trace: narad_http::protocol::trace_of(&context.request.headers),
         });
         (envelope.own, envelope.once) = (own, once);
-        Ok(Outgoing { envelope, id, sums })
+        Ok(Outgoing { envelope, answer })
     }
 
     /// Returns the delay in seconds.

@@ -2,22 +2,44 @@
 
 use axum::{
     body::Body,
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Dialect, xml};
 use crate::{
     fault::{Fault, NO_ACTION, NO_QUEUE, Result},
-    message::Id,
+    message::{Described, Id, Sent},
 };
 
-/// Returns the response. An action without a result has the outcome `null`.
-pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Value>) -> Response {
-    let (request_id, mut response) = (Id::random().to_string(), Response::default());
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
+
+/// The result of an action. The frequent ones have types, which are far quicker to write than a tree of values.
+#[derive(Serialize)]
+#[serde(untagged, rename_all_fields = "PascalCase")]
+pub(crate) enum Output {
+    Sent(Sent),
+    Received {
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        messages: Vec<Described>,
+    },
+    /// `null` if the action has no result.
+    Tree(Value),
+}
+
+impl From<Value> for Output {
+    fn from(result: Value) -> Self {
+        Self::Tree(without_empty(result))
+    }
+}
+
+/// Returns the response.
+pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Output>) -> Response {
+    let (request_id, mut response) = (Id::random().text(), Response::new(()));
     let (content_type, body) = match outcome {
-        Ok(result) => success(dialect, action, without_empty(result), &request_id),
+        Ok(result) => success(dialect, action, &result, &request_id),
         Err(fault) => {
             *response.status_mut() =
                 StatusCode::from_u16(fault.code.status).unwrap_or(StatusCode::BAD_REQUEST);
@@ -34,10 +56,10 @@ pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Value>) -> R
         // A cache that repeated the answer to a GET would hand out a leased message again.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
-    headers.extend(
-        request_id.try_into().ok().map(|id| (header::HeaderName::from_static("x-amzn-requestid"), id)),
-    );
-    response.map(|_: Body| body.into())
+    if let Ok(id) = request_id.try_into() {
+        headers.insert(REQUEST_ID, id);
+    }
+    response.map(|()| Body::from(body))
 }
 
 const JSON: &str = "application/x-amz-json-1.0";
@@ -59,19 +81,25 @@ fn without_empty(mut value: Value) -> Value {
     value
 }
 
-fn success(dialect: Dialect, action: &str, result: Value, request_id: &str) -> (&'static str, Vec<u8>) {
+fn success(dialect: Dialect, action: &str, result: &Output, request_id: &str) -> (&'static str, Vec<u8>) {
     let (root, inner) = (|| format!("{action}Response"), || format!("{action}Result"));
     let metadata = || json!({ "RequestId": request_id });
+    let is_null = matches!(result, Output::Tree(Value::Null));
     match dialect {
-        Dialect::Json if result.is_null() => (JSON, b"{}".to_vec()),
-        // A value of JSON can always be written.
-        Dialect::Json => (JSON, serde_json::to_vec(&result).unwrap_or_default()),
+        Dialect::Json if is_null => (JSON, b"{}".to_vec()),
+        Dialect::Json => {
+            let mut body = Vec::with_capacity(1024);
+            // All keys are text, so this cannot fail.
+            _ = serde_json::to_writer(&mut body, result);
+            (JSON, body)
+        }
         Dialect::Query => {
-            let result = if result.is_null() { result } else { json!({ inner(): result }) };
+            let result = if is_null { Value::Null } else { json!({ inner(): result }) };
             (XML, xml::document(&root(), action, &[result, json!({ "ResponseMetadata": metadata() })]).into())
         }
         Dialect::QueryAsJson => {
-            let answer = json!({ root(): { inner(): as_in_query(result), "ResponseMetadata": metadata() } });
+            let answer =
+                json!({ root(): { inner(): as_in_query(json!(result)), "ResponseMetadata": metadata() } });
             (PLAIN_JSON, answer.to_string().into())
         }
     }

@@ -9,7 +9,7 @@ mod xml;
 mod tests;
 
 pub(crate) use self::{
-    answer::write,
+    answer::{Output, write},
     form::pairs,
     request::{Dialect, Input, TARGET, read},
     xml::is_all_text,

@@ -1,6 +1,8 @@
 //! Finds the protocol, the action and the parameters of a request.
 
-use axum::http::{HeaderMap, header::ACCEPT, request::Parts};
+use std::borrow::Cow;
+
+use axum::http::{HeaderMap, HeaderName, header::ACCEPT, request::Parts};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -9,7 +11,7 @@ use super::form::{self, MAX_PARAMETERS};
 use crate::fault::{MALFORMED, NO_ACTION, Result};
 
 /// The header that names the action in the JSON protocol.
-pub(crate) const TARGET: &str = "x-amz-target";
+pub(crate) const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 /// How a request wants its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +54,10 @@ impl Input {
             Self::Json(body) if body.len() > MAX_PARAMETERS && commas(&body) >= MAX_PARAMETERS => {
                 return Err(form::too_many());
             }
-            Self::Json(body) => serde_json::from_slice(&body),
+            // One check of the whole text is quicker than one of each string.
+            Self::Json(body) => {
+                str::from_utf8(&body).map_or_else(|_| serde_json::from_slice(&body), serde_json::from_str)
+            }
             Self::Form(parameters) => serde_json::from_value(parameters),
         };
         parsed.map_err(|error| MALFORMED.says(format!("The parameters cannot be read: {error}")))
@@ -74,13 +79,13 @@ fn commas(json: &[u8]) -> usize {
 }
 
 /// Returns the name of the action, and its parameters.
-pub(crate) fn read(request: &Parts, body: Bytes) -> Result<(String, Input)> {
+pub(crate) fn read(request: &Parts, body: Bytes) -> Result<(Cow<'_, str>, Input)> {
     if let Some(target) = request.headers.get(TARGET) {
-        let target = String::from_utf8_lossy(target.as_bytes());
-        return Ok((target.strip_prefix("AmazonSQS.").unwrap_or(&target).to_owned(), Input::Json(body)));
+        let name = target.as_bytes().strip_prefix(b"AmazonSQS.").unwrap_or(target.as_bytes());
+        return Ok((String::from_utf8_lossy(name), Input::Json(body)));
     }
     let query = request.uri.query().unwrap_or_default();
     let parameters = form::parameters(form::pairs(query.as_bytes()).chain(form::pairs(&body)))?;
     let action = parameters.get("Action").and_then(Value::as_str).map(str::to_owned);
-    Ok((action.ok_or_else(|| NO_ACTION.says("The request has no Action."))?, Input::Form(parameters)))
+    Ok((action.ok_or_else(|| NO_ACTION.says("The request has no Action."))?.into(), Input::Form(parameters)))
 }

@@ -74,7 +74,7 @@ pub(crate) async fn start(context: &Context<'_>, request: Request) -> Result<Val
     let to_move = session.backlog(source.name(), since_ms).await?.visible;
     let ends = ends_of(session, source.name()).await?;
     let task = Task {
-        id: Id::random().to_string(),
+        id: Id::random().text(),
         status: Status::Running,
         source_arn,
         destination_arn,
