@@ -13,7 +13,7 @@
 //! | `plan` | decides which node should get which shard, without I/O |
 //! | `meter` | measures the load of each shard, for `plan` |
 //! | `lease` | keeps this node's lease alive, which proves its ownership |
-//! | `missing` | keeps the way to the other nodes while etcd has lost their keys |
+//! | `missing` | keeps other nodes in the view while etcd has lost their keys |
 //! | `local` | the shards that lie on the disks of the members |
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
 //! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use narad_broker::front_end::{Address, FrontEnd, Listener, Stop};
+use narad_cluster::Coordinator;
 use narad_server::{
     broker::{
         Broker, BrokerError, Consume, Offset, PartitionId, ReadRun, Session, Settle,
@@ -61,6 +62,9 @@ async fn cl_32_members_have_their_front_ends_and_numbers_that_outlast_etcd() {
     cluster.stop("c").await;
     cluster.etcd.wipe();
     cluster.start(&["c"]).await;
+    let is_written =
+        async || cluster.etcd.list().await.unwrap().entries.iter().any(|one| one.value.contains("b.example"));
+    until("b has written its front ends again", is_written).await;
     until("all are members again", async || numbers() == before).await;
     assert_eq!(session.members()[1].front_ends, expected);
 }
