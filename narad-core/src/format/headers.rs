@@ -51,7 +51,7 @@ impl Headers {
                     reason: "its name is empty".to_owned(),
                 });
             }
-            // Saves the first steps of growth.
+            // Avoids small reallocations, and allocates nothing without headers.
             entries.reserve(256_usize.saturating_sub(entries.len()));
             write_varint(name.len() as u64, &mut entries);
             entries.extend_from_slice(name.as_bytes());

@@ -133,11 +133,10 @@ pub(super) fn is_deleted_leftover(entry: &OsStr) -> bool {
 pub const RESTORING: &str = "~restoring-";
 
 /// Returns true if a path below the data directory is specific to this machine. These are the lock, the first user's
-/// generated password, narad-bucket's local state, markers and set-aside files, topics being restored, and `lost+found`.
-/// The data directories below `shards` belong to other stores.
+/// generated password, narad-bucket's local state and set-aside files, topics being restored, and `lost+found`. The
+/// data directories below `shards` belong to other stores.
 pub(super) fn is_of_the_machine(path: &Path) -> bool {
     ["LOCK", "admin-password", "BUCKET", "set-aside", "shards"].iter().any(|name| path == Path::new(name))
-        || (path.ends_with("NOT-IN-BUCKET") && path.ancestors().nth(2) == Some(Path::new("topics")))
         || path.file_name().is_some_and(|name| {
             name == "lost+found" || name.to_str().is_some_and(|name| name.starts_with(RESTORING))
         })

@@ -23,6 +23,8 @@ impl Store {
         let root = self.inner.layout.root();
         let taken = self.inner.runtime.snapshot(root, &is_of_the_machine);
         let mut snapshot = taken.map_err(|error| Error::io("snapshot", root, error))?;
+        // narad-bucket removes this marker on the disk below, when a topic moves to the bucket.
+        snapshot.save_all(root, "NOT-IN-BUCKET").map_err(|error| Error::io("snapshot", root, error))?;
         mark_sealed(snapshot.files_mut());
         Ok(snapshot)
     }

@@ -252,18 +252,18 @@ fn a_snapshot_waits_for_the_changes_under_way() {
     assert!(segment.1.windows(9).any(|part| part == b"under way"));
 }
 
-/// narad-bucket removes the marker on the disk below the runtime, so a snapshot cannot keep it.
+/// narad-bucket removes the marker on the disk below the runtime.
 #[test]
-fn a_snapshot_does_not_miss_the_marker_of_a_topic_that_moves_to_a_bucket() {
+fn a_snapshot_keeps_the_marker_of_a_topic_that_moves_to_a_bucket() {
     let (bench, marker) = (Bench::new(1), Path::new("/data/topics/t/NOT-IN-BUCKET"));
     let store = bench.open();
     bench.disk.create_dir(marker.parent().unwrap()).unwrap();
     bench.disk.open(marker, OpenMode::CreateNew).unwrap().write_all_at(b"local", 0).unwrap();
 
-    let snapshot = store.snapshot().unwrap();
+    let (snapshot, expected) = (store.snapshot().unwrap(), files_of(&bench.disk));
     bench.disk.remove_file(marker).unwrap();
 
-    check_same(&read(&snapshot, &mut StdRng::seed_from_u64(1), |_| {}).unwrap(), &files_of(&bench.disk));
+    check_same(&read(&snapshot, &mut StdRng::seed_from_u64(1), |_| {}).unwrap(), &expected);
 }
 
 #[test]

@@ -117,6 +117,12 @@ impl Snapshot {
         Ok(SnapshotReader { snapshot: self, state: Arc::clone(&file.state), file: opened })
     }
 
+    /// Saves the files called `name` now, because they may be removed without the snapshot's knowledge. `dir` is its root.
+    pub(crate) fn save_all(&self, dir: &Path, name: &str) -> io::Result<()> {
+        let mut named = self.files().iter().filter(|file| file.path().ends_with(name));
+        named.try_for_each(|file| self.taken.remove(&dir.join(file.path()), || Ok(())))
+    }
+
     /// Hard-links a file to `to` instead of reading it. Use this only for a file that never changes.
     ///
     /// # Errors

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::Error;
 
+/// The name of the marker. `Store::snapshot` in narad-core and `narad restore` have it too.
 pub(super) const MARKER: &str = "NOT-IN-BUCKET";
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -108,7 +109,7 @@ impl Shared {
         if let Some(found) = self.find(name) {
             return Ok(Some(found));
         }
-        // The marker must stay out of the tree, because it is removed behind the tree's back.
+        // A backup reads the marker. It must stay out of the tree, because it is removed behind the tree's back.
         if path.ends_with(MARKER) || !self.state.lock().tree.is_inside_excluded(name) {
             return Ok(None);
         }
