@@ -27,10 +27,12 @@ use tokio::task::block_in_place;
 use super::new_directory::fill_new_directory;
 use crate::{
     config::{self, Overrides},
-    serve::{Builder, backup_folder},
+    serve::{Builder, backup_folder, is_copy_of_bucket},
 };
 
 const NAME_TAKEN: &str = "the topic exists; restore a copy with --as NEW";
+const START_FIRST: &str =
+    "start its broker first. It has a bucket, so its start would remove the restored files";
 const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or file of it is missing here. A copy could not read encrypted messages, \
     because they belong to the topic's id. Restore it without --as, or to another broker";
 
@@ -39,7 +41,8 @@ const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or
 #[command(
     after_help = "Checks all files against the backup's manifest. Without --topic, DIR becomes a complete data directory for \
     `narad serve --data-dir DIR`. With --topic, DIR is the data directory of a broker: if it runs, it serves the topic at once. \
-    Otherwise start it and run `narad topic adopt NAME`. Run this command as the user that runs the broker."
+    Otherwise start it and run `narad topic adopt NAME`. A broker with a bucket must run. \
+    Run this command as the user that runs the broker."
 )]
 pub(super) struct RestoreArgs {
     /// The directory or URL that `narad backup` has written
@@ -265,8 +268,12 @@ impl OneTopic<'_> {
         if self.is_copy && !is_plain {
             return Err(CliError::Other(format!("{}: {NO_COPY}", self.topic).into()));
         }
+        let found = scratch.join("topics").join(self.topic);
+        let is_local_original = !self.is_copy && OsDisk.metadata(&found.join("NOT-IN-BUCKET")).is_ok();
+        if is_copy_of_bucket(self.data_dir) && !is_in_use(self.data_dir) && !is_local_original {
+            return Err(CliError::Other(format!("{}: {START_FIRST}", self.data_dir.display()).into()));
+        }
         block_in_place(|| {
-            let found = scratch.join("topics").join(self.topic);
             if self.is_copy {
                 mark_directory(&OsDisk, &found, Incarnation::new(rand::random()))
                     .map_err(io::Error::other)?;

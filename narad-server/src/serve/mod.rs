@@ -30,5 +30,5 @@ pub use builder::Builder;
 pub use error::ServeError;
 pub use run::run;
 pub(crate) use run::run_built;
-pub(crate) use server::COPY_OF_BUCKET;
 pub use server::Server;
+pub(crate) use server::{COPY_OF_BUCKET, is_copy as is_copy_of_bucket};

@@ -275,7 +275,7 @@ impl Server {
 }
 
 /// Returns true if a data directory is a copy of a bucket.
-pub(super) fn is_copy(data_dir: &Path) -> bool {
+pub(crate) fn is_copy(data_dir: &Path) -> bool {
     OsDisk.metadata(&data_dir.join(COPY_OF_BUCKET)).is_ok_and(|file| file.len > 0)
 }
 

@@ -313,6 +313,10 @@ async fn a_restore_of_one_topic_runs_alone_names_a_missing_topic_and_leaves_no_l
     let copy = narad(&broker, &[&restore[..], &["--topic", "orders", "--as", "copy"]].concat()).await;
     let missing = narad(&broker, &[&restore[..], &["--topic", "other"]].concat()).await;
 
+    fs::write(restored.join("BUCKET"), "a note").unwrap();
+    let stopped = narad(&broker, &[&restore[..], &["--topic", "orders", "--as", "lost"]].concat()).await;
+    assert!(said(&stopped, 1).contains("start its broker first") && !restored.join("topics/lost").exists());
+
     let other_restore = fs::File::open(restored.join("topics")).unwrap();
     other_restore.lock().unwrap();
     let second = narad(&broker, &[&restore[..], &["--topic", "orders", "--as", "second"]].concat()).await;
