@@ -3,6 +3,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    ptr,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -93,11 +94,12 @@ pub fn run(arguments: &[String]) -> Result<()> {
 async fn client(address: SocketAddr, queue: Rc<Queue>, until: Instant) -> Result<usize> {
     let (send, receive, mut messages) = (queue.send(), queue.receive(), 0);
     let mut connection = Connection::open(address, &Http).await?;
+    let close = memmem::Finder::new("Connection: close");
     let mut ask = async |request: &Request| -> Result<Option<Request>> {
         let answer = connection.ask(request).await?;
-        let delete = queue.delete(answer);
+        let delete = if ptr::eq(request, &receive) { queue.delete(answer) } else { None };
         // moto answers one request on a connection.
-        if memmem::find(answer, b"Connection: close").is_some() {
+        if close.find(answer).is_some() {
             connection = Connection::open(address, &Http).await?;
         }
         Ok(delete)
