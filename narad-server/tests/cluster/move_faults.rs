@@ -254,6 +254,9 @@ async fn cl_19_a_new_leader_ends_the_switch_of_shard_0_before_it_serves() {
     scene.kill("a");
     scene.produce("during").await;
 
+    // The node's copy of the metadata may be behind the leader.
+    let is_ended = async || scene.session().moves().await.unwrap()[0].error.is_some();
+    until("the node knows that the attempt has ended", is_ended).await;
     let blocked = scene.session().moves().await.unwrap().remove(0);
     install.open();
     assert_eq!(blocked.error.as_deref(), Some("shard 0 has changed its owner"));
