@@ -41,7 +41,7 @@ const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or
 #[command(
     after_help = "Checks all files against the backup's manifest. Without --topic, DIR becomes a complete data directory for \
     `narad serve --data-dir DIR`. With --topic, DIR is the data directory of a broker: if it runs, it serves the topic at once. \
-    Otherwise start it and run `narad topic adopt NAME`. A broker with a bucket must run. \
+    Otherwise start it and run `narad topic adopt NAME`. Start a broker with a bucket before the restore. \
     Run this command as the user that runs the broker."
 )]
 pub(super) struct RestoreArgs {
