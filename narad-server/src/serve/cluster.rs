@@ -15,7 +15,7 @@ use super::{
     BucketError, ServeError,
     bucket::{self, patiently},
     front_ends::Bound,
-    server::is_copy,
+    server::is_copy_of_bucket,
     service_manager,
     standby::Standby,
 };
@@ -41,7 +41,7 @@ impl Node {
         let (Some(urls), Some(url), Some(host)) = (&cluster.etcd, &config.bucket.url, cluster.host()) else {
             return Err(failure("a node needs cluster.etcd, cluster.advertise and bucket.url"));
         };
-        if OsDisk.metadata(&data_dir.join("meta")).is_ok() && !is_copy(data_dir) {
+        if OsDisk.metadata(&data_dir.join("meta")).is_ok() && !is_copy_of_bucket(data_dir) {
             return Err(failure(format!(
                 "{} has data that no bucket has: start a single broker with --bucket on it first, or give this node an empty directory",
                 data_dir.display()

@@ -31,4 +31,4 @@ pub use error::ServeError;
 pub use run::run;
 pub(crate) use run::run_built;
 pub use server::Server;
-pub(crate) use server::{COPY_OF_BUCKET, is_copy as is_copy_of_bucket};
+pub(crate) use server::{COPY_OF_BUCKET, is_copy_of_bucket};

@@ -82,7 +82,7 @@ impl Server {
         let mut options = RuntimeOptions::default();
         options.workers = IO_WORKERS;
         options.cache_bytes = CACHE_BYTES;
-        if config.bucket.url.is_none() && is_copy(&config.storage.data_dir) {
+        if config.bucket.url.is_none() && is_copy_of_bucket(&config.storage.data_dir) {
             return Err(ServeError::IsCopy(config.storage.data_dir));
         }
         if config.cluster.etcd.is_some() {
@@ -275,7 +275,7 @@ impl Server {
 }
 
 /// Returns true if a data directory is a copy of a bucket.
-pub(crate) fn is_copy(data_dir: &Path) -> bool {
+pub(crate) fn is_copy_of_bucket(data_dir: &Path) -> bool {
     OsDisk.metadata(&data_dir.join(COPY_OF_BUCKET)).is_ok_and(|file| file.len > 0)
 }
 
