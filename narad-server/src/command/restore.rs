@@ -41,7 +41,7 @@ const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or
 #[command(
     after_help = "Checks all files against the backup's manifest. Without --topic, DIR becomes a complete data directory for \
     `narad serve --data-dir DIR`. With --topic, DIR is the data directory of a broker: if it runs, it serves the topic at once. \
-    Otherwise start it and run `narad topic adopt NAME`. Start a broker with a bucket before the restore. \
+    Otherwise start it and run `narad topic adopt NAME`. If the broker has a bucket, start it before the restore. \
     Run this command as the user that runs the broker."
 )]
 pub(super) struct RestoreArgs {
@@ -269,6 +269,7 @@ impl OneTopic<'_> {
             return Err(CliError::Other(format!("{}: {NO_COPY}", self.topic).into()));
         }
         let found = scratch.join("topics").join(self.topic);
+        // A start can recognise the directory of a local topic by its marker.
         let is_local_original = !self.is_copy && OsDisk.metadata(&found.join("NOT-IN-BUCKET")).is_ok();
         if is_copy_of_bucket(self.data_dir) && !is_in_use(self.data_dir) && !is_local_original {
             return Err(CliError::Other(format!("{}: {START_FIRST}", self.data_dir.display()).into()));
