@@ -1,31 +1,27 @@
 //! Serves one HTTP/1.1 connection, with the configured limits and timeouts.
+//!
+//! hyper takes the connection over, for good, at the first request or response that is not [`simple`].
 
-use std::{
-    convert::Infallible,
-    net::SocketAddr,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, task::Poll};
 
-use hyper::{
-    Request,
-    body::{Frame, Incoming, SizeHint},
-    server::conn::http1,
-    service::service_fn,
-};
+use axum::response::Response;
+use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use narad_broker::front_end::Stop;
-use tokio::io::{AsyncRead, AsyncWrite};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{
-    self_wake,
+    bodies::{BodyEnd, RequestBody, RequestEnd, Tracked},
+    self_wake, simple,
     timed_io::{Activity, Broken, TimedIo, Times},
 };
 use crate::{Link, Peer, protocol::Protocol, settings::Http};
 
 /// Room for all headers of a message, beside those of clients and proxies. hyper's default is 100.
 const MAX_HEADER_LINES: usize = 200;
+/// hyper writes a response only after it has read a request. It reads this one in place of one that has run already.
+const STAND_IN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 
 /// Serves `stream` until the client leaves, a time limit passes, or `stop` begins and the current request is answered.
 pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
@@ -35,84 +31,123 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
     http: Arc<Http>,
     stop: Stop,
 ) {
-    let times = Times {
-        head: http.read_header_timeout.0,
-        idle: http.idle_timeout.0,
-        // A client that reads none of its response for this long counts as gone.
-        write: http.idle_timeout.0,
-    };
-    let link = Link::default();
-    let (io, activity) = TimedIo::new(stream, times, link.clone());
-    let client = Peer(peer.ip().to_canonical());
-    let service = service_fn(move |request: Request<Incoming>| {
-        activity.request_began();
-        let request = request.map(|body| Tracked { body, _end: BodyEnd(Arc::clone(&activity)) });
-        let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
-        async move {
-            let response = protocol.answer(request, client, link).await;
-            Ok::<_, Infallible>(response.map(|body| Tracked { body, _end: RequestEnd(activity) }))
-        }
-    });
-    let late = stop.has_begun();
-    let mut builder = http1::Builder::new();
-    // `TimedIo` applies the timeouts. hyper has only a header timeout, which would also close idle connections.
-    builder.header_read_timeout(None).max_buf_size(http.max_header_bytes as usize).keep_alive(!late);
-    builder.max_headers(MAX_HEADER_LINES);
-    // A client may close its side and still wait for the response. `TimedIo` reports this to a waiting consume.
-    builder.half_close(true);
-    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(io), service));
-    let ended = tokio::select! {
-        ended = self_wake::absorb(connection.as_mut()) => ended,
-        _ = stop.begun(), if !late => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    if let Err(error) = ended {
+    if let Err(error) = Connection::new(stream, peer, protocol, http, stop).serve().await {
         tracing::debug!(%peer, %error, "a connection ended early");
     }
 }
 
-/// A body with a guard that reports the body's end when both are dropped.
-struct Tracked<B, E> {
-    body: B,
-    _end: E,
+struct Connection<S, P> {
+    io: TimedIo<S>,
+    activity: Arc<Activity>,
+    link: Link,
+    client: Peer,
+    protocol: Arc<P>,
+    http: Arc<Http>,
+    stop: Stop,
 }
 
-impl<B: hyper::body::Body + Unpin, E: Unpin> hyper::body::Body for Tracked<B, E> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
+/// Why the simple part of a connection is over.
+enum Rest {
+    /// No further request is served.
+    Nothing,
+    /// hyper must read the next request.
+    Request,
+    /// hyper must write this response.
+    Response(Response),
 }
 
-/// Reports the end of the request's body when it is dropped.
-struct BodyEnd(Arc<Activity>);
-
-impl Drop for BodyEnd {
-    fn drop(&mut self) {
-        self.0.body_ended();
+impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<S, P> {
+    fn new(stream: S, peer: SocketAddr, protocol: Arc<P>, http: Arc<Http>, stop: Stop) -> Self {
+        let times = Times {
+            head: http.read_header_timeout.0,
+            idle: http.idle_timeout.0,
+            // A client that reads none of its response for this long counts as gone.
+            write: http.idle_timeout.0,
+        };
+        let link = Link::default();
+        let (io, activity) = TimedIo::new(stream, times, link.clone());
+        Self { io, activity, link, client: Peer(peer.ip().to_canonical()), protocol, http, stop }
     }
-}
 
-/// Reports the end of the response, and thus of the request, when it is dropped.
-struct RequestEnd(Arc<Activity>);
+    async fn serve(mut self) -> io::Result<()> {
+        let unwritten = match self.serve_simple().await? {
+            Rest::Nothing => return self.io.shutdown().await,
+            Rest::Request => None,
+            Rest::Response(response) => Some(response),
+        };
+        self.serve_with_hyper(unwritten).await.map_err(io::Error::other)
+    }
 
-impl Drop for RequestEnd {
-    fn drop(&mut self) {
-        self.0.request_ended();
+    async fn serve_simple(&mut self) -> io::Result<Rest> {
+        let Self { io, activity, link, client, protocol, stop, .. } = self;
+        let (mut reader, mut writer) = (simple::Reader::default(), simple::Writer::default());
+        let (late, mut begun) = (stop.has_begun(), pin!(stop.begun()));
+        let rest = loop {
+            let goes_on = tokio::select! {
+                biased;
+                has_bytes = reader.fill(io) => has_bytes?,
+                _ = &mut begun, if !late => false,
+            };
+            if !goes_on {
+                break Rest::Nothing;
+            }
+            let Some(request) = reader.take() else { break Rest::Request };
+            activity.request_began();
+            let mut answer = pin!(protocol.answer(request.map(RequestBody::Arrived), *client, link.clone()));
+            let mut response = poll_fn(|cx| match answer.as_mut().poll(cx) {
+                Poll::Pending => io.look_ahead(cx).map(Err),
+                ready => ready.map(Ok),
+            })
+            .await?;
+            // The last response before a stop must say that the connection closes.
+            let Some(length) = simple::length_of(&response).filter(|_| !stop.has_begun()) else {
+                break Rest::Response(response);
+            };
+            writer.write(io, &mut response, length).await?;
+            activity.request_ended();
+            io.flush().await?;
+        };
+        io.put_back(reader.unread());
+        Ok(rest)
+    }
+
+    async fn serve_with_hyper(self, unwritten: Option<Response>) -> hyper::Result<()> {
+        let Self { mut io, activity, link, client, protocol, http, stop } = self;
+        if unwritten.is_some() {
+            io.put_back(STAND_IN);
+        }
+        let unwritten = Mutex::new(unwritten);
+        let service = service_fn(move |request: Request<Incoming>| {
+            let unwritten = unwritten.lock().take();
+            if unwritten.is_none() {
+                activity.request_began();
+            }
+            let request = request.map(|body| Tracked { body, _end: BodyEnd(Arc::clone(&activity)) });
+            let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
+            async move {
+                let response = match unwritten {
+                    Some(response) => response,
+                    None => protocol.answer(request.map(RequestBody::Arriving), client, link).await,
+                };
+                Ok::<_, Infallible>(response.map(|body| Tracked { body, _end: RequestEnd(activity) }))
+            }
+        });
+        let late = stop.has_begun();
+        let mut builder = http1::Builder::new();
+        // `TimedIo` applies the timeouts. hyper has only a header timeout, which would also close idle connections.
+        builder.header_read_timeout(None).max_buf_size(http.max_header_bytes as usize).keep_alive(!late);
+        builder.max_headers(MAX_HEADER_LINES);
+        // A client may close its side and still wait for the response. `TimedIo` reports this to a waiting consume.
+        builder.half_close(true);
+        let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
+        tokio::select! {
+            // A graceful shutdown before the first poll would drop what was put back.
+            biased;
+            ended = self_wake::absorb(connection.as_mut()) => ended,
+            _ = stop.begun(), if !late => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        }
     }
 }

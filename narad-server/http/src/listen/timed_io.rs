@@ -3,6 +3,7 @@
 
 use std::{
     io::{self, IoSlice},
+    mem::MaybeUninit,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -23,7 +24,7 @@ use crate::{Link, TlsStream};
 /// if it pipelined more requests first.
 const AHEAD: usize = 16 << 10;
 /// A response of at most this many bytes is copied into one piece.
-const JOINED: usize = 1 << 10;
+pub(super) const JOINED: usize = 1 << 10;
 /// How long a closing connection waits for the client to close its side, which shows whether it received the last
 /// response.
 const LINGER: Duration = Duration::from_millis(500);
@@ -166,6 +167,12 @@ impl<S> TimedIo<S> {
         (io, activity)
     }
 
+    /// Makes `bytes` the next ones to be read.
+    pub(super) fn put_back(&mut self, bytes: &[u8]) {
+        let later = std::mem::replace(&mut self.ahead, bytes.into());
+        self.ahead.unsplit(later);
+    }
+
     /// Ready once the client has exceeded the time for a head or between two requests.
     fn poll_overdue(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(by) = self.activity.deadline() else { return Poll::Pending };
@@ -215,12 +222,12 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
         self.noted(read)
     }
 
-    /// Reads ahead while hyper is not reading, to notice when the client leaves. Ready with an error if the connection
+    /// Reads ahead while nothing else is reading, to notice when the client leaves. Ready with an error if the connection
     /// breaks.
-    fn look_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+    pub(super) fn look_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         while !self.at_end && self.ahead.len() < AHEAD {
-            let mut bytes = [0; 1024];
-            let mut buf = ReadBuf::new(&mut bytes);
+            let mut bytes = [MaybeUninit::uninit(); 1024];
+            let mut buf = ReadBuf::uninit(&mut bytes);
             match std::task::ready!(self.poll_stream(cx, &mut buf)) {
                 Ok(()) if buf.filled().is_empty() => self.at_end = true,
                 Ok(()) => self.ahead.extend_from_slice(buf.filled()),

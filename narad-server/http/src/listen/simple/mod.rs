@@ -1,0 +1,9 @@
+//! Reads and writes the simplest form of HTTP/1.1, which almost all single messages use, with less work than hyper.
+//!
+//! It refuses nothing: whatever it does not recognise, valid or not, is left to hyper.
+
+mod request;
+mod response;
+
+pub(super) use request::Reader;
+pub(super) use response::{Writer, length_of};
