@@ -149,9 +149,26 @@ impl Direct {
 
     /// See [`ProduceLog::append`](crate::ProduceLog::append).
     pub(crate) async fn append(&self, messages: &[Staged]) -> Result<Offset, ProduceLogError> {
-        let invalid = |name, reason: &str| refuse(Error::InvalidArgument { name, reason: reason.to_owned() });
         let route =
             route_of(messages).ok_or_else(|| invalid("messages", "they must be for one partition"))?;
+        let bytes = messages.iter().map(Staged::size).sum();
+        if let Some((log, _turn)) = self.free_turn(&route) {
+            match commit(&log, messages, bytes, None).await {
+                // The log was closed for being idle.
+                Err(Error::Closed) => {}
+                outcome => return outcome.map_err(refuse),
+            }
+        }
+        Box::pin(self.wait_and_append(route, messages, bytes)).await
+    }
+
+    /// Appends once the lane has committed its earlier messages, and the log is open.
+    async fn wait_and_append(
+        &self,
+        route: Route,
+        messages: &[Staged],
+        bytes: usize,
+    ) -> Result<Offset, ProduceLogError> {
         let (lanes, end) = (&self.lanes, self.lanes.state.lock().logged);
         let turn = lanes.until(|state| {
             if state.has_passed(&route, end) {
@@ -163,7 +180,7 @@ impl Direct {
         });
         let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
-        let (Route { topic, id, partition }, bytes) = (&route, messages.iter().map(Staged::size).sum());
+        let Route { topic, id, partition } = &route;
         match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, bytes, None))
             .await
         {
@@ -185,6 +202,10 @@ impl Direct {
         };
         Some((self.lanes.partitions.open_log(&route.topic, route.id, route.partition)?, turn))
     }
+}
+
+fn invalid(name: &'static str, reason: &str) -> ProduceLogError {
+    refuse(Error::InvalidArgument { name, reason: reason.to_owned() })
 }
 
 fn size_without_key(message: &Staged) -> usize {
