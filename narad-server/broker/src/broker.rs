@@ -84,7 +84,7 @@ impl Broker {
         open_disk: Option<OpenDisk<'_>>,
     ) -> Result<Self, BrokerError> {
         let settings = common.settings.clone();
-        let shards = Box::pin(Shards::open(runtime.clone(), common, open_disk)).await?;
+        let shards = Shards::open(runtime.clone(), common, open_disk).await?;
         Ok(Self(Arc::new(Parts::on(shards, runtime, settings).await?)))
     }
 
@@ -101,7 +101,7 @@ impl Broker {
         cluster: Arc<dyn Cluster>,
     ) -> Result<(Self, ShardHost), BrokerError> {
         let common = Common::new(registry, settings.clone(), adjust);
-        let shards = Box::pin(Shards::open_node(runtime.clone(), common, cluster)).await?;
+        let shards = Shards::open_node(runtime.clone(), common, cluster).await?;
         let host = ShardHost(Arc::clone(&shards));
         Ok((Self(Arc::new(Parts::on(shards, runtime, settings).await?)), host))
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use narad_core::runtime::Runtime;
 
 use crate::{
@@ -38,34 +39,41 @@ impl std::fmt::Debug for Parts {
 
 impl Parts {
     /// Builds the other parts on the open shards, and starts these.
-    pub(crate) async fn on(
+    pub(crate) fn on(
         shards: Arc<Shards>,
         runtime: Runtime,
         settings: BrokerSettings,
-    ) -> Result<Self, BrokerError> {
-        let users = match Users::open(&runtime, Arc::clone(&shards), &settings).await {
-            Ok(users) => users,
-            Err(error) => {
-                shards.abandon().await;
-                return Err(error.into());
-            }
-        };
-        let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
-        let messages =
-            Messages::new(&runtime, Arc::clone(&topics), Arc::clone(&users), Arc::clone(&shards), &settings);
-        let messages = Arc::new(messages);
-        shards.start(Arc::new(Copies(Arc::downgrade(&messages))));
-        Ok(Self {
-            node_id: settings.node.id,
-            backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
-            observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
-            audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
-            memory: Memory::new(settings.max_request_memory_bytes.unwrap_or(256 << 20)),
-            runtime,
-            shards,
-            users,
-            topics,
-            messages,
+    ) -> BoxFuture<'static, Result<Self, BrokerError>> {
+        Box::pin(async move {
+            let users = match Users::open(&runtime, Arc::clone(&shards), &settings).await {
+                Ok(users) => users,
+                Err(error) => {
+                    shards.abandon().await;
+                    return Err(error.into());
+                }
+            };
+            let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
+            let messages = Messages::new(
+                &runtime,
+                Arc::clone(&topics),
+                Arc::clone(&users),
+                Arc::clone(&shards),
+                &settings,
+            );
+            let messages = Arc::new(messages);
+            shards.start(Arc::new(Copies(Arc::downgrade(&messages))));
+            Ok(Self {
+                node_id: settings.node.id,
+                backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
+                observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
+                audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
+                memory: Memory::new(settings.max_request_memory_bytes.unwrap_or(256 << 20)),
+                runtime,
+                shards,
+                users,
+                topics,
+                messages,
+            })
         })
     }
 }

@@ -109,8 +109,7 @@ impl Messages {
                 }
                 (Err(BrokerError::NoGroup { .. }), Some((name, start))) => {
                     wait.outcome = None;
-                    // Boxed: this path is rare and would otherwise enlarge the future of every consume.
-                    Box::pin(self.topics.create_group(entry, name, start)).await?;
+                    self.topics.create_group(entry, name, start).await?;
                 }
                 (Err(error), _) => return Err(error),
             }

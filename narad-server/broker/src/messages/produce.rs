@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, ops::Range, pin::pin, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_produce_log::{
     Staged,
@@ -36,8 +37,7 @@ impl Messages {
         let staged = self.stage(&entry, messages, None)?;
         self.admit(&entry, &staged, payer).await?;
         if !self.shards.is_direct(&entry.hosted) {
-            // Boxed: a broker with one shard should not carry this future in each request.
-            return Box::pin(self.write_to_shards(&entry, staged, None, Origin::Producer)).await;
+            return self.write_to_shards(&entry, staged, None, Origin::Producer).await;
         }
         write(&entry, staged, |staged| self.shards.home.store(&entry.hosted, staged, first_run), |()| true)
             .await
@@ -97,15 +97,17 @@ impl Messages {
         self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
     }
 
-    async fn write_to_shards(
-        &self,
-        entry: &TopicEntry,
+    fn write_to_shards<'a>(
+        &'a self,
+        entry: &'a TopicEntry,
         staged: Vec<Staged>,
-        key: Option<&IdempotencyKey>,
+        key: Option<&'a IdempotencyKey>,
         origin: Origin,
-    ) -> Result<(), BrokerError> {
-        let store = |staged| self.shards.store(&entry.hosted, staged, key, origin);
-        write(entry, staged, store, |&is_new| is_new).await.map(drop)
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let store = |staged| self.shards.store(&entry.hosted, staged, key, origin);
+            write(entry, staged, store, |&is_new| is_new).await.map(drop)
+        })
     }
 
     /// Like [`produce`](Self::produce) for one partition, but waits until the messages are in it. Returns their offsets.
@@ -164,7 +166,7 @@ impl Messages {
         entry: &TopicEntry,
         copies: Vec<Staged>,
     ) -> Result<(), BrokerError> {
-        Box::pin(self.write_to_shards(entry, copies, None, Origin::Topic)).await
+        self.write_to_shards(entry, copies, None, Origin::Topic).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! Amends, purges and counts for queue protocols. Their clients expect to see at once what has happened before.
 
-use std::sync::atomic::Ordering;
+use std::{pin::pin, sync::atomic::Ordering};
 
 use narad_meta::{TableChange, TopicChange};
 use narad_produce_log::spans::{self, Operation};
@@ -58,7 +58,7 @@ impl Messages {
         }
         let entry = self.topics.get(topic).await?;
         let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        let amended = self.shards.amend(&entry.hosted, group, changes, proof).instrument(span).await;
+        let amended = pin!(self.shards.amend(&entry.hosted, group, changes, proof)).instrument(span).await;
         let outcomes = amended.map_err(lease_error)?;
         for change in changes.iter().zip(&outcomes) {
             if let ((_, Amend::Renew(length)), Amended::Done) = change {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use narad_produce_log::Staged;
 use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
 
@@ -40,56 +41,57 @@ impl Messages {
             self.shards.want_room(&entry.hosted, None, false);
             return Ok(());
         }
-        // Boxed: most topics have no quotas, and their futures should stay small.
-        Box::pin(self.count(entry, staged, caller.as_ref(), owner)).await.map_err(|exceeded| {
+        self.count(entry, staged, caller.as_ref(), owner).await.map_err(|exceeded| {
             entry.life.reject(exceeded.reason(), staged.len() as u64);
             exceeded.into()
         })
     }
 
-    async fn count(
-        &self,
-        entry: &TopicEntry,
-        staged: &[Staged],
-        caller: Option<&Arc<RateLimits>>,
+    fn count<'a>(
+        &'a self,
+        entry: &'a TopicEntry,
+        staged: &'a [Staged],
+        caller: Option<&'a Arc<RateLimits>>,
         owner: Option<Owner>,
-    ) -> Result<(), Exceeded> {
-        let (clock, amount) = (&self.clock, Amount::of(staged.iter().map(Staged::size)));
-        let max_bytes = entry.topic.settings.max_bytes;
-        let mut storages = Vec::new();
-        if max_bytes > 0 {
-            let measure = async { self.shards.stored_bytes(vec![Arc::clone(&entry.hosted)]).await };
-            entry.life.storage.refresh(clock.monotonic(), measure).await;
-            storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
-        }
-        if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
-            let measure = async {
-                let mut topics = self.shards.home.topics();
-                topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
-                self.shards.stored_bytes(topics).await
-            };
-            owner.storage.refresh(clock.monotonic(), measure).await;
-            storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
-        }
-
-        // Check all quotas before charging any, with no await in between: waiting requests would all pass together.
-        let (now, rates) = (clock.monotonic(), || entry.rates.iter().chain(caller));
-        rates().try_for_each(|rates| rates.check(now))?;
-        for (scope, storage, most) in &storages {
-            if let Err(stored) = storage.check(amount.bytes, *most) {
-                let before = entry.life.full_at.lock().replace(now);
-                if amount.bytes <= *most {
-                    // A shard forgets this when it opens again, so it hears it once a second.
-                    let repeats = before.is_some_and(|before| before.as_secs() != now.as_secs());
-                    self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
-                }
-                return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
+    ) -> BoxFuture<'a, Result<(), Exceeded>> {
+        Box::pin(async move {
+            let (clock, amount) = (&self.clock, Amount::of(staged.iter().map(Staged::size)));
+            let max_bytes = entry.topic.settings.max_bytes;
+            let mut storages = Vec::new();
+            if max_bytes > 0 {
+                let measure = async { self.shards.stored_bytes(vec![Arc::clone(&entry.hosted)]).await };
+                entry.life.storage.refresh(clock.monotonic(), measure).await;
+                storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
             }
-        }
-        *entry.life.full_at.lock() = None;
-        self.shards.want_room(&entry.hosted, None, false);
-        rates().for_each(|rates| rates.take(amount, now));
-        storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
-        Ok(())
+            if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
+                let measure = async {
+                    let mut topics = self.shards.home.topics();
+                    topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
+                    self.shards.stored_bytes(topics).await
+                };
+                owner.storage.refresh(clock.monotonic(), measure).await;
+                storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
+            }
+
+            // Check all quotas before charging any, with no await in between: waiting requests would all pass together.
+            let (now, rates) = (clock.monotonic(), || entry.rates.iter().chain(caller));
+            rates().try_for_each(|rates| rates.check(now))?;
+            for (scope, storage, most) in &storages {
+                if let Err(stored) = storage.check(amount.bytes, *most) {
+                    let before = entry.life.full_at.lock().replace(now);
+                    if amount.bytes <= *most {
+                        // A shard forgets this when it opens again, so it hears it once a second.
+                        let repeats = before.is_some_and(|before| before.as_secs() != now.as_secs());
+                        self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
+                    }
+                    return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
+                }
+            }
+            *entry.life.full_at.lock() = None;
+            self.shards.want_room(&entry.hosted, None, false);
+            rates().for_each(|rates| rates.take(amount, now));
+            storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
+            Ok(())
+        })
     }
 }

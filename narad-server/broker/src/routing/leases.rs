@@ -5,7 +5,7 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
 use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
@@ -83,45 +83,46 @@ impl Shards {
             (true, None) => self.home.consume(hosted, group, request).await,
             (true, Some(runs)) => Box::pin(self.home.consume_runs(hosted, group, request, runs)).await,
             (false, runs) => {
-                Box::pin(self.consume_across(hosted, Queue { runs, ..Queue::of(hosted, group) }, request))
-                    .await
+                self.consume_across(hosted, Queue { runs, ..Queue::of(hosted, group) }, request).await
             }
         }
     }
 
-    async fn consume_across(
-        self: &Arc<Self>,
-        hosted: &Hosted,
+    fn consume_across<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
         queue: Queue,
         request: Consume,
-    ) -> Result<Vec<Delivery>, BrokerError> {
-        let begun = Instant::now();
-        if timeout_at(begun, self.home.consumes_stopped()).await.is_ok() {
-            return Err(BrokerError::ShuttingDown);
-        }
-        let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
-        if queue.group.is_none() && is_spread && !hosted.topic.has_default_group {
-            self.note_default_group(&hosted.topic).await;
-        }
-        let mut shards = match request.partition {
-            Some(partition) => vec![hosted.topic.shard_of(partition)],
-            None => hosted.topic.shards(),
-        };
-        let first = rand::random_range(0..shards.len().max(1));
-        shards.rotate_left(first);
-        let visibility = Duration::from_millis(hosted.topic.settings.visibility_timeout_ms);
-        let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
-        let mut leased = loop {
-            match self.ask_in_turn(&shards, &queue, request, to_fill).await {
-                Err(BrokerError::Away(_)) if begun.elapsed() < HAND_OVER => sleep(RETRY).await,
-                asked => break asked?,
+    ) -> BoxFuture<'a, Result<Vec<Delivery>, BrokerError>> {
+        Box::pin(async move {
+            let begun = Instant::now();
+            if timeout_at(begun, self.home.consumes_stopped()).await.is_ok() {
+                return Err(BrokerError::ShuttingDown);
             }
-        };
-        if leased.is_empty() && !request.wait.is_zero() {
-            let until = begun.checked_add(request.wait).unwrap_or(begun);
-            leased.extend(self.wait_in_lines(shards, &queue, request, until).await);
-        }
-        Ok(leased.iter_mut().flat_map(|leased| std::mem::take(&mut leased.deliveries)).collect())
+            let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
+            if queue.group.is_none() && is_spread && !hosted.topic.has_default_group {
+                self.note_default_group(&hosted.topic).await;
+            }
+            let mut shards = match request.partition {
+                Some(partition) => vec![hosted.topic.shard_of(partition)],
+                None => hosted.topic.shards(),
+            };
+            let first = rand::random_range(0..shards.len().max(1));
+            shards.rotate_left(first);
+            let visibility = Duration::from_millis(hosted.topic.settings.visibility_timeout_ms);
+            let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
+            let mut leased = loop {
+                match self.ask_in_turn(&shards, &queue, request, to_fill).await {
+                    Err(BrokerError::Away(_)) if begun.elapsed() < HAND_OVER => sleep(RETRY).await,
+                    asked => break asked?,
+                }
+            };
+            if leased.is_empty() && !request.wait.is_zero() {
+                let until = begun.checked_add(request.wait).unwrap_or(begun);
+                leased.extend(self.wait_in_lines(shards, &queue, request, until).await);
+            }
+            Ok(leased.iter_mut().flat_map(|leased| std::mem::take(&mut leased.deliveries)).collect())
+        })
     }
 
     /// Takes what `shards` have now, until the request is full. Fails only if all of them fail, or the queue is gone.
@@ -266,21 +267,23 @@ impl Shards {
         if self.is_direct(hosted) {
             return self.home.settle(hosted, group, receipt, how).await;
         }
-        Box::pin(self.settle_all(hosted, group, vec![receipt], how)).await
+        self.settle_all(hosted, group, vec![receipt], how).await
     }
 
     /// Settles leases of one partition. Returns the last failure.
-    pub(crate) async fn settle_all(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        group: Option<&str>,
+    pub(crate) fn settle_all<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
+        group: Option<&'a str>,
         receipts: Vec<Receipt>,
         how: Settle,
-    ) -> Result<(), BrokerError> {
-        let Some(shard) = receipts.first().map(|first| hosted.topic.shard_of(first.partition)) else {
-            return Ok(());
-        };
-        self.call(shard, SettleAll { queue: Queue::of(hosted, group), receipts, how }, HAND_OVER).await
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let Some(shard) = receipts.first().map(|first| hosted.topic.shard_of(first.partition)) else {
+                return Ok(());
+            };
+            self.call(shard, SettleAll { queue: Queue::of(hosted, group), receipts, how }, HAND_OVER).await
+        })
     }
 
     /// See [`ShardApi::reject`].

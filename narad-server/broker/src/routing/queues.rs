@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
 use narad_produce_log::Staged;
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
@@ -43,31 +44,33 @@ impl Shards {
             hosted.check_partition(change.0.partition)?;
             return Ok(vec![self.home.amend(hosted, group, *change, proof).await?]);
         }
-        Box::pin(self.amend_by_partition(hosted, group, changes, proof)).await
+        self.amend_by_partition(hosted, group, changes, proof).await
     }
 
-    async fn amend_by_partition(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        group: Option<&str>,
-        changes: &[(Receipt, Amend)],
+    fn amend_by_partition<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
+        group: Option<&'a str>,
+        changes: &'a [(Receipt, Amend)],
         proof: Proof,
-    ) -> Result<Vec<Amended>, BrokerError> {
-        let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
-        for (index, &(receipt, how)) in changes.iter().enumerate() {
-            parts
-                .entry(hosted.check_partition(receipt.partition)?)
-                .or_default()
-                .extend([(index, (receipt, how))]);
-        }
-        let mut outcomes = Vec::with_capacity(changes.len());
-        for (partition, (indexes, changes)) in parts {
-            let shard = hosted.topic.shard_of(partition);
-            let call = AmendAll { queue: Queue::of(hosted, group), changes, proof };
-            outcomes.extend(indexes.into_iter().zip(self.call(shard, call, HAND_OVER).await?));
-        }
-        outcomes.sort_unstable_by_key(|&(index, _)| index);
-        Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+    ) -> BoxFuture<'a, Result<Vec<Amended>, BrokerError>> {
+        Box::pin(async move {
+            let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+            for (index, &(receipt, how)) in changes.iter().enumerate() {
+                parts
+                    .entry(hosted.check_partition(receipt.partition)?)
+                    .or_default()
+                    .extend([(index, (receipt, how))]);
+            }
+            let mut outcomes = Vec::with_capacity(changes.len());
+            for (partition, (indexes, changes)) in parts {
+                let shard = hosted.topic.shard_of(partition);
+                let call = AmendAll { queue: Queue::of(hosted, group), changes, proof };
+                outcomes.extend(indexes.into_iter().zip(self.call(shard, call, HAND_OVER).await?));
+            }
+            outcomes.sort_unstable_by_key(|&(index, _)| index);
+            Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+        })
     }
 
     /// See [`ShardApi::purge`].
@@ -92,9 +95,11 @@ impl Shards {
     }
 
     /// See [`ShardApi::dead_moved`]. Leaves out shards that are away.
-    pub(crate) async fn dead_moved(self: &Arc<Self>, hosted: &Hosted) {
-        let call = MoveDead { topic: TopicRef::of(&hosted.topic) };
-        self.call_each(&hosted.topic.shards(), call, Duration::ZERO).await;
+    pub(crate) fn dead_moved<'a>(self: &'a Arc<Self>, hosted: &'a Hosted) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let call = MoveDead { topic: TopicRef::of(&hosted.topic) };
+            self.call_each(&hosted.topic.shards(), call, Duration::ZERO).await;
+        })
     }
 
     /// Like [`arrived`](Self::arrived). Returns true if a partition has as many leases as it may have.
@@ -103,9 +108,19 @@ impl Shards {
             self.home.arrived(hosted).await;
             return self.home.is_at_limit(hosted, group);
         }
-        let call = PrepareReceive { queue: Queue::of(hosted, group) };
-        let answers = Box::pin(self.call_each(&hosted.topic.shards(), call, Duration::ZERO)).await;
-        answers.into_iter().any(|answer| matches!(answer, Ok(true)))
+        self.prepare_receive_across(hosted, group).await
+    }
+
+    fn prepare_receive_across<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
+        group: Option<&'a str>,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let call = PrepareReceive { queue: Queue::of(hosted, group) };
+            let answers = self.call_each(&hosted.topic.shards(), call, Duration::ZERO).await;
+            answers.into_iter().any(|answer| matches!(answer, Ok(true)))
+        })
     }
 }
 

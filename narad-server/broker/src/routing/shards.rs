@@ -10,7 +10,7 @@ use std::{
 };
 
 use dashmap::DashMap;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use narad_core::{disk::Disk, runtime::Runtime};
 use narad_meta::is_local_shard;
 use narad_queue::leases::DeadLetters;
@@ -78,59 +78,67 @@ pub(super) struct Node {
 impl Shards {
     /// Opens the shards of a single broker: shard 0, and all that its topics need. Without `open_disk`, they lie on the
     /// disk of `runtime`.
-    pub(crate) async fn open(
+    pub(crate) fn open(
         runtime: Runtime,
         common: Arc<Common>,
         open_disk: Option<OpenDisk<'_>>,
-    ) -> Result<Arc<Self>, BrokerError> {
-        let home = Shard::open(runtime.clone(), &common, Role::First, None).await?;
-        // If the topics cannot be read, the start says so, and those of other shards are not served.
-        let count = shards_in_use(home.metadata()).await.max(common.settings.shards);
-        let local = local::in_use(&home.metadata().all_topics().await.unwrap_or_default());
-        let shards = Self::new(runtime, common, home, None, count <= 1 && local.is_empty());
-        shards.served.send_modify(|served| drop(served.insert(0, Arc::clone(&shards.at_home))));
-        let open = async |number| {
-            let dir = shards.dir_of(number);
-            let disk = match open_disk {
-                Some(open_disk) => open_disk(number, dir.clone()).await,
-                None if shards.runtime.disk().replica().is_none() => Ok(Arc::clone(shards.runtime.disk())),
-                None => Err(io::Error::other("this shard needs a place of its own in the bucket")),
+    ) -> BoxFuture<'_, Result<Arc<Self>, BrokerError>> {
+        Box::pin(async move {
+            let home = Shard::open(runtime.clone(), &common, Role::First, None).await?;
+            // If the topics cannot be read, the start says so, and those of other shards are not served.
+            let count = shards_in_use(home.metadata()).await.max(common.settings.shards);
+            let local = local::in_use(&home.metadata().all_topics().await.unwrap_or_default());
+            let shards = Self::new(runtime, common, home, None, count <= 1 && local.is_empty());
+            shards.served.send_modify(|served| drop(served.insert(0, Arc::clone(&shards.at_home))));
+            let open = async |number| {
+                let dir = shards.dir_of(number);
+                let disk = match open_disk {
+                    Some(open_disk) => open_disk(number, dir.clone()).await,
+                    None if shards.runtime.disk().replica().is_none() => {
+                        Ok(Arc::clone(shards.runtime.disk()))
+                    }
+                    None => Err(io::Error::other("this shard needs a place of its own in the bucket")),
+                };
+                shards
+                    .open_shard(number, disk.map_err(|error| narad_core::Error::io("open", dir, error))?)
+                    .await
             };
-            shards.open_shard(number, disk.map_err(|error| narad_core::Error::io("open", dir, error))?).await
-        };
-        let mut opened = join_all((1..count).map(open)).await.into_iter().collect::<Result<(), _>>();
-        if opened.is_ok() {
-            opened = shards.open_local_shards(local, open_disk).await;
-        }
-        if let Err(error) = opened {
-            shards.abandon().await;
-            return Err(error);
-        }
-        Ok(shards)
+            let mut opened = join_all((1..count).map(open)).await.into_iter().collect::<Result<(), _>>();
+            if opened.is_ok() {
+                opened = shards.open_local_shards(local, open_disk).await;
+            }
+            if let Err(error) = opened {
+                shards.abandon().await;
+                return Err(error);
+            }
+            Ok(shards)
+        })
     }
 
     /// Opens the home of a node. The other shards come and go through [`ShardHost`](super::ShardHost).
-    pub(crate) async fn open_node(
+    pub(crate) fn open_node(
         runtime: Runtime,
         common: Arc<Common>,
         cluster: Arc<dyn Cluster>,
-    ) -> Result<Arc<Self>, BrokerError> {
-        let following = Following::new();
-        let home = Shard::open(runtime.clone(), &common, Role::Local, Some(following.store())).await?;
-        let node = Node {
-            view: cluster.view(),
-            cluster,
-            following,
-            silent: Arc::default(),
-            calls: CallCounts::default(),
-        };
-        let shards = Self::new(runtime, common, home, Some(node), false);
-        if let Err(error) = shards.find_local_shards().await {
-            shards.abandon().await;
-            return Err(error);
-        }
-        shards.follow_leader();
-        Ok(shards)
+    ) -> BoxFuture<'static, Result<Arc<Self>, BrokerError>> {
+        Box::pin(async move {
+            let following = Following::new();
+            let home = Shard::open(runtime.clone(), &common, Role::Local, Some(following.store())).await?;
+            let node = Node {
+                view: cluster.view(),
+                cluster,
+                following,
+                silent: Arc::default(),
+                calls: CallCounts::default(),
+            };
+            let shards = Self::new(runtime, common, home, Some(node), false);
+            if let Err(error) = shards.find_local_shards().await {
+                shards.abandon().await;
+                return Err(error);
+            }
+            shards.follow_leader();
+            Ok(shards)
+        })
     }
 
     fn new(

@@ -59,57 +59,61 @@ impl Shards {
                 Outcome::Alone(returned) => parcels = returned,
             }
         }
-        // Boxed: a request that shares a call should not carry this future.
-        Box::pin(self.store_parcels(&hosted.topic, parcels, key, origin, may_move)).await
+        self.store_parcels(&hosted.topic, parcels, key, origin, may_move).await
     }
 
-    pub(super) async fn store_parcels(
-        self: &Arc<Self>,
-        topic: &Topic,
+    pub(super) fn store_parcels<'a>(
+        self: &'a Arc<Self>,
+        topic: &'a Topic,
         parcels: Vec<Parcel>,
-        key: Option<&IdempotencyKey>,
+        key: Option<&'a IdempotencyKey>,
         origin: Origin,
         may_move: bool,
-    ) -> Result<bool, BrokerError> {
-        let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
-        for parcel in parcels {
-            parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
-        }
-        if parts.len() > 1 && !may_move {
-            // Refuse the whole batch now, if a part is sure to fail.
-            let shards: Vec<u32> = parts.keys().copied().collect();
-            let refusal = match key {
-                Some(key) => {
-                    let used = parts.values().flatten().map(|parcel| parcel.partition).collect();
-                    let mut errors =
-                        self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
-                    errors.find(|error| !matches!(error, BrokerError::Moved(_)))
-                }
-                None => self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err),
-            };
-            refusal.map_or(Ok(()), Err)?;
-        }
-        let store = |(shard, parcels): (u32, Vec<Parcel>)| async move {
-            let call = Store {
-                topic: TopicRef::of(topic),
-                parcels: parcels.clone(),
-                key: key.cloned(),
-                origin,
-                has_alternative: false,
-            };
-            let stored = if may_move {
-                self.store_anywhere(topic, shard, call).await
-            } else {
-                self.call(shard, call, HAND_OVER).await
-            };
-            if let Err(error) = &stored
-                && let Some(now) = self.topic_after(error, topic, shard).await
-            {
-                return self.store_again(now, parcels, key, origin, may_move).await;
+    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
+        Box::pin(async move {
+            let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
+            for parcel in parcels {
+                parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
             }
-            stored
-        };
-        joined(join_all(parts.into_iter().map(store)).await)
+            if parts.len() > 1 && !may_move {
+                // Refuse the whole batch now, if a part is sure to fail.
+                let shards: Vec<u32> = parts.keys().copied().collect();
+                let refusal = match key {
+                    Some(key) => {
+                        let used = parts.values().flatten().map(|parcel| parcel.partition).collect();
+                        let mut errors =
+                            self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
+                        errors.find(|error| !matches!(error, BrokerError::Moved(_)))
+                    }
+                    None => {
+                        self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err)
+                    }
+                };
+                refusal.map_or(Ok(()), Err)?;
+            }
+            let store = |(shard, parcels): (u32, Vec<Parcel>)| async move {
+                let call = Store {
+                    topic: TopicRef::of(topic),
+                    parcels: parcels.clone(),
+                    key: key.cloned(),
+                    origin,
+                    has_alternative: false,
+                };
+                let stored = if may_move {
+                    self.store_anywhere(topic, shard, call).await
+                } else {
+                    self.call(shard, call, HAND_OVER).await
+                };
+                if let Err(error) = &stored
+                    && let Some(now) = self.topic_after(error, topic, shard).await
+                {
+                    // A partition has moved, so the part is split anew.
+                    return self.store_parcels(&now, parcels, key, origin, may_move).await;
+                }
+                stored
+            };
+            joined(join_all(parts.into_iter().map(store)).await)
+        })
     }
 
     /// Returns the current record of a topic, if its part for `shard` has failed with `error` because of a move.
@@ -120,18 +124,6 @@ impl Shards {
             BrokerError::Away(_) => self.after_move(topic).await.filter(|now| !now.shards().contains(&shard)),
             _ => None,
         }
-    }
-
-    /// Splits a part anew, because one of its partitions has moved.
-    fn store_again<'a>(
-        self: &'a Arc<Self>,
-        topic: Arc<Topic>,
-        parcels: Vec<Parcel>,
-        key: Option<&'a IdempotencyKey>,
-        origin: Origin,
-        may_move: bool,
-    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
-        Box::pin(async move { self.store_parcels(&topic, parcels, key, origin, may_move).await })
     }
 
     /// Stores messages in the shard `first`, or in the next one of their topic that is there.
@@ -225,7 +217,7 @@ impl Shards {
         if self.is_direct(hosted) {
             return self.home.append(hosted, staged).await;
         }
-        Box::pin(self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Producer)).await
+        self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Producer).await
     }
 
     pub(super) async fn copy_to_child(
@@ -236,14 +228,16 @@ impl Shards {
         self.append_parcels(child, copies, Origin::Topic).await.map(drop)
     }
 
-    async fn append_parcels(
-        self: &Arc<Self>,
-        topic: &Topic,
+    fn append_parcels<'a>(
+        self: &'a Arc<Self>,
+        topic: &'a Topic,
         parcels: Vec<Parcel>,
         origin: Origin,
-    ) -> Result<Offset, BrokerError> {
-        let shard = parcels.first().map_or(0, |first| topic.shard_of(first.partition));
-        self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER).await
+    ) -> BoxFuture<'a, Result<Offset, BrokerError>> {
+        Box::pin(async move {
+            let shard = parcels.first().map_or(0, |first| topic.shard_of(first.partition));
+            self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER).await
+        })
     }
 
     /// See [`ShardApi::want_room`]. Other shards hear only when that begins or ends, and if the caller `repeats` it.

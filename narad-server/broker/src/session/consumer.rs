@@ -1,6 +1,6 @@
 //! Consumes and reads messages for one caller.
 
-use std::sync::OnceLock;
+use std::{pin::pin, sync::OnceLock};
 
 use narad_core::{
     format::{Offset, Record},
@@ -166,7 +166,8 @@ impl<'a> Consumer<'a> {
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
         let consume = self.session.parts.messages.consume(self.topic, self.group, request, None);
-        self.metered(consume, |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size()))).await
+        self.metered(pin!(consume), |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size())))
+            .await
     }
 
     /// Acknowledges, renews or gives back one lease.

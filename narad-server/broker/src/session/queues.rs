@@ -1,6 +1,6 @@
 //! The calls that queue protocols such as SQS need beside those of `/v1`.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use narad_meta::Topic;
 use narad_queue::leases::{Amend, Amended, Backlog, Consume, Delivery, Proof, Receipt, Runs};
@@ -82,7 +82,8 @@ impl Consumer<'_> {
             let deliveries = messages.consume(self.topic, self.group, request, Some(&runs)).await?;
             Ok(Received { deliveries, was_at_limit })
         };
-        self.metered(receive, |got| Amount::of(got.deliveries.iter().map(|one| one.record.size()))).await
+        self.metered(pin!(receive), |got| Amount::of(got.deliveries.iter().map(|one| one.record.size())))
+            .await
     }
 
     /// Acks messages, or gives their leases a new length. Returns an outcome for each change, in their order.

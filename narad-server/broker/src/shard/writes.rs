@@ -2,6 +2,7 @@
 
 use std::{pin::pin, time::Duration};
 
+use futures_util::future::BoxFuture;
 use narad_core::{
     format::{FULL_RECORD_VERSION, Offset},
     identity::PartitionId,
@@ -59,9 +60,14 @@ pub(super) async fn append(
 }
 
 /// Marks the topic as having records that older programs cannot read. Call it before the first such record is stored.
-pub(super) async fn note_record_version(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
-    let change = TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() };
-    shard.catalog.amend(&hosted.topic, change).await.map(drop)
+pub(super) fn note_record_version<'a>(
+    shard: &'a Shard,
+    hosted: &'a Hosted,
+) -> BoxFuture<'a, Result<(), BrokerError>> {
+    Box::pin(async move {
+        let change = TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() };
+        shard.catalog.amend(&hosted.topic, change).await.map(drop)
+    })
 }
 
 /// A running write to a produce log.
@@ -82,8 +88,7 @@ impl<'a> Write<'a> {
     async fn begin(shard: &'a Shard, hosted: &'a Hosted, staged: &[Staged]) -> Result<Self, BrokerError> {
         let running = hosted.state.writes.begin();
         if hosted.topic.record_version < NEWEST_VERSION && staged.iter().any(Staged::is_full) {
-            // Boxed: this runs only once for each topic.
-            Box::pin(within(shard.bucket.patience(), note_record_version(shard, hosted))).await??;
+            within(shard.bucket.patience(), note_record_version(shard, hosted)).await??;
         }
         let (turn, local) = match &shard.produce_logs.local {
             Some(log) => {

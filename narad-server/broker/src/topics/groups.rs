@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use narad_meta::{Group, GroupStart, is_group_name};
 
 use super::{TopicEntry, Topics};
@@ -32,36 +33,38 @@ impl Topics {
     /// # Errors
     /// `Invalid` for the name, `Meta` if the topic has too many groups. Also fails if a partition cannot be opened,
     /// because the group begins at its end.
-    pub(crate) async fn create_group(
-        self: &Arc<Self>,
-        entry: &Arc<TopicEntry>,
-        name: &str,
+    pub(crate) fn create_group<'a>(
+        self: &'a Arc<Self>,
+        entry: &'a Arc<TopicEntry>,
+        name: &'a str,
         start: GroupStart,
-    ) -> Result<(Group, bool), BrokerError> {
-        // This comes before the checks: a group that an earlier release created with a time in seconds stays usable.
-        if let Some(group) = self.shards.home.group(&entry.hosted, name) {
-            return Ok((group, false));
-        }
-        check_group_name(name)?;
-        match start {
-            GroupStart::At(..0) => {
-                return Err(BrokerError::invalid("start", "a time in Unix milliseconds is not negative"));
+    ) -> BoxFuture<'a, Result<(Group, bool), BrokerError>> {
+        Box::pin(async move {
+            // This comes before the checks: a group that an earlier release created with a time in seconds stays usable.
+            if let Some(group) = self.shards.home.group(&entry.hosted, name) {
+                return Ok((group, false));
             }
-            GroupStart::At(unix_ms) => _ = check_time("start", unix_ms)?,
-            GroupStart::Earliest | GroupStart::Latest => {}
-        }
-        let (entry, name): (_, Arc<str>) = (Arc::clone(entry), name.into());
-        self.change(|topics| async move {
-            let _held = topics.shards.hold_retention(&entry.hosted).await;
-            let offsets = topics.shards.starts(&entry.hosted, Some(start)).await?;
-            let (topic, last_active_ms) = (entry.topic.id, topics.runtime.clock().unix_ms());
-            let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms };
-            let group = topics.meta.create_group(&entry.topic.name, wanted.clone()).await?;
-            topics.shards.catch_up(&entry.hosted).await?;
-            let is_new = Group { id: 0, ..group.clone() } == wanted;
-            Ok((group, is_new))
+            check_group_name(name)?;
+            match start {
+                GroupStart::At(..0) => {
+                    return Err(BrokerError::invalid("start", "a time in Unix milliseconds is not negative"));
+                }
+                GroupStart::At(unix_ms) => _ = check_time("start", unix_ms)?,
+                GroupStart::Earliest | GroupStart::Latest => {}
+            }
+            let (entry, name): (_, Arc<str>) = (Arc::clone(entry), name.into());
+            self.change(|topics| async move {
+                let _held = topics.shards.hold_retention(&entry.hosted).await;
+                let offsets = topics.shards.starts(&entry.hosted, Some(start)).await?;
+                let (topic, last_active_ms) = (entry.topic.id, topics.runtime.clock().unix_ms());
+                let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms };
+                let group = topics.meta.create_group(&entry.topic.name, wanted.clone()).await?;
+                topics.shards.catch_up(&entry.hosted).await?;
+                let is_new = Group { id: 0, ..group.clone() } == wanted;
+                Ok((group, is_new))
+            })
+            .await
         })
-        .await
     }
 
     /// Creates a group, unless it already exists with the same start. Returns it, and whether it is new.

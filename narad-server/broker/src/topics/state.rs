@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
+use futures_util::future::BoxFuture;
 use narad_core::{identity::PartitionId, runtime::Runtime};
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
@@ -93,8 +94,7 @@ impl Topics {
         {
             return Ok(Arc::clone(&entry));
         }
-        // Boxed: this path is rare and would otherwise enlarge the future of every request.
-        Box::pin(self.ask_shard(name)).await
+        self.ask_shard(name).await
     }
 
     /// Returns the current state of `topic`. Fails if the topic was deleted, even if another one has its name by now.
@@ -117,21 +117,23 @@ impl Topics {
         self.schemas.forget(topic.id);
     }
 
-    async fn ask_shard(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
-        let before = self.entries.get(name).map(|entry| Arc::clone(&entry.topic));
-        if let Some(hosted) = self.shards.home.topic(name).await? {
-            if self.shards.is_node() {
-                // Another node may have changed its groups.
-                self.shards.home.keep_up(&hosted).await?;
+    fn ask_shard<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<TopicEntry>, BrokerError>> {
+        Box::pin(async move {
+            let before = self.entries.get(name).map(|entry| Arc::clone(&entry.topic));
+            if let Some(hosted) = self.shards.home.topic(name).await? {
+                if self.shards.is_node() {
+                    // Another node may have changed its groups.
+                    self.shards.home.keep_up(&hosted).await?;
+                }
+                return Ok(self.entry_of(hosted));
             }
-            return Ok(self.entry_of(hosted));
-        }
-        before.inspect(|deleted| self.forget(deleted));
-        // Checked last: a topic from older data is served even if its name would not be allowed today.
-        match TopicName::new(name) {
-            Ok(_) => Err(BrokerError::NoTopic(name.to_owned())),
-            Err(_) => Err(BrokerError::TopicName(name.to_owned())),
-        }
+            before.inspect(|deleted| self.forget(deleted));
+            // Checked last: a topic from older data is served even if its name would not be allowed today.
+            match TopicName::new(name) {
+                Ok(_) => Err(BrokerError::NoTopic(name.to_owned())),
+                Err(_) => Err(BrokerError::TopicName(name.to_owned())),
+            }
+        })
     }
 
     /// Returns the entry of `hosted`, or of a later version that another task has found meanwhile.

@@ -1,6 +1,6 @@
 //! `ReceiveMessage`.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{pin::pin, sync::atomic::Ordering, time::Duration};
 
 use narad_broker::{Amend, Amended, Consume, Consumer, Delivery, Proof, Received, Runs, Settle};
 use serde::Deserialize;
@@ -52,9 +52,10 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
         check_id("ReceiveRequestAttemptId", Some(&id))?;
         runs.attempt = Sha256::digest(id).first_chunk().copied().map(u64::from_be_bytes);
     }
+    let receiving = pin!(unexpired(context, &queue, &consumer, consume, runs));
     let Received { mut deliveries, was_at_limit, .. } = tokio::select! {
         biased;
-        received = unexpired(context, &queue, &consumer, consume, runs) => received?,
+        received = receiving => received?,
         // The client has closed its side, but may still wait for the response.
         () = context.link.left() => Received::default(),
     };

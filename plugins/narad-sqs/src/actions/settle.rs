@@ -109,9 +109,9 @@ async fn apply(
     for change in changes {
         outcomes.push(match change {
             Ok(change) => match amended.next().unwrap_or(Amended::LeaseGone) {
-                Amended::LeaseGone if !queue.is_fifo() => {
-                    by_offset(&consumer, &change).await.and_then(|amended| outcome(&change, amended))
-                }
+                Amended::LeaseGone if !queue.is_fifo() => Box::pin(by_offset(&consumer, &change))
+                    .await
+                    .and_then(|amended| outcome(&change, amended)),
                 amended => outcome(&change, amended),
             },
             Err(fault) => Err(fault),

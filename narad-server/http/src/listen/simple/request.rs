@@ -32,6 +32,7 @@ impl Reader {
     }
 
     /// Takes the next request if it is simple.
+    #[inline]
     pub(crate) fn take(&mut self) -> Option<Request<Bytes>> {
         let (mut head, mut lines) = (httparse::Request::new(&mut []), [MaybeUninit::uninit(); MAX_HEADERS]);
         let Ok(Status::Complete(start)) = head.parse_with_uninit_headers(&self.unread, &mut lines) else {

@@ -63,6 +63,7 @@ impl Writer {
         stream.write_all(&self.buffer).await
     }
 
+    #[inline]
     fn encode_head(&mut self, response: &Response, length: u64) {
         let now = SystemTime::now().max(UNIX_EPOCH);
         let second = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
