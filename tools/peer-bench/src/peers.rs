@@ -1,10 +1,12 @@
 //! The compared logs. All have the same interface: append a batch, and return when it is durable.
 
 use std::{
+    fs::File,
     io,
+    os::unix::fs::FileExt,
     path::Path,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -21,7 +23,7 @@ pub type Append = Box<dyn Fn(&[Vec<u8>]) + Send + Sync>;
 /// A peer's name, and the function that opens it in an empty directory.
 pub type Peer = (&'static str, fn(&Path) -> Append);
 
-pub const PEERS: &[Peer] = &[("narad", narad), ("okaywal", okaywal), ("fjall", fjall)];
+pub const PEERS: &[Peer] = &[("narad", narad), ("okaywal", okaywal), ("fjall", fjall), ("bare", bare)];
 
 fn narad(dir: &Path) -> Append {
     let options = LogOptions::new("peer-bench", Arc::new(narad_codecs::None));
@@ -29,6 +31,28 @@ fn narad(dir: &Path) -> Append {
     Box::new(move |records| {
         let batch: Batch = records.iter().map(|record| ("", record)).collect();
         log.commit(batch).expect("narad commits");
+    })
+}
+
+/// Only the system calls of a log that keeps its records and reads them back. It does not look at the records, and threads
+/// share no fsync.
+fn bare(dir: &Path) -> Append {
+    /// Up to this size, zeros ahead make a commit faster.
+    const SMALL: usize = 32 << 10;
+    static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
+    let file = File::create_new(dir.join("log")).expect("the bare log opens");
+    let state = Mutex::new((Vec::new(), 0, 0));
+    Box::new(move |records| {
+        let (bytes, end, zeroed) = &mut *state.lock().expect("no append panics");
+        bytes.resize(records.iter().map(Vec::len).sum(), 1);
+        let start = std::mem::replace(end, *end + bytes.len() as u64);
+        file.write_all_at(bytes, start).expect("the bare log writes");
+        if bytes.len() <= SMALL && end > zeroed {
+            file.write_all_at(&ZEROS, *end).expect("the bare log writes zeros");
+            *zeroed = *end + ZEROS.len() as u64;
+        }
+        file.sync_data().expect("the bare log syncs");
+        file.read_exact_at(bytes, start).expect("the bare log reads back");
     })
 }
 
