@@ -10,16 +10,18 @@ use crate::{
 };
 
 macro_rules! actions {
-    ($($name:ident => $run:path,)*) => {
+    (frequent { $($frequent:ident => $inline:path,)* } others { $($name:ident => $run:path,)* }) => {
         /// An action of SQS.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Action {
+            $($frequent,)*
             $($name,)*
         }
 
         impl Action {
             pub(crate) fn named(name: &str) -> Result<Self> {
                 match name {
+                    $(stringify!($frequent) => Ok(Self::$frequent),)*
                     $(stringify!($name) => Ok(Self::$name),)*
                     _ => Err(not_here(name)),
                 }
@@ -27,6 +29,7 @@ macro_rules! actions {
 
             pub(crate) fn name(self) -> &'static str {
                 match self {
+                    $(Self::$frequent => stringify!($frequent),)*
                     $(Self::$name => stringify!($name),)*
                 }
             }
@@ -38,8 +41,9 @@ macro_rules! actions {
             if is_for_no_queue && matches!(input, Input::Form(_)) && context.is_at_a_queue() {
                 return Err(not_here(action.name()));
             }
-            // Boxed, or each connection would have room for the largest of these futures.
             match action {
+                $(Action::$frequent => $inline(context, input.parse()?).await.map(Output::from),)*
+                // Boxed, or each connection would have room for the largest of these futures.
                 $(Action::$name => Box::pin($run(context, input.parse()?)).await.map(Output::from),)*
             }
         }
@@ -47,29 +51,33 @@ macro_rules! actions {
 }
 
 actions! {
-    SendMessage => send::one,
-    SendMessageBatch => send::batch,
-    ReceiveMessage => receive::receive,
-    DeleteMessage => settle::delete,
-    DeleteMessageBatch => settle::delete_batch,
-    ChangeMessageVisibility => settle::change,
-    ChangeMessageVisibilityBatch => settle::change_batch,
-    CreateQueue => queues::create,
-    GetQueueUrl => queues::url,
-    DeleteQueue => queues::delete,
-    PurgeQueue => queues::purge,
-    GetQueueAttributes => queues::get_attributes,
-    SetQueueAttributes => queues::set_attributes,
-    ListQueues => listing::queues,
-    ListDeadLetterSourceQueues => listing::dead_letter_sources,
-    TagQueue => tags::add,
-    UntagQueue => tags::remove,
-    ListQueueTags => tags::list,
-    StartMessageMoveTask => moves::start,
-    ListMessageMoveTasks => moves::list,
-    CancelMessageMoveTask => moves::cancel,
-    AddPermission => permissions,
-    RemovePermission => permissions,
+    frequent {
+        SendMessage => send::one,
+        ReceiveMessage => receive::receive,
+        DeleteMessage => settle::delete,
+    }
+    others {
+        SendMessageBatch => send::batch,
+        DeleteMessageBatch => settle::delete_batch,
+        ChangeMessageVisibility => settle::change,
+        ChangeMessageVisibilityBatch => settle::change_batch,
+        CreateQueue => queues::create,
+        GetQueueUrl => queues::url,
+        DeleteQueue => queues::delete,
+        PurgeQueue => queues::purge,
+        GetQueueAttributes => queues::get_attributes,
+        SetQueueAttributes => queues::set_attributes,
+        ListQueues => listing::queues,
+        ListDeadLetterSourceQueues => listing::dead_letter_sources,
+        TagQueue => tags::add,
+        UntagQueue => tags::remove,
+        ListQueueTags => tags::list,
+        StartMessageMoveTask => moves::start,
+        ListMessageMoveTasks => moves::list,
+        CancelMessageMoveTask => moves::cancel,
+        AddPermission => permissions,
+        RemovePermission => permissions,
+    }
 }
 
 fn not_here(action: &str) -> Fault {
