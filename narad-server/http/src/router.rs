@@ -4,7 +4,11 @@
 //! allocations for a request, which is more work than everything else that is done for a message. It has these routes
 //! too, and answers the methods that they do not take. Both ways lead through the same checks to the same handlers.
 
-use std::{convert::Infallible, pin::Pin, task};
+use std::{
+    convert::Infallible,
+    pin::{Pin, pin},
+    task,
+};
 
 use axum::{
     Extension, Router,
@@ -17,10 +21,11 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{Session, front_end::Held, security::Access};
 use tower_service::Service;
+use tracing::Instrument;
 
 use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
-    gate::{admit, body, counting, head, query},
+    gate::{admit, body, counting::Counted, head, query},
     handlers::{messages, settle},
     requests::params::{NamePath, Query},
 };
@@ -40,9 +45,8 @@ pub struct Routes {
     carry_messages: bool,
 }
 
-/// A request that passed the checks: its head, its parameters, the session of its caller, and its whole body.
+/// A request that passed the checks: its parameters, the session of its caller, and its whole body.
 struct Admitted {
-    parts: Parts,
     query: Query,
     session: Session,
     body: Bytes,
@@ -89,13 +93,29 @@ impl Routes {
             return uncached(response);
         };
         let path = Some(route.path());
-        let answer = |request| async {
-            match prepare(&self.app, self.access, path, peer, request).await {
-                Ok(admitted) => route.answer(self.app.clone(), topic, link, admitted).await,
-                Err(refusal) => refusal,
-            }
-        };
-        uncached(counting::count(&self.app, path, request, answer).await)
+        let counted = Counted::begin(&self.app, path, &request);
+        // Pinned first, so that the large future is not copied into the instrumented one.
+        let answer = pin!(async {
+            let Admitted { query, session, body, held: _held } =
+                prepare(&self.app, self.access, path, peer, &mut request).await?;
+            // The end of the body lets the connection notice a client that leaves.
+            let (Parts { uri, headers, .. }, _) = request.into_parts();
+            let session = Extension(session);
+            Ok(match route {
+                Single::Produce => {
+                    messages::produce(session, topic, uri, query, headers, body).await.into_response()
+                }
+                Single::Consume => {
+                    let app = State(self.app.clone());
+                    // This future is larger than the others. In a box, it does not add to the memory of idle connections.
+                    Box::pin(messages::consume(app, session, link, topic, query)).await.into_response()
+                }
+                Single::Ack => settle::settle(session, topic, query, body).await.into_response(),
+            })
+        });
+        let (Ok(mut response) | Err(mut response)) = answer.instrument(counted.span.clone()).await;
+        counted.end(&mut response);
+        uncached(response)
     }
 }
 
@@ -119,38 +139,23 @@ impl Single {
             Self::Ack => ACK,
         }
     }
-
-    async fn answer(self, app: App, topic: NamePath, link: Link, admitted: Admitted) -> Response {
-        let Admitted { parts, query, session, body, held: _held } = admitted;
-        let (app, session) = (State(app), Extension(session));
-        match self {
-            Self::Produce => {
-                messages::produce(session, topic, parts.uri, query, parts.headers, body).await.into_response()
-            }
-            Self::Consume => {
-                // This future is larger than the others. In a box, it does not add to the memory of idle connections.
-                Box::pin(messages::consume(app, session, link, topic, query)).await.into_response()
-            }
-            Self::Ack => settle::settle(session, topic, query, body).await.into_response(),
-        }
-    }
 }
 
 /// Takes a request from the router to its handler. Counts it, and refuses it as early as possible.
-async fn pass(State((app, access)): State<(App, Access)>, request: Request, next: Next) -> Response {
+async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, next: Next) -> Response {
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let path = matched.as_ref().map(MatchedPath::as_str);
     let peer = request.extensions().get().copied().unwrap_or_default();
-    let answer = |request| async {
-        match prepare(&app, access, path, peer, request).await {
-            Ok(Admitted { mut parts, session, body, held: _held, .. }) => {
-                parts.extensions.insert(session);
-                next.run(Request::from_parts(parts, Body::from(body))).await
-            }
-            Err(refusal) => refusal,
-        }
+    let counted = Counted::begin(&app, path, &request);
+    let answer = async {
+        let Admitted { session, body, held: _held, .. } =
+            prepare(&app, access, path, peer, &mut request).await?;
+        request.extensions_mut().insert(session);
+        Ok(next.run(request.map(|_| Body::from(body))).await)
     };
-    counting::count(&app, path, request, answer).await
+    let (Ok(mut response) | Err(mut response)) = answer.instrument(counted.span.clone()).await;
+    counted.end(&mut response);
+    response
 }
 
 /// Checks the request and its caller, and reads the body. The error is the answer that refuses the request.
@@ -159,23 +164,21 @@ async fn prepare<B>(
     access: Access,
     path: Option<&str>,
     peer: Peer,
-    mut request: Request<B>,
+    request: &mut Request<B>,
 ) -> Result<Admitted, Response>
 where
     B: hyper::body::Body<Data = Bytes> + Unpin,
 {
-    head::check(app, &request).map_err(ApiError::into_response)?;
-    let caller = admit::check(app, access, path, &mut request).await?;
+    head::check(app, request).map_err(ApiError::into_response)?;
+    let caller = admit::check(app, access, path, request).await?;
     let session = app.broker().session(caller).at(peer.0);
     // Even an empty body can arrive late, in chunks.
     let may_change = access == Access::Users && !request.body().is_end_stream();
-    let collected = body::collect(app, path, &session, &mut request).await;
-    let (parts, _) = request.into_parts();
-    let (body, held) = collected.map_err(ApiError::into_response)?;
+    let (body, held) = body::collect(app, path, &session, request).await.map_err(ApiError::into_response)?;
     let session = if may_change { admit::renew(app, session).await? } else { session };
-    let query = Query::parse(parts.uri.query().unwrap_or_default());
-    query::check(path, &parts.method, &query).map_err(ApiError::into_response)?;
-    Ok(Admitted { parts, query, session, body, held })
+    let query = Query::parse(request.uri().query().unwrap_or_default());
+    query::check(path, request.method(), &query).map_err(ApiError::into_response)?;
+    Ok(Admitted { query, session, body, held })
 }
 
 impl Service<Request> for Routes {

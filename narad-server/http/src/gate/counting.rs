@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -23,7 +22,7 @@ use narad_core::metrics::{
     Histogram, WAIT_BOUNDS,
     series::{Families, Labels},
 };
-use tracing::{Instrument, Span};
+use tracing::Span;
 
 use crate::{App, METRICS, spans};
 
@@ -77,49 +76,45 @@ impl RequestCounts {
     }
 }
 
-/// A request in flight. It ends when this is dropped, even if the client hangs up.
-struct InFlight<'a>(&'a AtomicU64);
+/// A request that is counted, timed and has a span.
+pub(crate) struct Counted<'a> {
+    counts: &'a RequestCounts,
+    route: Option<&'a str>,
+    method: &'static str,
+    since: Instant,
+    pub(crate) span: Span,
+}
 
-impl<'a> InFlight<'a> {
-    fn new(count: &'a AtomicU64) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
+impl<'a> Counted<'a> {
+    pub(crate) fn begin<B>(app: &'a App, route: Option<&'a str>, request: &Request<B>) -> Self {
+        let (counts, method) = (&*app.0.requests, known(request.method()));
+        counts.in_flight.fetch_add(1, Ordering::Relaxed);
+        Self { counts, route, method, since: Instant::now(), span: span(app, method, route, request) }
+    }
+
+    pub(crate) fn end(self, response: &mut Response) {
+        let Self { counts, route, method, since, ref span } = self;
+        // For a custom route, only its own router knows which route matched.
+        let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();
+        let found = found.as_ref().map_or(NO_ROUTE, |Beside(matched)| matched.as_str());
+        if route.is_none() {
+            spans::routed(span, method, found);
+        }
+        let route = route.unwrap_or(found);
+        let status = response.status().as_u16();
+        spans::answered(span, status);
+        counts.answered(route, method, status, since.elapsed());
     }
 }
 
-impl Drop for InFlight<'_> {
+/// The request is in flight until this is dropped, even if the client hangs up.
+impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.counts.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Runs `answer` for the request to `route`: counted, timed and in a span.
-pub(crate) async fn count<B, A: Future<Output = Response>>(
-    app: &App,
-    route: Option<&str>,
-    request: Request<B>,
-    answer: impl FnOnce(Request<B>) -> A,
-) -> Response {
-    let counts = &app.0.requests;
-    let _in_flight = InFlight::new(&counts.in_flight);
-    let (method, since) = (known(request.method()), Instant::now());
-    let span = span(app, method, route, &request);
-    // Pinned first, so that the large future is not copied into the instrumented one.
-    let mut response = pin!(answer(request)).instrument(span.clone()).await;
-    // For a custom route, only its own router knows which route matched.
-    let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();
-    let found = found.as_ref().map_or(NO_ROUTE, |Beside(matched)| matched.as_str());
-    if route.is_none() {
-        spans::routed(&span, method, found);
-    }
-    let route = route.unwrap_or(found);
-    let status = response.status().as_u16();
-    spans::answered(&span, status);
-    counts.answered(route, method, status, since.elapsed());
-    response
-}
-
-/// Stores the matched route in the response, for [`count`].
+/// Stores the matched route in the response, for [`Counted::end`].
 pub(crate) async fn say_route(matched: Option<MatchedPath>, request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     if let Some(matched) = matched {

@@ -30,7 +30,10 @@ pub(crate) fn check<B>(
     }
     let changes =
         !matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) || route == Some(CONSUME);
-    if changes && is_foreign(request.headers(), hosts().next()) {
+    // One look at each name is quicker than the hashes of those that `is_foreign` looks up.
+    let names_origin =
+        || request.headers().keys().any(|name| name == header::ORIGIN || name == SEC_FETCH_SITE);
+    if changes && names_origin() && is_foreign(request.headers(), hosts().next()) {
         return Err(ApiError::forbidden("a browser sends this from another origin"));
     }
     Ok(())
