@@ -2,7 +2,7 @@
 //!
 //! hyper takes the connection over, for good, at the first request or response that is not [`simple`].
 
-use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, task::Poll};
+use std::{convert::Infallible, future::poll_fn, io, mem, net::SocketAddr, pin::pin, sync::Arc, task::Poll};
 
 use axum::response::Response;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -46,12 +46,13 @@ struct Connection<S, P> {
     stop: Stop,
 }
 
-/// Why the simple part of a connection is over.
+/// What the simple part of a connection leaves to hyper.
 enum Rest {
-    /// No further request is served.
     Nothing,
-    /// hyper must read the next request.
-    Request,
+    /// hyper must read the first request.
+    FirstRequest,
+    /// hyper must read a later request.
+    NextRequest,
     /// hyper must write this response.
     Response(Response),
 }
@@ -70,18 +71,17 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
     }
 
     async fn serve(mut self) -> io::Result<()> {
-        let unwritten = match self.serve_simple().await? {
-            Rest::Nothing => return self.io.shutdown().await,
-            Rest::Request => None,
-            Rest::Response(response) => Some(response),
-        };
-        self.serve_with_hyper(unwritten).await.map_err(io::Error::other)
+        match self.serve_simple().await? {
+            Rest::Nothing => self.io.shutdown().await,
+            rest => self.serve_with_hyper(rest).await.map_err(io::Error::other),
+        }
     }
 
     async fn serve_simple(&mut self) -> io::Result<Rest> {
         let Self { io, activity, link, client, protocol, stop, .. } = self;
         let (mut reader, mut writer) = (simple::Reader::default(), simple::Writer::default());
         let (late, mut begun) = (stop.has_begun(), pin!(stop.begun()));
+        let mut unread = Rest::FirstRequest;
         let rest = loop {
             let goes_on = tokio::select! {
                 biased;
@@ -91,7 +91,8 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
             if !goes_on {
                 break Rest::Nothing;
             }
-            let Some(request) = reader.take() else { break Rest::Request };
+            let Some(request) = reader.take() else { break unread };
+            unread = Rest::NextRequest;
             activity.request_began();
             let mut answer = pin!(protocol.answer(request.map(RequestBody::Arrived), *client, link.clone()));
             let mut response = poll_fn(|cx| match answer.as_mut().poll(cx) {
@@ -100,10 +101,9 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
             })
             .await?;
             // The last response before a stop must say that the connection closes.
-            let Some(length) = simple::length_of(&response).filter(|_| !stop.has_begun()) else {
-                break Rest::Response(response);
-            };
-            writer.write(io, &mut response, length).await?;
+            let body = if stop.has_begun() { None } else { simple::take_body(&mut response) };
+            let Some(body) = body else { break Rest::Response(response) };
+            writer.write(io, &response.into_parts().0, &body).await?;
             activity.request_ended();
             io.flush().await?;
         };
@@ -111,17 +111,20 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
         Ok(rest)
     }
 
-    async fn serve_with_hyper(self, unwritten: Option<Response>) -> hyper::Result<()> {
+    async fn serve_with_hyper(self, rest: Rest) -> hyper::Result<()> {
         let Self { mut io, activity, link, client, protocol, http, stop } = self;
-        if unwritten.is_some() {
+        if let Rest::Response(_) = rest {
             io.put_back(STAND_IN);
         }
-        let unwritten = Mutex::new(unwritten);
+        let rest = &Mutex::new(rest);
         let service = service_fn(move |request: Request<Incoming>| {
-            let unwritten = unwritten.lock().take();
-            if unwritten.is_none() {
-                activity.request_began();
-            }
+            let unwritten = match mem::replace(&mut *rest.lock(), Rest::Nothing) {
+                Rest::Response(response) => Some(response),
+                _ => {
+                    activity.request_began();
+                    None
+                }
+            };
             let request = request.map(|body| Tracked { body, _end: BodyEnd(Arc::clone(&activity)) });
             let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
             async move {
@@ -145,9 +148,16 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
             biased;
             ended = self_wake::absorb(connection.as_mut()) => ended,
             _ = stop.begun(), if !late => {
+                // hyper would take the connection for a new one, and wait for the rest of the head.
+                if let Rest::NextRequest = *rest.lock() {
+                    return Ok(());
+                }
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

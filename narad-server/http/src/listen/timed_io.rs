@@ -289,6 +289,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimedIo<S> {
         if !this.ahead.is_empty() {
             let ready = this.ahead.split_to(this.ahead.len().min(buf.remaining()));
             buf.put_slice(&ready);
+            if this.ahead.is_empty() {
+                // Frees its memory.
+                this.ahead = BytesMut::new();
+            }
             this.activity.bytes_arrived();
             return Poll::Ready(Ok(()));
         }

@@ -6,4 +6,4 @@ mod request;
 mod response;
 
 pub(super) use request::Reader;
-pub(super) use response::{Writer, length_of};
+pub(super) use response::{Writer, take_body};

@@ -32,7 +32,6 @@ impl Reader {
     }
 
     /// Takes the next request if it is simple.
-    #[inline]
     pub(crate) fn take(&mut self) -> Option<Request<Bytes>> {
         let (mut head, mut lines) = (httparse::Request::new(&mut []), [MaybeUninit::uninit(); MAX_HEADERS]);
         let Ok(Status::Complete(start)) = head.parse_with_uninit_headers(&self.unread, &mut lines) else {
@@ -65,6 +64,10 @@ impl Reader {
         *request.method_mut() = method;
         *request.headers_mut() = headers;
         self.unread.advance(end);
+        // Some clients end a body with an empty line. It does not begin another request.
+        while self.unread.starts_with(b"\r\n") || self.unread.starts_with(b"\n") {
+            self.unread.advance(1);
+        }
         Some(request)
     }
 

@@ -1,4 +1,4 @@
-//! Writes simple responses: those that have a known length, and ask nothing of the connection.
+//! Writes simple responses: those whose body is ready in one piece, and that ask nothing of the connection.
 
 use std::{
     io,
@@ -6,18 +6,38 @@ use std::{
 };
 
 use axum::{
-    http::{HeaderName, StatusCode, header},
+    body::Body,
+    http::{HeaderName, StatusCode, header, response::Parts},
     response::Response,
 };
-use bytes::Buf;
-use http_body_util::BodyExt;
-use hyper::{body::Body, ext::ReasonPhrase};
+use bytes::{Buf, Bytes};
+use futures_util::{FutureExt, StreamExt, stream};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
+use hyper::{body::Body as _, ext::ReasonPhrase};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::listen::timed_io::JOINED;
 
-/// Returns the length of the body if the response is simple.
-pub(crate) fn length_of(response: &Response) -> Option<u64> {
+/// Takes the body out of a response that is simple.
+pub(crate) fn take_body(response: &mut Response) -> Option<Bytes> {
+    let length = length_of(response)?;
+    if length == 0 {
+        return Some(Bytes::new());
+    }
+    let first = match response.body_mut().frame().now_or_never()?? {
+        Ok(frame) if frame.data_ref().is_some_and(|data| data.len() as u64 == length) => {
+            return frame.into_data().ok();
+        }
+        first => first,
+    };
+    let rest = BodyStream::new(std::mem::take(response.body_mut()));
+    *response.body_mut() = Body::new(StreamBody::new(stream::iter([first]).chain(rest)));
+    response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+    None
+}
+
+/// Returns the length of the body if it is known, and the head is simple.
+fn length_of(response: &Response) -> Option<u64> {
     let length = response.body().size_hint().exact()?;
     let has_usual_status = match response.status() {
         StatusCode::NO_CONTENT => length == 0,
@@ -40,31 +60,22 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Writes a response for which [`length_of`] has returned `length`. Does not flush.
+    /// Writes a response for which [`take_body`] has returned `body`. Does not flush.
     pub(crate) async fn write(
         &mut self,
         stream: &mut (impl AsyncWrite + Unpin),
-        response: &mut Response,
-        mut length: u64,
+        head: &Parts,
+        body: &[u8],
     ) -> io::Result<()> {
-        self.encode_head(response, length);
-        let wrong_length = || io::Error::other("the body of a response does not have its announced length");
-        while length > 0 {
-            let frame = response.body_mut().frame().await.ok_or_else(wrong_length)?;
-            let data = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
-            length = length.checked_sub(data.len() as u64).ok_or_else(wrong_length)?;
-            if length == 0 && data.len() <= JOINED {
-                self.buffer.extend_from_slice(&data);
-            } else {
-                stream.write_all_buf(&mut self.buffer.as_slice().chain(data)).await?;
-                self.buffer.clear();
-            }
+        self.encode_head(head, body.len());
+        if body.len() > JOINED {
+            return stream.write_all_buf(&mut self.buffer.as_slice().chain(body)).await;
         }
+        self.buffer.extend_from_slice(body);
         stream.write_all(&self.buffer).await
     }
 
-    #[inline]
-    fn encode_head(&mut self, response: &Response, length: u64) {
+    fn encode_head(&mut self, head: &Parts, length: usize) {
         let now = SystemTime::now().max(UNIX_EPOCH);
         let second = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         self.date.take_if(|(_, of)| *of != second);
@@ -72,10 +83,10 @@ impl Writer {
 
         self.buffer.clear();
         let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| self.buffer.extend_from_slice(part));
-        let status = response.status();
+        let status = head.status;
         let reason = status.canonical_reason().unwrap_or("<none>");
         put(&[b"HTTP/1.1 ", status.as_str().as_bytes(), b" ", reason.as_bytes()]);
-        for (name, value) in response.headers().iter().filter(|(name, _)| *name != header::CONTENT_LENGTH) {
+        for (name, value) in head.headers.iter().filter(|(name, _)| *name != header::CONTENT_LENGTH) {
             put(&[b"\r\n", name.as_ref(), b": ", value.as_bytes()]);
         }
         if status != StatusCode::NO_CONTENT {
