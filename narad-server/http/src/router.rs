@@ -21,7 +21,6 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{Session, front_end::Held, security::Access};
 use tower_service::Service;
-use tracing::Instrument;
 
 use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
@@ -93,13 +92,12 @@ impl Routes {
             return uncached(response);
         };
         let path = Some(route.path());
-        let counted = Counted::begin(&self.app, path, &request);
-        // Pinned first, so that the large future is not copied into the instrumented one.
+        let counted = Counted::new(&self.app, path, &request);
         let answer = pin!(async {
             let Admitted { query, session, body, held: _held } =
                 prepare(&self.app, self.access, path, peer, &mut request).await?;
-            // The end of the body lets the connection notice a client that leaves.
-            let (Parts { uri, headers, .. }, _) = request.into_parts();
+            // Dropping the body tells the connection to watch for a client that leaves.
+            let (Parts { uri, headers, .. }, ()) = request.map(drop).into_parts();
             let session = Extension(session);
             Ok(match route {
                 Single::Produce => {
@@ -113,9 +111,7 @@ impl Routes {
                 Single::Ack => settle::settle(session, topic, query, body).await.into_response(),
             })
         });
-        let (Ok(mut response) | Err(mut response)) = answer.instrument(counted.span.clone()).await;
-        counted.end(&mut response);
-        uncached(response)
+        uncached(counted.run(answer).await)
     }
 }
 
@@ -146,16 +142,14 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let path = matched.as_ref().map(MatchedPath::as_str);
     let peer = request.extensions().get().copied().unwrap_or_default();
-    let counted = Counted::begin(&app, path, &request);
+    let counted = Counted::new(&app, path, &request);
     let answer = async {
         let Admitted { session, body, held: _held, .. } =
             prepare(&app, access, path, peer, &mut request).await?;
         request.extensions_mut().insert(session);
         Ok(next.run(request.map(|_| Body::from(body))).await)
     };
-    let (Ok(mut response) | Err(mut response)) = answer.instrument(counted.span.clone()).await;
-    counted.end(&mut response);
-    response
+    counted.run(pin!(answer)).await
 }
 
 /// Checks the request and its caller, and reads the body. The error is the answer that refuses the request.

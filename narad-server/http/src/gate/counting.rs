@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -22,7 +23,7 @@ use narad_core::metrics::{
     Histogram, WAIT_BOUNDS,
     series::{Families, Labels},
 };
-use tracing::Span;
+use tracing::{Instrument, Span};
 
 use crate::{App, METRICS, spans};
 
@@ -82,17 +83,22 @@ pub(crate) struct Counted<'a> {
     route: Option<&'a str>,
     method: &'static str,
     since: Instant,
-    pub(crate) span: Span,
+    span: Span,
 }
 
 impl<'a> Counted<'a> {
-    pub(crate) fn begin<B>(app: &'a App, route: Option<&'a str>, request: &Request<B>) -> Self {
+    pub(crate) fn new<B>(app: &'a App, route: Option<&'a str>, request: &Request<B>) -> Self {
         let (counts, method) = (&*app.0.requests, known(request.method()));
         counts.in_flight.fetch_add(1, Ordering::Relaxed);
         Self { counts, route, method, since: Instant::now(), span: span(app, method, route, request) }
     }
 
-    pub(crate) fn end(self, response: &mut Response) {
+    /// Runs `answer` in the span, and counts its response or refusal.
+    pub(crate) async fn run(
+        self,
+        answer: Pin<&mut impl Future<Output = Result<Response, Response>>>,
+    ) -> Response {
+        let (Ok(mut response) | Err(mut response)) = answer.instrument(self.span.clone()).await;
         let Self { counts, route, method, since, ref span } = self;
         // For a custom route, only its own router knows which route matched.
         let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();
@@ -104,6 +110,7 @@ impl<'a> Counted<'a> {
         let status = response.status().as_u16();
         spans::answered(span, status);
         counts.answered(route, method, status, since.elapsed());
+        response
     }
 }
 
@@ -114,7 +121,7 @@ impl Drop for Counted<'_> {
     }
 }
 
-/// Stores the matched route in the response, for [`Counted::end`].
+/// Stores the matched route in the response, for [`Counted::run`].
 pub(crate) async fn say_route(matched: Option<MatchedPath>, request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     if let Some(matched) = matched {

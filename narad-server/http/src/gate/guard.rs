@@ -30,10 +30,7 @@ pub(crate) fn check<B>(
     }
     let changes =
         !matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) || route == Some(CONSUME);
-    // One look at each name is quicker than the hashes of those that `is_foreign` looks up.
-    let names_origin =
-        || request.headers().keys().any(|name| name == header::ORIGIN || name == SEC_FETCH_SITE);
-    if changes && names_origin() && is_foreign(request.headers(), hosts().next()) {
+    if changes && is_foreign(request.headers(), hosts().next()) {
         return Err(ApiError::forbidden("a browser sends this from another origin"));
     }
     Ok(())
@@ -41,6 +38,10 @@ pub(crate) fn check<B>(
 
 /// Returns true if the browser says that the request comes from another origin.
 fn is_foreign(headers: &HeaderMap, host: Option<&str>) -> bool {
+    // Most requests have neither header. Scanning the names is faster than two lookups.
+    if !headers.keys().any(|name| name == SEC_FETCH_SITE || name == header::ORIGIN) {
+        return false;
+    }
     if let Some(site) = headers.get(SEC_FETCH_SITE) {
         return site != "same-origin" && site != "none";
     }

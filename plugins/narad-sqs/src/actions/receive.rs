@@ -52,12 +52,14 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
         check_id("ReceiveRequestAttemptId", Some(&id))?;
         runs.attempt = Sha256::digest(id).first_chunk().copied().map(u64::from_be_bytes);
     }
-    let receiving = pin!(unexpired(context, &queue, &consumer, consume, runs));
-    let Received { mut deliveries, was_at_limit, .. } = tokio::select! {
-        biased;
-        received = receiving => received?,
-        // The client has closed its side, but may still wait for the response.
-        () = context.link.left() => Received::default(),
+    let Received { mut deliveries, was_at_limit, .. } = {
+        let receiving = pin!(unexpired(context, &queue, &consumer, consume, runs));
+        tokio::select! {
+            biased;
+            received = receiving => received?,
+            // The client has closed its side, but may still wait for the response.
+            () = context.link.left() => Received::default(),
+        }
     };
     // As at AWS, a long poll and a FIFO queue just find nothing.
     if deliveries.is_empty() && was_at_limit && consume.wait.is_zero() && !queue.is_fifo() {
