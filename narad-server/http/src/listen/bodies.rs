@@ -14,7 +14,7 @@ use super::timed_io::Activity;
 /// The body of a request. It is one type, so that the code of a protocol is compiled only once.
 pub(super) enum RequestBody {
     Arrived(Bytes),
-    Arriving(Tracked<Incoming, BodyEnd>),
+    Arriving(Arriving),
 }
 
 impl Body for RequestBody {
@@ -25,39 +25,64 @@ impl Body for RequestBody {
         match self.get_mut() {
             Self::Arrived(bytes) if bytes.is_empty() => Poll::Ready(None),
             Self::Arrived(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            Self::Arriving(body) => Pin::new(body).poll_frame(cx),
+            Self::Arriving(Arriving { body, is_complete, .. }) => {
+                let frame = Pin::new(body).poll_frame(cx);
+                *is_complete = matches!(frame, Poll::Ready(None));
+                frame
+            }
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Arrived(bytes) => bytes.is_empty(),
-            Self::Arriving(body) => body.is_end_stream(),
+            Self::Arriving(Arriving { body, .. }) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Arrived(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Self::Arriving(body) => body.size_hint(),
+            Self::Arriving(Arriving { body, .. }) => body.size_hint(),
         }
     }
 }
 
-/// A body with a guard that reports the body's end when both are dropped.
-pub(super) struct Tracked<B, E> {
-    pub(super) body: B,
-    pub(super) _end: E,
+/// A body that hyper reads. It ends when it is dropped.
+pub(super) struct Arriving {
+    body: Incoming,
+    activity: Arc<Activity>,
+    /// `is_end_stream` never says that of a body in chunks.
+    is_complete: bool,
 }
 
-impl<B: Body + Unpin, E: Unpin> Body for Tracked<B, E> {
-    type Data = B::Data;
-    type Error = B::Error;
+impl Arriving {
+    pub(super) fn new(body: Incoming, activity: Arc<Activity>) -> Self {
+        Self { body, activity, is_complete: false }
+    }
+}
+
+impl Drop for Arriving {
+    fn drop(&mut self) {
+        self.activity.body_ended();
+        self.activity.set_body_unread(!self.is_complete && !self.body.is_end_stream());
+    }
+}
+
+/// A body that hyper writes. Its request ends when it is dropped.
+pub(super) struct ResponseBody {
+    pub(super) body: axum::body::Body,
+    pub(super) activity: Arc<Activity>,
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = axum::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Pin::new(&mut self.body).poll_frame(cx)
     }
 
@@ -70,20 +95,8 @@ impl<B: Body + Unpin, E: Unpin> Body for Tracked<B, E> {
     }
 }
 
-/// Reports the end of the request's body when it is dropped.
-pub(super) struct BodyEnd(pub(super) Arc<Activity>);
-
-impl Drop for BodyEnd {
+impl Drop for ResponseBody {
     fn drop(&mut self) {
-        self.0.body_ended();
-    }
-}
-
-/// Reports the end of the response, and thus of the request, when it is dropped.
-pub(super) struct RequestEnd(pub(super) Arc<Activity>);
-
-impl Drop for RequestEnd {
-    fn drop(&mut self) {
-        self.0.request_ended();
+        self.activity.request_ended();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! hyper takes the connection over, for good, at the first request or response that is not [`simple`].
 
-use std::{convert::Infallible, future::poll_fn, io, mem, net::SocketAddr, pin::pin, sync::Arc, task::Poll};
+use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, task::Poll};
 
 use axum::response::Response;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{
-    bodies::{BodyEnd, RequestBody, RequestEnd, Tracked},
+    bodies::{Arriving, RequestBody, ResponseBody},
     self_wake, simple,
     timed_io::{Activity, Broken, TimedIo, Times},
 };
@@ -20,7 +20,7 @@ use crate::{Link, Peer, protocol::Protocol, settings::Http};
 
 /// Room for all headers of a message, beside those of clients and proxies. hyper's default is 100.
 const MAX_HEADER_LINES: usize = 200;
-/// hyper writes a response only after it has read a request. It reads this one in place of one that has run already.
+/// A dummy request, which lets hyper write the response to a request that has run already.
 const STAND_IN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 
 /// Serves `stream` until the client leaves, a time limit passes, or `stop` begins and the current request is answered.
@@ -48,7 +48,6 @@ struct Connection<S, P> {
 
 /// What the simple part of a connection leaves to hyper.
 enum Rest {
-    Nothing,
     /// hyper must read the first request.
     FirstRequest,
     /// hyper must read a later request.
@@ -72,16 +71,17 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
 
     async fn serve(mut self) -> io::Result<()> {
         match self.serve_simple().await? {
-            Rest::Nothing => self.io.shutdown().await,
-            rest => self.serve_with_hyper(rest).await.map_err(io::Error::other),
+            None => self.io.shutdown().await,
+            Some(rest) => self.serve_with_hyper(rest).await.map_err(io::Error::other),
         }
     }
 
-    async fn serve_simple(&mut self) -> io::Result<Rest> {
+    /// Returns `None` if the connection is over.
+    async fn serve_simple(&mut self) -> io::Result<Option<Rest>> {
         let Self { io, activity, link, client, protocol, stop, .. } = self;
         let (mut reader, mut writer) = (simple::Reader::default(), simple::Writer::default());
         let (late, mut begun) = (stop.has_begun(), pin!(stop.begun()));
-        let mut unread = Rest::FirstRequest;
+        let mut request_for_hyper = Rest::FirstRequest;
         let rest = loop {
             let goes_on = tokio::select! {
                 biased;
@@ -89,11 +89,12 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
                 _ = &mut begun, if !late => false,
             };
             if !goes_on {
-                break Rest::Nothing;
+                return Ok(None);
             }
-            let Some(request) = reader.take() else { break unread };
-            unread = Rest::NextRequest;
+            let Some(request) = reader.take() else { break request_for_hyper };
+            request_for_hyper = Rest::NextRequest;
             activity.request_began();
+            activity.body_ended();
             let mut answer = pin!(protocol.answer(request.map(RequestBody::Arrived), *client, link.clone()));
             let mut response = poll_fn(|cx| match answer.as_mut().poll(cx) {
                 Poll::Pending => io.look_ahead(cx).map(Err),
@@ -108,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
             io.flush().await?;
         };
         io.put_back(reader.unread());
-        Ok(rest)
+        Ok(Some(rest))
     }
 
     async fn serve_with_hyper(self, rest: Rest) -> hyper::Result<()> {
@@ -116,23 +117,23 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
         if let Rest::Response(_) = rest {
             io.put_back(STAND_IN);
         }
-        let rest = &Mutex::new(rest);
+        let rest = &Mutex::new(Some(rest));
         let service = service_fn(move |request: Request<Incoming>| {
-            let unwritten = match mem::replace(&mut *rest.lock(), Rest::Nothing) {
-                Rest::Response(response) => Some(response),
+            let unwritten = match rest.lock().take() {
+                Some(Rest::Response(response)) => Some(response),
                 _ => {
                     activity.request_began();
                     None
                 }
             };
-            let request = request.map(|body| Tracked { body, _end: BodyEnd(Arc::clone(&activity)) });
+            let request = request.map(|body| Arriving::new(body, Arc::clone(&activity)));
             let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
             async move {
                 let response = match unwritten {
                     Some(response) => response,
                     None => protocol.answer(request.map(RequestBody::Arriving), client, link).await,
                 };
-                Ok::<_, Infallible>(response.map(|body| Tracked { body, _end: RequestEnd(activity) }))
+                Ok::<_, Infallible>(response.map(|body| ResponseBody { body, activity }))
             }
         });
         let late = stop.has_begun();
@@ -149,7 +150,7 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<
             ended = self_wake::absorb(connection.as_mut()) => ended,
             _ = stop.begun(), if !late => {
                 // hyper would take the connection for a new one, and wait for the rest of the head.
-                if let Rest::NextRequest = *rest.lock() {
+                if let Some(Rest::NextRequest) = *rest.lock() {
                     return Ok(());
                 }
                 connection.as_mut().graceful_shutdown();

@@ -5,7 +5,10 @@ use std::{
     io::{self, IoSlice},
     mem::MaybeUninit,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -31,6 +34,9 @@ const LINGER: Duration = Duration::from_millis(500);
 /// How long to wait for the connection to report that a response arrived after the client had gone. Applies if the
 /// client has already closed its side.
 const ECHO: Duration = Duration::from_millis(50);
+/// How long a closing connection throws away the rest of a refused body. Many clients read the refusal only after they
+/// have sent everything, and would get a reset instead.
+const DRAIN: Duration = Duration::from_secs(2);
 
 /// A stream that knows whether the other end has refused data.
 pub(crate) trait Broken {
@@ -71,6 +77,7 @@ pub(super) struct Times {
 pub(super) struct Activity {
     times: Times,
     phase: Mutex<Phase>,
+    is_body_unread: AtomicBool,
     link: Link,
 }
 
@@ -99,6 +106,11 @@ impl Activity {
         if let Phase::Body = *phase {
             *phase = Phase::Request;
         }
+    }
+
+    /// Reports whether the client may still be sending the last request's body.
+    pub(super) fn set_body_unread(&self, is_unread: bool) {
+        self.is_body_unread.store(is_unread, Ordering::Relaxed);
     }
 
     pub(super) fn request_ended(&self) {
@@ -151,7 +163,8 @@ impl<S> TimedIo<S> {
     /// told when the client leaves or does not take an answer.
     pub(super) fn new(stream: S, times: Times, link: Link) -> (Self, Arc<Activity>) {
         let by = Instant::now() + times.head;
-        let activity = Arc::new(Activity { times, phase: Mutex::new(Phase::Head(by)), link });
+        let phase = Mutex::new(Phase::Head(by));
+        let activity = Arc::new(Activity { times, phase, is_body_unread: AtomicBool::new(false), link });
         let (of_io, read) = (Arc::clone(&activity), Box::pin(sleep_until(by)));
         let io = Self {
             stream,
@@ -272,6 +285,18 @@ impl<S: AsyncRead + Broken + Unpin> TimedIo<S> {
         Poll::Ready(())
     }
 
+    /// Ready once the client has stopped sending a body that was not read, or after [`DRAIN`].
+    fn poll_drained(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let is_unread = self.activity.is_body_unread.load(Ordering::Relaxed);
+        while is_unread && !self.at_end && self.poll_linger(cx, DRAIN).is_pending() {
+            let mut bytes = [MaybeUninit::uninit(); AHEAD];
+            let mut buf = ReadBuf::uninit(&mut bytes);
+            self.at_end =
+                std::task::ready!(self.poll_stream(cx, &mut buf)).is_err() || buf.filled().is_empty();
+        }
+        Poll::Ready(())
+    }
+
     fn poll_linger(&mut self, cx: &mut Context<'_>, time: Duration) -> Poll<()> {
         let linger = self.linger.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + time)));
         linger.as_mut().poll(cx)
@@ -374,11 +399,13 @@ impl<S: AsyncRead + AsyncWrite + Broken + Unpin> AsyncWrite for TimedIo<S> {
                 std::task::ready!(this.poll_taken(cx));
                 this.may_shut_down = true;
             }
-            return Pin::new(&mut this.stream).poll_shutdown(cx);
+            std::task::ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
+        } else {
+            let shut = Pin::new(&mut this.stream).poll_shutdown(cx);
+            std::task::ready!(this.noted(shut))?;
+            std::task::ready!(this.poll_taken(cx));
         }
-        let shut = Pin::new(&mut this.stream).poll_shutdown(cx);
-        std::task::ready!(this.noted(shut))?;
-        this.poll_taken(cx).map(Ok)
+        this.poll_drained(cx).map(Ok)
     }
 }
 

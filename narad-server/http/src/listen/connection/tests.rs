@@ -4,6 +4,7 @@ use std::{pin::Pin, task::Context, time::Duration};
 
 use axum::{BoxError, body::Body, http::StatusCode, response::IntoResponse};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::{
     body::{Frame, SizeHint},
@@ -30,6 +31,9 @@ impl Protocol for Mirror {
         B: hyper::body::Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
     {
         let (parts, body) = request.into_parts();
+        if parts.uri == "/refuse" {
+            return (StatusCode::FORBIDDEN, [("connection", "close")]).into_response();
+        }
         let body = body.collect().await.ok().map(|body| body.to_bytes());
         self.0.lock().push(format!("{parts:?} {body:?}"));
         if parts.uri.query() == Some("lease") {
@@ -51,8 +55,8 @@ impl Protocol for Mirror {
             "/stream" => stream().into_response(),
             "/pieces" => Response::new(Body::new(Pieces(2))),
             "/large" => "x".repeat(100_000).into_response(),
-            "/slow" => sleep(3 * MOMENT).await.into_response(),
-            "/wait" => link.left().await.into_response(),
+            "/slow" => sleep(3 * MOMENT).map(IntoResponse::into_response).await,
+            "/wait" => link.left().map(IntoResponse::into_response).await,
             _ => body.unwrap_or_default().into_response(),
         }
     }
@@ -138,7 +142,7 @@ async fn usual_requests_need_no_hyper() {
     client.write_all(requests.concat().as_bytes()).await.unwrap();
     client.shutdown().await.unwrap();
 
-    assert!(matches!(connection.serve_simple().await, Ok(Rest::Nothing)));
+    assert!(matches!(connection.serve_simple().await, Ok(None)));
     assert_eq!(connection.protocol.0.lock().len(), 3);
 }
 
@@ -226,4 +230,22 @@ async fn a_lease_goes_back_if_its_response_cannot_be_written() {
 
         assert_eq!(mirror.0.lock().last().unwrap(), "given back", "{path}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_may_finish_a_refused_body_but_not_for_ever() {
+    let (mut client, connection) = connect(&Stopper::default());
+    let (server, began, mut answer) = (tokio::spawn(connection.serve()), Instant::now(), String::new());
+    client.write_all(b"POST /refuse HTTP/1.1\r\ncontent-length: 9000000\r\n\r\n").await.unwrap();
+
+    client.write_all(&vec![0; 5_000_000]).await.unwrap();
+    client.read_to_string(&mut answer).await.unwrap();
+
+    assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
+    assert_eq!(began.elapsed(), Duration::ZERO, "the refusal does not wait for the body");
+    while client.write_all(b"more").await.is_ok() {
+        sleep(MOMENT).await;
+    }
+    assert_eq!(began.elapsed().as_secs(), 2);
+    server.await.unwrap().unwrap();
 }

@@ -18,18 +18,20 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::listen::timed_io::JOINED;
 
-/// Takes the body out of a response that is simple.
+/// Takes the body out of a response that is simple. Any other response still yields the same bytes afterwards.
 pub(crate) fn take_body(response: &mut Response) -> Option<Bytes> {
     let length = length_of(response)?;
     if length == 0 {
         return Some(Bytes::new());
     }
+    // Nothing is taken from a body that is not ready, or has ended.
     let first = match response.body_mut().frame().now_or_never()?? {
         Ok(frame) if frame.data_ref().is_some_and(|data| data.len() as u64 == length) => {
             return frame.into_data().ok();
         }
         first => first,
     };
+    // Puts the first piece back.
     let rest = BodyStream::new(std::mem::take(response.body_mut()));
     *response.body_mut() = Body::new(StreamBody::new(stream::iter([first]).chain(rest)));
     response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
