@@ -52,7 +52,7 @@ impl Body for RequestBody {
 pub(super) struct Arriving {
     body: Incoming,
     activity: Arc<Activity>,
-    /// `is_end_stream` never says that of a body in chunks.
+    /// True once the end was read. For a body in chunks, `is_end_stream` stays false even then.
     is_complete: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Reads and writes the simplest form of HTTP/1.1, which almost all single messages use, with less work than hyper.
+//! Reads and writes the simplest form of HTTP/1.1 with less work than hyper.
 //!
 //! It refuses nothing: whatever it does not recognise, valid or not, is left to hyper.
 

@@ -1,4 +1,4 @@
-//! Reads simple requests: a `GET` or `POST` that arrives in one piece, and asks nothing of the connection.
+//! Reads simple requests: a `GET` or `POST` that arrives in one piece, without headers such as `Expect` or `Upgrade`.
 
 use std::{io, mem::MaybeUninit};
 
@@ -77,7 +77,7 @@ impl Reader {
     }
 }
 
-/// Unlike `parse` alone, takes no sign.
+/// Parses digits only. `parse` alone would also accept a plus sign.
 fn decimal(text: &[u8]) -> Option<usize> {
     str::from_utf8(text).ok().filter(|text| !text.starts_with('+'))?.parse().ok()
 }

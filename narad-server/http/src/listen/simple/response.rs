@@ -1,4 +1,4 @@
-//! Writes simple responses: those whose body is ready in one piece, and that ask nothing of the connection.
+//! Writes simple responses: those whose body is ready in one piece, without headers such as `Connection`.
 
 use std::{
     io,
