@@ -266,6 +266,8 @@ async fn a_message_that_always_fails_is_named_until_it_has_a_dead_letter_topic()
         narad.put("t", "partition=0", &n.to_string()).await.is(202);
     }
     let failing = narad.take_next("t", "").await;
+    // An accepted message may still be on its way to the partition.
+    narad.get("/v1/topics/t/consume?partition=0&offset=8&max=1&wait=10s").await.is(200);
     let mut acked = 0;
     while let Some(message) = narad.take("t", "").await {
         narad.settle("t", &message, "").await.is(204);
