@@ -175,9 +175,11 @@ impl Segment {
     }
 
     /// Returns the records of the frames at the start of the file that follow each other without a gap in bytes or
-    /// offsets. Stops at a frame that is contradicted by the next frame, or by one that overlaps its end.
+    /// offsets. Stops at a frame that is contradicted by the next frame, or by one that overlaps its end. A frame without
+    /// readable records is damage: after it, any later frame can contradict.
     fn in_front_of_damage(&self, limit: u64) -> Records {
         let (mut pos, mut expected, mut found) = (0, self.base, Records::new());
+        let mut is_past_damage = false;
         let at = |pos: usize| self.frames.iter().find(|(frame, _)| frame.at.start == pos);
         while let Some((frame, records)) = at(pos).filter(|(frame, _)| frame.header.base.get() == expected) {
             (pos, expected) = (frame.at.end, frame.header.end().get());
@@ -188,7 +190,11 @@ impl Segment {
                 (frame.at.start + 1..frame.at.end).contains(&other.at.start)
                     && (other.at.end > pos || other.at.end == pos && next != Some(expected))
             };
-            let is_contradicted = next.is_some_and(|base| base < expected);
+            is_past_damage |= records.is_empty();
+            let goes_back =
+                |(later, _): &(Candidate, _)| later.at.start >= pos && later.header.base.get() < expected;
+            let is_contradicted = next.is_some_and(|base| base < expected)
+                || is_past_damage && self.frames.iter().any(goes_back);
             if expected > limit || is_contradicted || self.frames.iter().any(|(other, _)| overlaps_end(other))
             {
                 break;

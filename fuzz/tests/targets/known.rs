@@ -1,13 +1,13 @@
 //! Regression tests: small inputs that a fuzz target found, with their expected results.
 
-use narad_core::format::{AheadRecord, FrameHeader, Offset};
+use narad_core::format::{AheadRecord, Batch, FrameHeader, Offset};
 use narad_fuzz::{
     dir_harm::{DirHarm, Number, Small},
     directory::{Directory, Entry, Source, Start, segment_name},
     harm::{Field, Harm, Place, Value},
 };
 
-use crate::{open, position};
+use crate::{open, position, scan};
 
 fn harmed(start: &str, harms: &[DirHarm]) -> Directory {
     let mut directory = Start::named(start).directory();
@@ -65,4 +65,22 @@ fn a_false_last_frame_above_the_watermark_is_damage_with_and_without_a_torn_tail
         DirHarm::Twice(54, Harm::Flip(Place::Frame(175), 101), flags),
     ];
     open::check_directory(&harmed("segments_none", &harms));
+}
+
+#[test]
+fn after_a_false_frame_foreign_frames_may_win_only_the_offsets_that_they_contradict() {
+    let frame = |base: u32, payload: u8, uncompressed_len| {
+        let stored = Batch::of(b"", &[payload]);
+        let header =
+            FrameHeader { flags: 0, count: 1, base: base.into(), uncompressed_len, stored_len: 15, crc: 0 };
+        let header = FrameHeader { crc: header.crc_with(stored.as_bytes()), ..header };
+        [&header.encode()[..], stored.as_bytes()].concat()
+    };
+    let own = (0..6).flat_map(|base| frame(base, b'o', if base == 1 { 99 } else { 15 }));
+    let foreign = (4..9).flat_map(|base| frame(base, b'f', 15));
+
+    let served = scan::check_segment(own.chain([0; 40]).chain(foreign).collect());
+
+    assert_eq!(served.keys().copied().collect::<Vec<_>>(), [0, 2, 3, 4, 5, 6, 7, 8]);
+    assert!(served.range(..4).all(|(_, record)| record.payload == "o"));
 }

@@ -33,7 +33,8 @@ fn fuzz_scan() {
     );
 }
 
-fn check_segment(bytes: Vec<u8>) {
+/// Returns the records that were served.
+pub(crate) fn check_segment(bytes: Vec<u8>) -> Records {
     let base = chain(&bytes).first().map_or(0, |frame| frame.header.base.get());
     let (end, len) = (end_of(&bytes), bytes.len() as u64);
     let directory = Directory([(segment_name(base), Entry::File(bytes))].into());
@@ -64,7 +65,7 @@ fn check_segment(bytes: Vec<u8>) {
         Ok(summary) => summary,
         Err(error) => {
             assert!(directory.has_segment_at_the_end_of_offsets(), "{error}");
-            return;
+            return records;
         }
     };
     assert_eq!(
@@ -77,4 +78,5 @@ fn check_segment(bytes: Vec<u8>) {
         panic!("{why}");
     }
     assert!(before == contents(&rig.disk), "inspection changes nothing");
+    records
 }
