@@ -312,7 +312,13 @@ impl Batch {
 /// Collects `(key, payload)` pairs into a batch.
 impl<K: AsRef<[u8]>, P: AsRef<[u8]>> FromIterator<(K, P)> for Batch {
     fn from_iter<I: IntoIterator<Item = (K, P)>>(records: I) -> Self {
-        let mut batch = Self::new();
+        /// The first record may be far larger than the others, so the guess has a limit, in bytes.
+        const MAX_GUESS: usize = 2 << 20;
+
+        let mut records = records.into_iter();
+        let Some((key, payload)) = records.next() else { return Self::new() };
+        let mut batch = Self::of(key.as_ref(), payload.as_ref());
+        batch.reserve(batch.size().saturating_mul(records.size_hint().0).min(MAX_GUESS));
         for (key, payload) in records {
             batch.push(key.as_ref(), payload.as_ref());
         }
