@@ -2,6 +2,8 @@
 
 use std::{fmt::Debug, ops::Range, sync::Arc};
 
+use tracing::Span;
+
 use super::Log;
 use crate::{
     error::Result,
@@ -18,10 +20,10 @@ pub trait CommitObserver: Debug + Send + Sync {
     /// [`begins`](Self::begins) may not have been called.
     fn failed(&self);
 
-    /// Called when the records at `offsets` are durable and can be read, even if their caller has gone. The calls for
-    /// one log come in the order of the offsets, each before its caller gets the answer.
-    fn committed(&self, offsets: Range<Offset>) {
-        let _ = offsets;
+    /// Returns the span of each caller, if the batch combines the records of several.
+    #[doc(hidden)]
+    fn callers(&self) -> Option<&[Span]> {
+        None
     }
 }
 

@@ -113,7 +113,8 @@ impl Runtime {
     }
 
     /// Returns how many fsyncs have begun on the disk.
-    pub(crate) fn fsyncs(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn fsyncs(&self) -> u64 {
         self.0.snapshots.fsyncs()
     }
 

@@ -21,6 +21,7 @@
 mod checkpoint_task;
 mod error;
 mod handle;
+mod intake;
 mod lanes;
 mod log;
 mod options;

@@ -6,3 +6,4 @@ pub(crate) mod destination;
 pub(crate) mod dispatched;
 pub(crate) mod heal;
 pub(crate) mod retention;
+pub(crate) mod sync;
