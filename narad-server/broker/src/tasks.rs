@@ -32,7 +32,7 @@ pub(crate) async fn within<T>(
     work: impl Future<Output = T>,
 ) -> Result<T, BrokerError> {
     match patience {
-        Some(patience) => timeout(patience, work).await.map_err(|_| BrokerError::Unconfirmed),
+        Some(patience) => Box::pin(timeout(patience, work)).await.map_err(|_| BrokerError::Unconfirmed),
         None => Ok(work.await),
     }
 }

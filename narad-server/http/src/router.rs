@@ -14,7 +14,7 @@ use axum::{
     Extension, Router,
     body::Body,
     extract::{MatchedPath, Request, State},
-    http::{HeaderValue, Method, header::CACHE_CONTROL, request::Parts},
+    http::{HeaderValue, Method, StatusCode, header::CACHE_CONTROL},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
@@ -96,19 +96,32 @@ impl Routes {
         let answer = pin!(async {
             let Admitted { query, session, body, held: _held } =
                 prepare(&self.app, self.access, path, peer, &mut request).await?;
-            // Dropping the body tells the connection to watch for a client that leaves.
-            let (Parts { uri, headers, .. }, ()) = request.map(drop).into_parts();
-            let session = Extension(session);
+            // Dropping the request tells the connection to watch for a client that leaves.
             Ok(match route {
                 Single::Produce => {
-                    messages::produce(session, topic, uri, query, headers, body).await.into_response()
+                    let begun = messages::begin_produce(
+                        &session,
+                        &topic.0,
+                        request.uri(),
+                        &query,
+                        request.headers(),
+                        body,
+                    );
+                    drop((request, query));
+                    let (producer, message) = begun.map_err(ApiError::into_response)?;
+                    let produced = producer.produce(message).await;
+                    produced.map(|()| StatusCode::ACCEPTED).map_err(ApiError::from).into_response()
                 }
                 Single::Consume => {
-                    let app = State(self.app.clone());
+                    drop(request);
+                    let (app, session) = (State(self.app.clone()), Extension(session));
                     // This future is larger than the others. In a box, it does not add to the memory of idle connections.
                     Box::pin(messages::consume(app, session, link, topic, query)).await.into_response()
                 }
-                Single::Ack => settle::settle(session, topic, query, body).await.into_response(),
+                Single::Ack => {
+                    drop(request);
+                    settle::settle(Extension(session), topic, query, body).await.into_response()
+                }
             })
         });
         uncached(counted.run(answer).await)

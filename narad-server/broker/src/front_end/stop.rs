@@ -19,7 +19,8 @@ pub struct Stopper(watch::Sender<Option<Instant>>);
 impl Stop {
     /// Returns true once the shutdown has begun.
     pub fn has_begun(&self) -> bool {
-        self.0.borrow().is_some()
+        // Each request asks, and `borrow` takes a lock that all of them share.
+        !matches!(self.0.has_changed(), Ok(false)) && self.0.borrow().is_some()
     }
 
     /// Waits for the shutdown. Returns its deadline: requests that are not finished by then are cut off.
@@ -53,11 +54,37 @@ impl Default for Stopper {
 impl Stopper {
     /// Returns a `Stop` for a front end.
     pub fn stop(&self) -> Stop {
-        Stop(self.0.subscribe())
+        let mut deadline = self.0.subscribe();
+        if deadline.borrow().is_some() {
+            deadline.mark_changed();
+        }
+        Stop(deadline)
     }
 
     /// Begins the shutdown. Requests may finish until `deadline`.
     pub fn begin(&self, deadline: Instant) {
         self.0.send_replace(Some(deadline));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_stop_sees_the_shutdown_and_a_dropped_stopper_is_none() {
+        let stopper = Stopper::default();
+        let early = stopper.stop();
+        assert!(!early.has_begun());
+
+        stopper.begin(Instant::now());
+        let late = stopper.stop();
+        let all = [late.clone(), late, early];
+
+        assert!(all.iter().all(Stop::has_begun));
+        drop(stopper);
+        assert!(all.iter().all(Stop::has_begun));
+        let orphan = Stopper::default().stop();
+        assert!(!orphan.has_begun());
     }
 }

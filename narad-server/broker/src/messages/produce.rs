@@ -28,13 +28,13 @@ impl Messages {
     pub(crate) async fn produce(
         &self,
         topic: &str,
-        messages: impl ExactSizeIterator<Item = Message>,
+        messages: Vec<Message>,
         payer: &Payer,
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
         let _producing = entry.life.turns.producing();
-        let staged = self.stage(&entry, messages, None)?;
+        let staged = self.stage(&entry, messages.into_iter(), None)?;
         self.admit(&entry, &staged, payer).await?;
         if !self.shards.is_direct(&entry.hosted) {
             return self.write_to_shards(&entry, staged, None, Origin::Producer).await;
@@ -48,7 +48,7 @@ impl Messages {
     pub(crate) async fn produce_once(
         self: &Arc<Self>,
         topic: &str,
-        messages: impl ExactSizeIterator<Item = Message> + Send + 'static,
+        messages: Vec<Message>,
         payer: &Payer,
         key: &IdempotencyKey,
     ) -> Result<(), BrokerError> {
@@ -74,11 +74,11 @@ impl Messages {
     async fn produce_parts_once(
         &self,
         entry: &TopicEntry,
-        messages: impl ExactSizeIterator<Item = Message>,
+        messages: Vec<Message>,
         payer: &Payer,
         key: &IdempotencyKey,
     ) -> Result<(), BrokerError> {
-        let (messages, partitions): (Vec<_>, _) = (messages.collect(), entry.topic.settings.partitions);
+        let partitions = entry.topic.settings.partitions;
         let turn = key.partition(partitions);
         let may_split_anew = messages.len() > 1 && messages.iter().any(|message| message.partition.is_none());
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };

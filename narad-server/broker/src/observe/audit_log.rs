@@ -1,6 +1,6 @@
 //! Writes changes to the program's log, and to the audit topic if there is one.
 
-use std::{iter, net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
 use narad_core::{clock::Clock, runtime::Runtime};
 use narad_security::{
@@ -45,7 +45,7 @@ impl AuditLog {
             );
         }
         let message = Message { payload: line.into(), ..Message::default() };
-        if let Err(error) = self.messages.produce(topic, iter::once(message), &Payer::Broker, None).await {
+        if let Err(error) = self.messages.produce(topic, vec![message], &Payer::Broker, None).await {
             let error = error.without_index();
             tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");
         }

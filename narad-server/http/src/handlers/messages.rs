@@ -9,7 +9,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, SHORTEST_LEASE, Session};
+use narad_broker::{
+    Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, Producer, SHORTEST_LEASE, Session,
+};
 use narad_core::units::duration::{self, DurationError, WithUnits};
 use narad_queue::leases::{Consume, Delivery, Settle};
 
@@ -41,19 +43,31 @@ pub(crate) async fn produce(
     request: HeaderMap,
     body: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let mut producer = session.producer(&topic)?;
-    if let Some(key) = idempotency_key(&uri, &request, &body)? {
+    let (producer, message) = begin_produce(&session, &topic, &uri, &query, &request, body)?;
+    producer.produce(message).await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// Returns the producer and the message of a request.
+pub(crate) fn begin_produce<'a>(
+    session: &'a Session,
+    topic: &'a str,
+    uri: &Uri,
+    query: &Query,
+    request: &HeaderMap,
+    body: Bytes,
+) -> Result<(Producer<'a>, Message), ApiError> {
+    let mut producer = session.producer(topic)?;
+    if let Some(key) = idempotency_key(uri, request, &body)? {
         producer = producer.idempotent(key);
     }
     let key = query.bytes("key")?.map(Bytes::copy_from_slice).unwrap_or_default();
-    let (headers, trace) = (headers::of_single(&request)?, headers::trace_of(&request));
+    let (headers, trace) = (headers::of_single(request)?, headers::trace_of(request));
     let after = query.duration("deliver_after", Duration::ZERO, Duration::MAX)?;
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
-    let message = Message { key, payload: body, partition, deliver, headers, trace };
-    producer.produce(message).await?;
-    Ok(StatusCode::ACCEPTED)
+    Ok((producer, Message { key, payload: body, partition, deliver, headers, trace }))
 }
 
 /// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.

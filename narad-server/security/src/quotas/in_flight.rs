@@ -41,8 +41,8 @@ pub struct InFlightLimit {
 /// A request in flight. It ends when this is dropped.
 #[derive(Debug)]
 pub struct Slot {
-    identity: Identity,
-    limit: InFlightLimit,
+    /// `None` if there is no limit.
+    counted: Option<(Identity, InFlightLimit)>,
 }
 
 impl InFlightLimit {
@@ -56,18 +56,22 @@ impl InFlightLimit {
     /// # Errors
     /// The caller has too many in flight.
     pub fn take(&self, identity: Identity) -> Result<Slot, TooManyInFlight> {
+        if self.limit == 0 {
+            return Ok(Slot { counted: None });
+        }
         let mut count = self.taken.entry(identity.clone()).or_insert(0);
-        if self.limit > 0 && *count >= self.limit {
+        if *count >= self.limit {
             return Err(TooManyInFlight { count: *count });
         }
         *count = count.saturating_add(1);
-        Ok(Slot { identity, limit: self.clone() })
+        Ok(Slot { counted: Some((identity, self.clone())) })
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.limit.taken.remove_if_mut(&self.identity, |_, count| {
+        let Some((identity, limit)) = &self.counted else { return };
+        limit.taken.remove_if_mut(identity, |_, count| {
             *count -= 1;
             *count == 0
         });
