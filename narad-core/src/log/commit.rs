@@ -158,6 +158,9 @@ impl Inner {
             cycle.unwrap_or_else(|_| Err(self.poison(Error::Internal { what: "a commit panicked" })));
         match outcome {
             Ok(Committed { offsets, advanced }) => {
+                for (member, offsets) in members.iter().zip(&offsets) {
+                    member.observer.iter().for_each(|observer| observer.committed(offsets.clone()));
+                }
                 Cycle { outcomes: members.into_iter().zip(offsets.into_iter().map(Ok)).collect(), advanced }
             }
             Err(error) => {

@@ -2,8 +2,6 @@
 
 use std::{fmt::Debug, ops::Range, sync::Arc};
 
-use tracing::Span;
-
 use super::Log;
 use crate::{
     error::Result,
@@ -20,10 +18,10 @@ pub trait CommitObserver: Debug + Send + Sync {
     /// [`begins`](Self::begins) may not have been called.
     fn failed(&self);
 
-    /// Returns the span of each caller, if the batch combines the records of several.
-    #[doc(hidden)]
-    fn callers(&self) -> Option<&[Span]> {
-        None
+    /// Called when the records at `offsets` are durable and can be read, even if their caller has gone. The calls for
+    /// one log come in the order of the offsets, each before its caller gets the answer.
+    fn committed(&self, offsets: Range<Offset>) {
+        let _ = offsets;
     }
 }
 

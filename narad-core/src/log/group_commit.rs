@@ -52,7 +52,7 @@ enum Lead {
 pub(super) struct QueuedCommit {
     pub(super) batch: Batch,
     /// The caller's tracing span.
-    span: Span,
+    pub(super) span: Span,
     /// Receives the batch's offsets.
     pub(super) observer: Option<Arc<dyn CommitObserver>>,
     waiter: Waiter,
@@ -134,14 +134,6 @@ pub(super) enum Turn {
 impl QueuedCommit {
     fn new(batch: Batch, observer: Option<Arc<dyn CommitObserver>>, waiter: Waiter) -> Self {
         Self { batch, span: Span::current(), observer, waiter }
-    }
-
-    /// Returns the tracing span of each caller whose records are in the batch.
-    pub(super) fn callers(&self) -> &[Span] {
-        self.observer
-            .as_ref()
-            .and_then(|observer| observer.callers())
-            .unwrap_or(std::slice::from_ref(&self.span))
     }
 
     /// Sends the outcome to the waiting caller.

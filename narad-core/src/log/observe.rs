@@ -59,21 +59,22 @@ impl Inner {
     /// Creates the span of a commit. With a single caller, it is a child of that caller's span. With several, it has no
     /// parent and links to each caller.
     pub(super) fn commit_span(&self, members: &[QueuedCommit]) -> Span {
-        let callers = || members.iter().flat_map(QueuedCommit::callers);
-        let batches = callers().count();
-        let parent: Option<Id> = callers().next().filter(|_| batches == 1).and_then(Span::id);
+        let parent: Option<Id> = match members {
+            [only] => only.span.id(),
+            _ => None,
+        };
         let span = tracing::debug_span!(
             parent: parent,
             "log.commit",
             log = %self.options.identity,
             codec = self.codecs().writing.name(),
-            batches,
+            batches = members.len(),
             records = Empty,
             bytes = Empty,
         );
-        if batches > 1 && !span.is_disabled() {
-            for caller in callers().take(LINKS) {
-                span.follows_from(caller);
+        if members.len() > 1 && !span.is_disabled() {
+            for member in members.iter().take(LINKS) {
+                span.follows_from(&member.span);
             }
         }
         span

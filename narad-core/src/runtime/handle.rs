@@ -113,8 +113,7 @@ impl Runtime {
     }
 
     /// Returns how many fsyncs have begun on the disk.
-    #[doc(hidden)]
-    pub fn fsyncs(&self) -> u64 {
+    pub(crate) fn fsyncs(&self) -> u64 {
         self.0.snapshots.fsyncs()
     }
 

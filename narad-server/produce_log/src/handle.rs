@@ -18,7 +18,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{Semaphore, SemaphorePermit},
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
@@ -27,15 +27,13 @@ use tracing::Instrument;
 use crate::{
     FailingPartition, ProduceLogError, ProduceLogOptions, Staged,
     checkpoint_task::CheckpointTask,
-    intake::Intake,
-    lanes::{Direct, Lanes, SlowCommit, Tried},
+    lanes::{Direct, Entry, Lanes, SlowCommit, Tried},
     log::{
         checkpoint::CheckpointFile,
         commit_notes::{CommitNotes, NotedCommit},
-        destination::{self, Records},
+        destination,
         heal::{Health, refuse},
         retention::DoneSegments,
-        sync::WithoutWait,
     },
     partitions::Partitions,
 };
@@ -51,14 +49,14 @@ pub struct ProduceLog {
 }
 
 struct Inner {
+    runtime: Runtime,
     produce_log: Log,
     options: Arc<ProduceLogOptions>,
     health: Arc<Health>,
     lanes: Arc<Lanes>,
-    intake: Intake,
     direct: Direct,
     /// One permit for each byte that may wait for an fsync.
-    pending: Arc<Semaphore>,
+    pending: Semaphore,
     closed: AtomicBool,
     checkpoints: Arc<CheckpointTask>,
     checkpoint_task: Mutex<Option<JoinHandle<()>>>,
@@ -108,13 +106,12 @@ impl ProduceLog {
             commit_notes,
             interval: options.checkpoint_sync,
         });
-        let health = Arc::default();
         let inner = Inner {
+            runtime: runtime.clone(),
             produce_log,
-            pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
+            pending: Semaphore::new(options.pending_bytes as usize),
             options,
-            intake: Intake::start(&lanes, Arc::clone(&health)),
-            health,
+            health: Arc::default(),
             direct: Direct::new(Arc::clone(&lanes)),
             lanes,
             closed: AtomicBool::new(false),
@@ -142,12 +139,12 @@ impl ProduceLog {
         if let [lone] = &*messages
             && inner.is_idle_but_for(&room)
         {
-            match Box::pin(inner.direct.commit_lone(lone)).await {
+            match inner.direct.commit_lone(lone).await {
                 Tried::Done => return Ok(()),
                 Tried::No => {}
                 Tried::Slow(slow) => {
                     // Runs to the end even if the producer disconnects, so that the message is not committed twice.
-                    let both = Arc::clone(&self.inner).log_as_well(messages, bytes, room, slow);
+                    let both = Arc::clone(&self.inner).log_as_well(messages, bytes, slow);
                     return tokio::spawn(both.in_current_span())
                         .await
                         .unwrap_or(Err(ProduceLogError::Closed));
@@ -160,7 +157,7 @@ impl ProduceLog {
         {
             return Ok(());
         }
-        inner.log(messages, bytes, Some(room), None).await.map(drop)
+        inner.log(messages, bytes, None).await.map(drop)
     }
 
     /// Commits messages to their common partition, all or none, and returns the offset of the first. The others follow
@@ -267,11 +264,31 @@ impl Inner {
         &self,
         messages: Vec<Staged>,
         bytes: usize,
-        room: Option<OwnedSemaphorePermit>,
         noted: Option<Arc<NotedCommit>>,
     ) -> Result<Offset, ProduceLogError> {
-        let records = Records::of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
-        self.intake.commit(records, room, noted).await.map_err(refuse)
+        let (messages, batch) =
+            destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
+        let (entry, answered) = Entry::new(Arc::clone(&self.lanes), messages, noted);
+        let outcome = self.produce_log.commit_observed_async(batch, Some(entry));
+        let first = match answered.await {
+            Ok(first) => Ok(first),
+            Err(_) => outcome.await.map(|offsets| offsets.start),
+        };
+        match first {
+            Ok(first) => {
+                self.health.worked();
+                Ok(first)
+            }
+            Err(error) => {
+                if !matches!(
+                    error,
+                    Error::RecordTooLarge { .. } | Error::InvalidArgument { .. } | Error::Closed
+                ) {
+                    self.health.failed(&error, &self.produce_log, &self.runtime, &self.options);
+                }
+                Err(refuse(error))
+            }
+        }
     }
 
     /// Commits a message to the produce log while its direct commit still runs. If the produce log refuses it, the
@@ -281,10 +298,9 @@ impl Inner {
         self: Arc<Self>,
         messages: Vec<Staged>,
         bytes: usize,
-        _room: OwnedSemaphorePermit,
         mut slow: SlowCommit,
     ) -> Result<(), ProduceLogError> {
-        match self.log(messages, bytes, None, slow.noted.take()).await {
+        match self.log(messages, bytes, slow.noted.take()).await {
             Ok(offset) => self.direct.attach(slow, offset),
             Err(refused) => {
                 if !matches!(timeout(self.options.produce_wait, slow.commit).await, Ok(Ok(_))) {
@@ -296,7 +312,7 @@ impl Inner {
     }
 
     /// Returns true if the producer that holds `room` is the only one, and every message is in its partition.
-    fn is_idle_but_for(&self, room: &OwnedSemaphorePermit) -> bool {
+    fn is_idle_but_for(&self, room: &SemaphorePermit<'_>) -> bool {
         // Under load, the first test fails, and it takes no lock.
         self.pending.available_permits() + room.num_permits() >= self.options.pending_bytes as usize
             && self.lanes.backlog() == 0
@@ -310,16 +326,15 @@ impl Inner {
     }
 
     /// Takes room for `bytes` bytes. Waits for it at most `produce_wait`.
-    async fn room_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProduceLogError> {
+    async fn room_for(&self, bytes: usize) -> Result<SemaphorePermit<'_>, ProduceLogError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.options.pending_bytes);
-        if let Ok(room) = Arc::clone(&self.pending).try_acquire_many_owned(permits)
+        if let Ok(room) = self.pending.try_acquire_many(permits)
             && self.takes_more()?
         {
             return Ok(room);
         }
         let wait = async {
-            let room = Arc::clone(&self.pending).acquire_many_owned(permits).await;
-            let room = room.map_err(|_| ProduceLogError::Closed)?;
+            let room = self.pending.acquire_many(permits).await.map_err(|_| ProduceLogError::Closed)?;
             loop {
                 let changed = self.lanes.changed();
                 if self.takes_more()? {
@@ -360,7 +375,7 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
     log_options.segment_bytes = options.segment_bytes;
     log_options.prepare_segments = options.prepare_segments;
     if let Some(sync) = &options.sync {
-        log_options.sync = Arc::new(WithoutWait(Arc::clone(sync)));
+        log_options.sync = Arc::clone(sync);
     }
     let produce_log = Log::open(runtime, dir, log_options)?;
     let mut file = CheckpointFile::new(Arc::clone(runtime.disk()), dir);

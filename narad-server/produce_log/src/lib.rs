@@ -21,7 +21,6 @@
 mod checkpoint_task;
 mod error;
 mod handle;
-mod intake;
 mod lanes;
 mod log;
 mod options;

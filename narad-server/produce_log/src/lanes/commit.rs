@@ -80,7 +80,7 @@ impl Lanes {
 }
 
 /// Turns a panic of a plugin or of `Partitions` into an error, so that its messages only wait.
-pub(crate) async fn calmly<T>(work: impl Future<Output = T>) -> Result<T, Error> {
+pub(super) async fn calmly<T>(work: impl Future<Output = T>) -> Result<T, Error> {
     let outcome = AssertUnwindSafe(work).catch_unwind().await;
     outcome.map_err(|_| Error::Internal { what: "the way to a partition panicked" })
 }

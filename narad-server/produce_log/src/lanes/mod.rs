@@ -16,7 +16,7 @@ mod leisure;
 mod reload;
 mod table;
 
-pub(crate) use commit::calmly;
 pub(crate) use direct::{Direct, SlowCommit, Tried};
+pub(crate) use entry::Entry;
 pub use failing::FailingPartition;
 pub(crate) use table::Lanes;

@@ -17,6 +17,7 @@ use tokio::{
 use super::{
     FailingPartition,
     arrivals::Arrivals,
+    entry::Request,
     failing::Failing,
     lane::{Held, Lane},
 };
@@ -28,10 +29,10 @@ use crate::{
 
 /// The lanes of one produce log.
 pub(crate) struct Lanes {
-    pub(crate) runtime: Runtime,
-    pub(crate) produce_log: Log,
+    pub(super) runtime: Runtime,
+    pub(super) produce_log: Log,
     pub(super) partitions: Arc<dyn Partitions>,
-    pub(crate) options: Arc<ProduceLogOptions>,
+    pub(super) options: Arc<ProduceLogOptions>,
     pub(super) commit_notes: Option<Arc<CommitNotes>>,
     /// One permit for each commit that a driver may run.
     pub(super) slots: Semaphore,
@@ -39,7 +40,7 @@ pub(crate) struct Lanes {
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
     changed: Notify,
-    tokio: Handle,
+    pub(super) tokio: Handle,
 }
 
 /// What the lock of the lanes protects.
@@ -58,6 +59,8 @@ pub(super) struct State {
     pub(super) held: Held,
     pub(super) failing: Failing,
     pub(super) arrivals: Arrivals,
+    /// The requests of the produce log's running commit that have entered, each with its first offset.
+    pub(super) answers: Vec<(Request, Offset)>,
     /// `None` once the lanes have stopped.
     tasks: Option<JoinSet<()>>,
 }

@@ -70,59 +70,27 @@ pub(crate) struct Address {
     pub(crate) null_key: bool,
 }
 
-/// The messages of a request, checked and encrypted. Writing them to a batch cannot fail.
-#[derive(Debug)]
-pub(crate) struct Records {
-    messages: Vec<Staged>,
-    /// The payload fields of the messages whose topic encrypts.
-    encrypted: Vec<Vec<u8>>,
-    size: usize,
+/// Returns the messages, and the batch of their records. `bytes` is the sum of their [`stored_len`].
+pub(crate) async fn records_of(messages: Vec<Staged>, bytes: usize) -> Result<(Vec<Staged>, Batch), Error> {
+    let encrypts = messages.iter().any(|message| message.encrypt_for.is_some());
+    let work = move || encode_all(&messages, bytes).map(|batch| (messages, batch));
+    if encrypts { off_thread(work).await } else { work() }
 }
 
-impl Records {
-    /// `size` is the sum of their [`stored_len`].
-    pub(crate) async fn of(messages: Vec<Staged>, size: usize) -> Result<Self, Error> {
-        messages.iter().try_for_each(check_topic)?;
-        if messages.iter().all(|message| message.encrypt_for.is_none()) {
-            return Ok(Self { messages, encrypted: Vec::new(), size });
-        }
-        off_thread(move || {
-            let encrypt = |one: &Staged| Some(one.encrypt_for.as_ref()?.encode_detached(one.parts()));
-            let encrypted = messages.iter().filter_map(encrypt).collect::<Result<_, _>>()?;
-            Ok(Self { messages, encrypted, size })
-        })
-        .await
-    }
-
-    pub(crate) fn messages(&self) -> &[Staged] {
-        &self.messages
-    }
-
-    /// Returns the size in bytes, before encryption.
-    pub(crate) fn size(&self) -> usize {
-        self.size
-    }
-
-    /// Adds the records to `batch`. `field` is scratch space.
-    pub(crate) fn write(&self, batch: &mut Batch, field: &mut Vec<u8>) {
-        let mut encrypted = self.encrypted.iter();
-        for message in &self.messages {
-            encode(message, field);
-            match message.encrypt_for.as_ref().and_then(|_| encrypted.next()) {
-                None => batch.push_parts(RecordParts { key: Some(field), ..message.parts() }),
-                Some(payload) => batch.push(field, payload),
-            }
+fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
+    let mut batch = Batch::with_room(messages.len(), bytes);
+    let mut field = Vec::new();
+    for message in messages {
+        encode(message, &mut field).ok_or_else(|| {
+            let reason = format!("{} bytes do not fit the produce log", message.topic.len());
+            Error::InvalidArgument { name: "topic", reason }
+        })?;
+        match &message.encrypt_for {
+            None => batch.push_parts(RecordParts { key: Some(&field), ..message.parts() }),
+            Some(topic) => batch.push(&field, &topic.encode_detached(message.parts())?),
         }
     }
-}
-
-/// Fails if the topic's name does not fit the key field.
-fn check_topic(message: &Staged) -> Result<(), Error> {
-    if let Ok(1..) = u16::try_from(message.topic.len()) {
-        return Ok(());
-    }
-    let reason = format!("{} bytes do not fit the produce log", message.topic.len());
-    Err(Error::InvalidArgument { name: "topic", reason })
+    Ok(batch)
 }
 
 /// Runs a codec on a thread where it holds up no other task. A panic continues in the caller.
@@ -148,9 +116,10 @@ fn hexadecimal(id: Incarnation) -> [u8; INCARNATION_LEN] {
     })
 }
 
-/// Writes the key field of the message's produce log record into `out`, which is cleared first.
-/// The message has passed [`check_topic`].
-fn encode(message: &Staged, out: &mut Vec<u8>) {
+/// Writes the key field of the message's produce log record into `out`, which is cleared first. Returns `None` if the
+/// topic's name does not fit.
+fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
+    let topic_len = u16::try_from(message.topic.len()).ok().filter(|&len| len > 0)?;
     out.clear();
     out.reserve(FIXED_LEN + message.topic.len() + message.key.len());
     out.push(match (&message.encrypt_for, message.null_key, message.pinned) {
@@ -163,11 +132,12 @@ fn encode(message: &Staged, out: &mut Vec<u8>) {
     });
     out.extend_from_slice(&hexadecimal(message.id));
     out.extend_from_slice(&message.partition.0.to_be_bytes());
-    out.extend_from_slice(&(message.topic.len() as u16).to_be_bytes());
+    out.extend_from_slice(&topic_len.to_be_bytes());
     out.extend_from_slice(message.topic.as_bytes());
     if message.encrypt_for.is_none() {
         out.extend_from_slice(&message.key);
     }
+    Some(())
 }
 
 /// Decodes the key field of a produce log record. Returns `None` if this version did not write it.
@@ -219,7 +189,7 @@ mod tests {
     #[test]
     fn the_header_is_as_documented_and_reads_back() {
         let mut field = vec![9; 100];
-        encode(&message("orders", b"k1"), &mut field);
+        encode(&message("orders", b"k1"), &mut field).unwrap();
         assert_eq!(field, b"\x0100000000000000ab\0\0\0\x07\0\x06ordersk1");
         assert_eq!(stored_len(&message("orders", b"k1")), field.len() + 7);
         let address = decode(&Bytes::from(field)).unwrap();
@@ -230,7 +200,7 @@ mod tests {
         );
         assert_eq!((*pinned, &**key), (false, &b"k1"[..]));
         let mut field = Vec::new();
-        encode(&Staged { pinned: true, ..message("orders", b"k1") }, &mut field);
+        encode(&Staged { pinned: true, ..message("orders", b"k1") }, &mut field).unwrap();
         assert_eq!(field[0], 2);
         assert!(decode(&Bytes::from(field)).unwrap().pinned);
     }
@@ -240,7 +210,7 @@ mod tests {
         for (pinned, version) in [(false, 5), (true, 6)] {
             let mut field = Vec::new();
 
-            encode(&Staged { pinned, null_key: true, ..message("orders", b"") }, &mut field);
+            encode(&Staged { pinned, null_key: true, ..message("orders", b"") }, &mut field).unwrap();
 
             assert_eq!(field[0], version);
             let address = decode(&Bytes::from(field)).unwrap();
@@ -256,7 +226,7 @@ mod tests {
             let encrypt_for = encrypt_for.clone();
             let mut field = Vec::new();
 
-            encode(&Staged { pinned, encrypt_for, ..message("orders", b"k1") }, &mut field);
+            encode(&Staged { pinned, encrypt_for, ..message("orders", b"k1") }, &mut field).unwrap();
 
             assert_eq!(field, [&[version], &b"00000000000000ab\0\0\0\x07\0\x06orders"[..]].concat());
             let address = decode(&Bytes::from(field)).unwrap();
@@ -267,7 +237,7 @@ mod tests {
     #[test]
     fn every_proper_prefix_and_other_versions_are_refused() {
         let mut field = Vec::new();
-        encode(&message("orders", b""), &mut field);
+        encode(&message("orders", b""), &mut field).unwrap();
         for len in 0..field.len() {
             assert!(decode(&Bytes::copy_from_slice(&field[..len])).is_none(), "{len} bytes");
         }
@@ -285,8 +255,8 @@ mod tests {
 
     #[test]
     fn a_name_that_does_not_fit_is_refused() {
-        assert!(check_topic(&message(&"n".repeat(65_536), b"")).is_err());
-        assert!(check_topic(&message("", b"")).is_err());
-        assert!(check_topic(&message(&"n".repeat(65_535), b"")).is_ok());
+        assert_eq!(encode(&message(&"n".repeat(65_536), b""), &mut Vec::new()), None);
+        assert_eq!(encode(&message("", b""), &mut Vec::new()), None);
+        assert_eq!(encode(&message(&"n".repeat(65_535), b""), &mut Vec::new()), Some(()));
     }
 }

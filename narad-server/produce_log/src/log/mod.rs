@@ -6,4 +6,3 @@ pub(crate) mod destination;
 pub(crate) mod dispatched;
 pub(crate) mod heal;
 pub(crate) mod retention;
-pub(crate) mod sync;

@@ -9,7 +9,6 @@ mod crash;
 mod direct;
 mod encryption;
 mod failures;
-mod intake;
 mod lanes;
 mod leisure;
 mod partitions;
