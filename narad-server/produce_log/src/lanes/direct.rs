@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// A lone message has at most this size, and a bulk commit at least. Below it, sharing an fsync saves more.
-pub(super) const LARGE: usize = 64 << 10;
+const LARGE: usize = 64 << 10;
 /// Larger requests go through the produce log, and their lane splits them. As a single frame, they would use their full
 /// size in memory at every read.
 const LARGEST: usize = 2 << 20;

@@ -13,11 +13,12 @@ use tokio::{
     time::Instant,
 };
 
-use super::direct::LARGE;
 use crate::ProduceLogOptions;
 
 /// Most traces that one commit links to.
 const LINKS: usize = 64;
+/// So many bytes are worth an fsync even if no reader waits for them.
+const ENOUGH: usize = 512 << 10;
 /// One partition may use only an eighth of the memory, so that a slow partition leaves room for others.
 pub(super) const LANE_SHARE: usize = 8;
 
@@ -147,7 +148,7 @@ impl Lane {
 
     /// Returns true if the messages are worth an fsync of their own, or the lane would soon spill.
     pub(super) fn has_enough(&self, options: &ProduceLogOptions) -> bool {
-        self.held.bytes >= LARGE || self.held.fills(2 * LANE_SHARE, options)
+        self.held.bytes >= ENOUGH || self.held.fills(2 * LANE_SHARE, options)
     }
 
     /// Returns true if a spilled message may go to another partition.

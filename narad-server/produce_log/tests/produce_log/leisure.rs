@@ -79,7 +79,7 @@ async fn a_close_ends_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_request_ends_it_and_so_does_memory_that_is_half_full() {
-    let large = vec![message(0, "x".repeat(64 << 10))];
+    let large = vec![message(0, "x".repeat(512 << 10))];
     let half_of_the_lane = vec![message(0, "x"); 3];
     let half_of_all_lanes = (1..32).map(|partition| message(partition, "x")).collect();
     for request in [large, half_of_the_lane, half_of_all_lanes] {
