@@ -18,7 +18,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
@@ -56,7 +56,7 @@ struct Inner {
     lanes: Arc<Lanes>,
     direct: Direct,
     /// One permit for each byte that may wait for an fsync.
-    pending: Semaphore,
+    pending: Arc<Semaphore>,
     closed: AtomicBool,
     checkpoints: Arc<CheckpointTask>,
     checkpoint_task: Mutex<Option<JoinHandle<()>>>,
@@ -109,7 +109,7 @@ impl ProduceLog {
         let inner = Inner {
             runtime: runtime.clone(),
             produce_log,
-            pending: Semaphore::new(options.pending_bytes as usize),
+            pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             options,
             health: Arc::default(),
             direct: Direct::new(Arc::clone(&lanes)),
@@ -139,12 +139,12 @@ impl ProduceLog {
         if let [lone] = &*messages
             && inner.is_idle_but_for(&room)
         {
-            match inner.direct.commit_lone(lone).await {
+            match Box::pin(inner.direct.commit_lone(lone)).await {
                 Tried::Done => return Ok(()),
                 Tried::No => {}
                 Tried::Slow(slow) => {
                     // Runs to the end even if the producer disconnects, so that the message is not committed twice.
-                    let both = Arc::clone(&self.inner).log_as_well(messages, bytes, slow);
+                    let both = Arc::clone(&self.inner).log_as_well(messages, bytes, room, slow);
                     return tokio::spawn(both.in_current_span())
                         .await
                         .unwrap_or(Err(ProduceLogError::Closed));
@@ -157,7 +157,7 @@ impl ProduceLog {
         {
             return Ok(());
         }
-        inner.log(messages, bytes, None).await.map(drop)
+        inner.log(messages, bytes, Some(room), None).await.map(drop)
     }
 
     /// Commits messages to their common partition, all or none, and returns the offset of the first. The others follow
@@ -264,11 +264,12 @@ impl Inner {
         &self,
         messages: Vec<Staged>,
         bytes: usize,
+        room: Option<OwnedSemaphorePermit>,
         noted: Option<Arc<NotedCommit>>,
     ) -> Result<Offset, ProduceLogError> {
         let (messages, batch) =
             destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
-        let (entry, answered) = Entry::new(Arc::clone(&self.lanes), messages, noted);
+        let (entry, answered) = Entry::new(Arc::clone(&self.lanes), messages, room, noted);
         let outcome = self.produce_log.commit_observed_async(batch, Some(entry));
         let first = match answered.await {
             Ok(first) => Ok(first),
@@ -298,9 +299,10 @@ impl Inner {
         self: Arc<Self>,
         messages: Vec<Staged>,
         bytes: usize,
+        _room: OwnedSemaphorePermit,
         mut slow: SlowCommit,
     ) -> Result<(), ProduceLogError> {
-        match self.log(messages, bytes, slow.noted.take()).await {
+        match self.log(messages, bytes, None, slow.noted.take()).await {
             Ok(offset) => self.direct.attach(slow, offset),
             Err(refused) => {
                 if !matches!(timeout(self.options.produce_wait, slow.commit).await, Ok(Ok(_))) {
@@ -312,7 +314,7 @@ impl Inner {
     }
 
     /// Returns true if the producer that holds `room` is the only one, and every message is in its partition.
-    fn is_idle_but_for(&self, room: &SemaphorePermit<'_>) -> bool {
+    fn is_idle_but_for(&self, room: &OwnedSemaphorePermit) -> bool {
         // Under load, the first test fails, and it takes no lock.
         self.pending.available_permits() + room.num_permits() >= self.options.pending_bytes as usize
             && self.lanes.backlog() == 0
@@ -326,15 +328,16 @@ impl Inner {
     }
 
     /// Takes room for `bytes` bytes. Waits for it at most `produce_wait`.
-    async fn room_for(&self, bytes: usize) -> Result<SemaphorePermit<'_>, ProduceLogError> {
+    async fn room_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProduceLogError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.options.pending_bytes);
-        if let Ok(room) = self.pending.try_acquire_many(permits)
+        if let Ok(room) = Arc::clone(&self.pending).try_acquire_many_owned(permits)
             && self.takes_more()?
         {
             return Ok(room);
         }
         let wait = async {
-            let room = self.pending.acquire_many(permits).await.map_err(|_| ProduceLogError::Closed)?;
+            let room = Arc::clone(&self.pending).acquire_many_owned(permits).await;
+            let room = room.map_err(|_| ProduceLogError::Closed)?;
             loop {
                 let changed = self.lanes.changed();
                 if self.takes_more()? {

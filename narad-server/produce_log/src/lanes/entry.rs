@@ -9,7 +9,7 @@ use narad_core::{
 };
 use opentelemetry::trace::SpanContext;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{
     Lanes,
@@ -36,6 +36,8 @@ pub(crate) struct Entry {
 #[derive(Debug)]
 pub(super) struct Request {
     messages: Vec<Staged>,
+    /// Makes the request count as in flight, even if its producer has gone.
+    room: Option<OwnedSemaphorePermit>,
     answer: oneshot::Sender<Offset>,
 }
 
@@ -45,10 +47,11 @@ impl Entry {
     pub(crate) fn new(
         lanes: Arc<Lanes>,
         messages: Vec<Staged>,
+        room: Option<OwnedSemaphorePermit>,
         noted: Option<Arc<NotedCommit>>,
     ) -> (Arc<Self>, oneshot::Receiver<Offset>) {
         let (answer, answered) = oneshot::channel();
-        let request = Mutex::new(Some(Request { messages, answer }));
+        let request = Mutex::new(Some(Request { messages, room, answer }));
         (Arc::new(Self { lanes, request, trace: spans::current(), noted }), answered)
     }
 
@@ -104,8 +107,8 @@ impl Lanes {
     fn answer(&self, answers: Vec<(Request, Offset)>) {
         let is_alone = answers.len() == 1;
         let answer = || {
-            for (Request { messages, answer }, first) in answers {
-                drop(messages);
+            for (Request { messages, room, answer }, first) in answers {
+                drop((messages, room));
                 // The producer may have gone.
                 _ = answer.send(first);
             }

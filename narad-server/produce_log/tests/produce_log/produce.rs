@@ -1,9 +1,10 @@
 //! The promises of `produce`: every message reaches its partition, in order, whole, and is acknowledged only after a
 //! sync.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use narad_core::{
     format::Headers,
     store::TopicSpec,
@@ -11,7 +12,7 @@ use narad_core::{
 };
 use narad_produce_log::{ProduceLogError, Staged};
 
-use crate::support::{BOUND, ID, PRODUCE_LOG, message, open, quick, texts, until};
+use crate::support::{BOUND, ID, PRODUCE_LOG, message, open, quick, spawn, texts, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_reaches_its_partition_byte_for_byte() {
@@ -176,4 +177,25 @@ async fn a_closed_produce_log_has_dispatched_everything_and_takes_nothing() {
     assert_eq!(produce_log.backlog(), 0);
     assert!(matches!(produce_log.produce(vec![message(0, "late")]).await, Err(ProduceLogError::Closed)));
     produce_log.close(BOUND).await;
+}
+
+#[tokio::test]
+async fn a_request_whose_producer_has_gone_keeps_its_room_and_a_close_waits_for_it() {
+    let (disk, gate, mut options) = (SimDisk::new(seed()), Gate::new(), quick());
+    (options.pending_bytes, options.produce_wait) = (10, Duration::from_millis(10));
+    let (produce_log, fake) = open(&disk, options).await;
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("produce/*.log"));
+    let gone = spawn(&produce_log, vec![message(0, "gone")]);
+    until("the held fsync", || gate.arrived() == 1).await;
+    gone.abort();
+
+    let refused = tokio::time::timeout(BOUND, produce_log.produce(vec![message(0, "next")])).await;
+    let mut close = pin!(produce_log.close(BOUND));
+    assert!(close.as_mut().now_or_never().is_none());
+    gate.open();
+    close.await;
+
+    assert!(matches!(refused, Ok(Err(ProduceLogError::Full))), "{refused:?}");
+    assert_eq!(fake.payloads("orders", ID, 0), ["gone"]);
+    assert!(produce_log.is_drained().await.unwrap());
 }
