@@ -170,6 +170,32 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_shared_commit_links_to_each_of_its_producers() {
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(Manner::Takes).await.unwrap();
+    let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
+    command.env("NARAD_STORAGE_SYNC", r#"{"name":"budget","fsyncs_per_second":25}"#);
+    let broker = Broker::spawn(command).unwrap();
+    broker.ready().await;
+    broker.create_topic("t").await;
+    let client = broker.client("t");
+    let produce = |_| {
+        let request = client.http.post(client.topic_url("/produce")).body("payload");
+        request.header("traceparent", format!("00-{TRACE}-{PARENT}-01")).send()
+    };
+
+    futures_util::future::try_join_all((0..16).map(produce)).await.unwrap();
+
+    let is_shared = |span: &Span| span.name == "log.commit" && span.links.len() > 1;
+    let received = until(&receiver, |received| received.spans.iter().any(is_shared)).await;
+    let commit = received.spans.iter().find(|span| is_shared(span)).unwrap();
+    let links = Some(commit.links.len().to_string());
+    assert_eq!((of(commit, "batches"), of(commit, "records")), (links.clone(), links));
+    assert!(commit.parent_span_id.is_empty() && commit.links.iter().all(|link| hex(&link.trace_id) == TRACE));
+    assert!(broker.terminate().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lone_message_is_committed_within_the_trace_of_its_producer() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
