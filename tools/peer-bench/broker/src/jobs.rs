@@ -66,6 +66,8 @@ const fn spread(name: &'static str, what: &'static str, partitions: usize, keys:
 
 pub const JOBS: &[Job] = &[
     against_redis("produce-1", "single messages, 1 connection", producers(1)),
+    against_redis("produce-4", "single messages, 4 connections", producers(4)),
+    against_redis("produce-16", "single messages, 16 connections", producers(16)),
     against_redis("produce-64", "single messages, 64 connections", producers(64)),
     against_redis("produce-256", "single messages, 256 connections", producers(256)),
     spread("partitions-60", "64 connections, 60 partitions", 60, false),
