@@ -32,6 +32,7 @@ pub(crate) async fn within<T>(
     work: impl Future<Output = T>,
 ) -> Result<T, BrokerError> {
     match patience {
+        // In a box, the timer takes no room in calls without a limit.
         Some(patience) => Box::pin(timeout(patience, work)).await.map_err(|_| BrokerError::Unconfirmed),
         None => Ok(work.await),
     }

@@ -139,6 +139,7 @@ impl ProduceLog {
         if let [lone] = &*messages
             && inner.is_idle_but_for(&room)
         {
+            // In a box, its state does not add to that of each request under load.
             match Box::pin(inner.direct.commit_lone(lone)).await {
                 Tried::Done => return Ok(()),
                 Tried::No => {}
@@ -294,7 +295,7 @@ impl Inner {
 
     /// Commits a message to the produce log while its direct commit still runs. If the produce log refuses it, the
     /// direct commit decides. If that takes longer than `produce_wait`, the producer gets an error, though the message
-    /// may still arrive.
+    /// may still arrive. It keeps its room to the end, so that a close waits for it.
     async fn log_as_well(
         self: Arc<Self>,
         messages: Vec<Staged>,

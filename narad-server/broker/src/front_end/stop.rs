@@ -55,6 +55,7 @@ impl Stopper {
     /// Returns a `Stop` for a front end.
     pub fn stop(&self) -> Stop {
         let mut deadline = self.0.subscribe();
+        // `has_begun` looks only at a deadline that counts as unseen.
         if deadline.borrow().is_some() {
             deadline.mark_changed();
         }

@@ -32,7 +32,7 @@ pub(crate) struct Entry {
     noted: Option<Arc<NotedCommit>>,
 }
 
-/// A request whose producer waits.
+/// A request that is not answered yet.
 #[derive(Debug)]
 pub(super) struct Request {
     messages: Vec<Staged>,
