@@ -7,25 +7,21 @@ mod store_support;
 use std::{
     collections::BTreeMap,
     fs,
+    io::{Read, Write},
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{Mutex, MutexGuard},
+    thread,
 };
 
 use narad_core::{
     Error,
+    disk::{Disk, OsDisk},
     format::Batch,
     runtime::Runtime,
     store::{Store, StoreOptions},
 };
 use store_support::{p, topic};
-
-/// Runs one test at a time. Between fork and exec, a child process holds the files of every test in this process.
-fn alone() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-}
 
 fn open(dir: &Path) -> Result<Store, Error> {
     Store::open(&Runtime::default(), dir, StoreOptions::default())
@@ -66,7 +62,6 @@ fn a_second_process_is_refused_by_every_way_in_and_touches_nothing() {
         }
         return;
     }
-    let _turn = alone();
     let dir = tempfile::tempdir().unwrap();
     let (data, link) = (dir.path().join("data"), dir.path().join("link"));
     let store = used(&data);
@@ -94,11 +89,13 @@ fn a_second_process_is_refused_by_every_way_in_and_touches_nothing() {
 
 #[test]
 fn a_child_process_does_not_keep_the_lock_or_a_file() {
-    let _turn = alone();
     let dir = tempfile::tempdir().unwrap();
     let store = used(dir.path());
     // The child runs until its input ends.
-    let mut child = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let mut child = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    // `spawn` may return before exec has closed the descriptors. After an echo, it has.
+    child.stdin.as_mut().unwrap().write_all(b"x").unwrap();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
     let held: Vec<_> = fs::read_dir(format!("/proc/{}/fd", child.id()))
         .into_iter()
         .flatten()
@@ -112,4 +109,19 @@ fn a_child_process_does_not_keep_the_lock_or_a_file() {
     store.close().unwrap();
     drop(child.stdin.take());
     child.wait().unwrap();
+}
+
+/// Between fork and exec, a child has every descriptor of its parent.
+#[test]
+fn a_dropped_lock_is_free_while_another_thread_starts_processes() {
+    let dir = tempfile::tempdir().unwrap();
+    let starter = thread::spawn(|| (0..200).all(|_| Command::new("true").status().unwrap().success()));
+
+    let mut refusals = 0;
+    while !starter.is_finished() {
+        refusals += usize::from(OsDisk.lock(&dir.path().join("LOCK")).is_err());
+    }
+
+    assert!(starter.join().unwrap());
+    assert_eq!(refusals, 0);
 }

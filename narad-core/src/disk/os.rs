@@ -80,7 +80,7 @@ impl Disk for OsDisk {
         options.read(true).write(true).create(true).truncate(false);
         let file = open_regular(&mut options, path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(file)),
+            Ok(()) => Ok(Box::new(Locked(file))),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(error)) => Err(error),
         }
@@ -164,5 +164,51 @@ impl File for fs::File {
 
     fn is_unlinked(&self) -> io::Result<bool> {
         self.metadata().map(|metadata| metadata.nlink() == 0)
+    }
+}
+
+/// A file that is unlocked when it is dropped. Closing it is not enough: a child process that any thread starts shares
+/// the lock until it runs its program.
+#[derive(Debug)]
+struct Locked(fs::File);
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // If this fails, the lock ends with the last descriptor.
+        _ = self.0.unlock();
+    }
+}
+
+impl File for Locked {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        File::read_at(&self.0, buf, offset)
+    }
+
+    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
+        File::write_at(&self.0, buf, offset)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn advise(&self, access: Access) {
+        self.0.advise(access);
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn id(&self) -> io::Result<Option<FileId>> {
+        self.0.id()
+    }
+
+    fn is_unlinked(&self) -> io::Result<bool> {
+        self.0.is_unlinked()
     }
 }
