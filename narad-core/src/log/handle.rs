@@ -300,7 +300,7 @@ impl Log {
         self.0.view.read().closed
     }
 
-    /// Durably frees the space (at most 256 KiB) that was preallocated after the frames of a busy log, unless the log
+    /// Durably frees the space (at most 1 MiB) that was preallocated after the frames of a busy log, unless the log
     /// is in use. The store calls it for idle logs. Costs an fsync if there is such space. A crash during this call
     /// loses no record.
     pub fn release_space(&self) {

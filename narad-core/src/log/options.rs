@@ -36,7 +36,7 @@ pub struct LogOptions {
     pub segment_bytes: u64,
     /// True to preallocate: a busy segment is filled with zeros ahead of its frames, so that a small commit does not
     /// extend the file each time. On most file systems such a commit then takes two thirds of the time. Uses at most
-    /// 256 KiB per log. The zeros are cut when the segment is sealed, and when the log is idle or closed. After a
+    /// 1 MiB per log. The zeros are cut when the segment is sealed, and when the log is idle or closed. After a
     /// crash, any engine of this format can open the file.
     pub prepare_segments: bool,
 }

@@ -12,19 +12,20 @@ use std::ops::Range;
 use crate::disk::{File, FileExt};
 
 /// For writes larger than this, preallocation costs more than it saves, because the zeros are written too.
-const SMALL_WRITE: u64 = 32 << 10;
+const SMALL_WRITE: u64 = 64 << 10;
 /// Preallocation starts after this many writes have extended a segment. So a partition with one message a day gets
 /// none.
 const BUSY_AFTER: u32 = 4;
-/// The minimum size of a preallocation, in bytes. A larger one never exceeds what the segment already holds.
+/// The smallest step by which a file grows, in bytes. A larger one never exceeds what the segment already holds.
 const LEAST: u64 = 16 << 10;
-const MOST: u64 = 256 << 10;
-/// How many small writes one preallocation should serve.
+/// The largest step.
+const MOST: u64 = 1 << 20;
+/// How many small writes one step serves at most.
 const LASTS_FOR: u64 = 256;
-/// The usual block size of file systems.
-const BLOCK: u64 = 4096;
+/// No write of zeros crosses a multiple of this. Linux caches aligned writes in larger units, which is cheaper.
+const PIECE: u64 = 256 << 10;
 
-static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+static ZEROS: [u8; PIECE as usize] = [0; PIECE as usize];
 
 /// Tracks the preallocated zeros after the frames of one segment.
 #[derive(Debug, Clone, Copy)]
@@ -62,10 +63,9 @@ impl Preallocation {
     pub(super) fn follow(&mut self, file: &dyn File, bytes: u64, end: u64, cap: u64) {
         let Some(zeros) = self.wrote(bytes, end, cap) else { return };
         while self.len < zeros.end {
-            let piece =
-                usize::try_from(zeros.end - self.len).map_or(ZEROS.len(), |left| left.min(ZEROS.len()));
-            match file.write_all_at(ZEROS.get(..piece).unwrap_or_default(), self.len) {
-                Ok(()) => self.len += piece as u64,
+            let piece = (zeros.end - self.len).min(PIECE - self.len % PIECE);
+            match file.write_all_at(ZEROS.get(..piece as usize).unwrap_or_default(), self.len) {
+                Ok(()) => self.len += piece,
                 Err((taken, error)) => {
                     tracing::debug!(%error, "no zeros behind the frames of this segment");
                     self.len += taken as u64;
@@ -89,8 +89,10 @@ impl Preallocation {
         if self.growths <= BUSY_AFTER {
             return None;
         }
-        let piece = bytes.saturating_mul(LASTS_FOR).min(end).clamp(LEAST, MOST);
-        let to = end.saturating_add(piece).next_multiple_of(BLOCK).min(cap);
+        let useful = bytes.saturating_mul(LASTS_FOR).min(end).clamp(LEAST, MOST);
+        // A power of two keeps the end of the file aligned.
+        let step = 1 << useful.ilog2();
+        let to = (end + 1).next_multiple_of(step).min(cap);
         (to > end).then_some(end..to)
     }
 
@@ -130,8 +132,8 @@ mod tests {
         for _ in 0..10_000 {
             end += 300;
             if let Some(zeros) = preallocated.wrote(300, end, CAP) {
-                assert!(zeros.start == end && zeros.end - end <= MOST + BLOCK, "{zeros:?}");
-                assert_eq!(zeros.end % BLOCK, 0);
+                assert!(zeros.start == end && zeros.end - end <= MOST, "{zeros:?}");
+                assert_eq!(zeros.end % (64 << 10), 0);
                 preallocated.len = zeros.end;
                 pieces += 1;
             }
@@ -141,9 +143,16 @@ mod tests {
     }
 
     #[test]
+    fn larger_writes_get_zeros_up_to_the_next_whole_mebibyte() {
+        for end in [5 << 20, (5 << 20) + 1, (6 << 20) - 1] {
+            assert_eq!(busy(4 << 20).wrote(SMALL_WRITE, end, CAP), Some(end..6 << 20));
+        }
+    }
+
+    #[test]
     fn a_small_segment_stays_small_and_large_writes_are_left_alone() {
         let zeros = busy(1000).wrote(100, 1100, CAP).unwrap();
-        assert!(zeros.end <= 1100 + LEAST + BLOCK);
+        assert!(zeros.end <= LEAST);
         assert_eq!(busy(1 << 20).wrote(SMALL_WRITE + 1, 2 << 20, CAP), None);
     }
 

@@ -176,7 +176,7 @@ fn cm_03_the_history_itself_keeps_the_rules() {
     let history = History::run(PREALLOCATED, None, 20);
     assert_eq!(history.bench.segments(), [0]);
     let zeros = history.bench.disk.calls().into_iter().filter(|call| call.kind == CallKind::Write);
-    assert!(zeros.map(|call| call.bytes).max() >= Some(16 << 10), "zeros are written ahead of the frames");
+    assert!(zeros.map(|call| call.bytes).max() >= Some(8 << 10), "zeros are written ahead of the frames");
     assert_eq!(history.model.acked().len(), 26);
 }
 

@@ -73,7 +73,7 @@ fn sg_07_a_segment_with_few_writes_or_large_ones_has_no_zeros() {
     let log = bench.open_with(segments_of(SEGMENT));
     commit(&log, 0..4);
     assert_eq!(file_len(&bench), frames(4));
-    let large = "x".repeat(40 << 10);
+    let large = "x".repeat(70 << 10);
     for _ in 0..6 {
         log.commit(record(&large)).unwrap();
     }
@@ -190,16 +190,16 @@ fn sg_07_a_full_disk_has_no_room_for_zeros_and_all_of_it_for_records() {
     let bench = Bench::new(1);
     let log = bench.open_with(segments_of(SEGMENT));
     commit(&log, 0..4);
-    let room = frames(20) as u64;
+    let room = frames(10) as u64;
     bench.disk.set_capacity(Some(bench.disk.used_bytes() + room));
     let mut landed = 0;
     while log.commit(record(&payload(4 + landed))).is_ok() {
         landed += 1;
     }
-    assert_eq!(landed, 20, "what the zeros took, the frames got");
-    assert_eq!(payloads(&log).len(), 24);
+    assert_eq!(landed, 10, "what the zeros took, the frames got");
+    assert_eq!(payloads(&log).len(), 14);
     bench.disk.set_capacity(None);
-    commit(&log, 24..30);
+    commit(&log, 14..30);
     let (_, after) = bench.after_power_loss(Survival::Nothing);
     assert_eq!(payloads(&after).len(), 30);
 }

@@ -64,7 +64,7 @@ pub struct Storage {
     /// How often consumer positions are synced: 10 to 60000.
     pub consumer_offset_commit_interval_ms: u64,
     /// True if the segments of busy partitions and of the produce log are filled with zeros ahead of their messages.
-    /// This makes small commits faster. It takes at most 256 KiB for each, given back when the segment is full, idle or
+    /// This makes small commits faster. It takes at most 1 MiB for each, given back when the segment is full, idle or
     /// closed.
     pub prepare_segments: bool,
     /// True if some messages are committed to their partition without going through the produce log first. These are

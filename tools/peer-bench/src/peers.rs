@@ -38,8 +38,8 @@ fn narad(dir: &Path) -> Append {
 /// share no fsync.
 fn bare(dir: &Path) -> Append {
     /// Up to this size, zeros ahead make a commit faster.
-    const SMALL: usize = 32 << 10;
-    static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
+    const SMALL: usize = 64 << 10;
+    static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
     let file = File::create_new(dir.join("log")).expect("the bare log opens");
     let state = Mutex::new((Vec::new(), 0, 0));
     Box::new(move |records| {
@@ -48,8 +48,10 @@ fn bare(dir: &Path) -> Append {
         let start = std::mem::replace(end, *end + bytes.len() as u64);
         file.write_all_at(bytes, start).expect("the bare log writes");
         if bytes.len() <= SMALL && end > zeroed {
-            file.write_all_at(&ZEROS, *end).expect("the bare log writes zeros");
-            *zeroed = *end + ZEROS.len() as u64;
+            let step = (256 * bytes.len()).next_power_of_two().min(ZEROS.len());
+            let zeros = &ZEROS[*end as usize % step..step];
+            file.write_all_at(zeros, *end).expect("the bare log writes zeros");
+            *zeroed = *end + zeros.len() as u64;
         }
         file.sync_data().expect("the bare log syncs");
         file.read_exact_at(bytes, start).expect("the bare log reads back");
