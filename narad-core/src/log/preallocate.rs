@@ -12,7 +12,7 @@ use std::ops::Range;
 use crate::disk::{File, FileExt};
 
 /// For writes larger than this, preallocation costs more than it saves, because the zeros are written too.
-const SMALL_WRITE: u64 = 64 << 10;
+const SMALL_WRITE: u64 = 32 << 10;
 /// Preallocation starts after this many writes have extended a segment. So a partition with one message a day gets
 /// none.
 const BUSY_AFTER: u32 = 4;

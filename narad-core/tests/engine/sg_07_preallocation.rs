@@ -73,7 +73,7 @@ fn sg_07_a_segment_with_few_writes_or_large_ones_has_no_zeros() {
     let log = bench.open_with(segments_of(SEGMENT));
     commit(&log, 0..4);
     assert_eq!(file_len(&bench), frames(4));
-    let large = "x".repeat(70 << 10);
+    let large = "x".repeat(40 << 10);
     for _ in 0..6 {
         log.commit(record(&large)).unwrap();
     }

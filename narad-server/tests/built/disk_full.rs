@@ -14,8 +14,6 @@ use std::{
 use crate::real_broker::{Attached, Broker, Client, Ledger, can_trace};
 
 const PARTITIONS: u32 = 3;
-/// Too small to skip the produce log, yet its frame is too large to get zeros ahead.
-const PAYLOAD_BYTES: u64 = (64 << 10) - 16;
 const HEALING: Duration = Duration::from_secs(15);
 const PRODUCE_LOG_FAILED: &str = "narad_ingress_wal_failed";
 const AVAILABLE: &str = "narad_data_dir_available_bytes";
@@ -71,7 +69,7 @@ impl Drop for SmallDisk {
 
 /// Returns a payload that is too large for a partly used page.
 fn payload(n: usize) -> String {
-    format!("{n}:{}", "x".repeat(PAYLOAD_BYTES as usize))
+    format!("{n}:{}", "x".repeat(40_000))
 }
 
 /// Produces the messages of `numbers` and asserts that each is answered with `status`.
@@ -257,8 +255,8 @@ async fn a_start_on_a_full_disk_serves_reads_and_deletes() {
     assert_eq!(kept.drain().await, ["kept"]);
     let deleted = client.delete().await;
     assert_eq!(deleted.status, 204, "{}", deleted.body);
-    let freed = freed(disk.dir.path(), 10 * PAYLOAD_BYTES).await;
-    assert!(freed >= 10 * PAYLOAD_BYTES, "a delete frees what the topic took; this one freed {freed} bytes");
+    let freed = freed(disk.dir.path(), 10 * 40_000).await;
+    assert!(freed >= 10 * 40_000, "a delete frees what the topic took; this one freed {freed} bytes");
     assert_eq!(client.consume("").await.status, 404);
     kept.produce_until_accepted("", "again", HEALING).await;
     kept.settled().await;

@@ -38,7 +38,7 @@ fn narad(dir: &Path) -> Append {
 /// share no fsync.
 fn bare(dir: &Path) -> Append {
     /// Up to this size, zeros ahead make a commit faster.
-    const SMALL: usize = 64 << 10;
+    const SMALL: usize = 32 << 10;
     static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
     let file = File::create_new(dir.join("log")).expect("the bare log opens");
     let state = Mutex::new((Vec::new(), 0, 0));
