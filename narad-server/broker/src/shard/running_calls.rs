@@ -8,7 +8,14 @@ use tokio::sync::watch;
 
 /// The running calls of one kind.
 #[derive(Debug, Default)]
-pub(super) struct RunningCalls(Mutex<Arc<watch::Sender<()>>>);
+pub(super) struct RunningCalls(Mutex<Generations>);
+
+/// Each call holds the sender of its generation. The channel closes when the last of them ends.
+#[derive(Debug, Default)]
+struct Generations {
+    current: Arc<watch::Sender<()>>,
+    earlier: Vec<watch::Receiver<()>>,
+}
 
 /// A running call. It ends when this is dropped.
 #[derive(Debug)]
@@ -19,17 +26,19 @@ pub(super) struct Running {
 impl RunningCalls {
     /// Begins a call.
     pub(super) fn begin(&self) -> Running {
-        Running { _generation: Arc::clone(&self.0.lock()) }
+        Running { _generation: Arc::clone(&self.0.lock().current) }
     }
 
     /// Waits for every call that is already running.
     pub(super) fn settled(&self) -> impl Future<Output = ()> + Send + use<> {
-        let generation = mem::take(&mut *self.0.lock());
-        let mut ended = generation.subscribe();
-        drop(generation);
+        let Generations { current, earlier } = &mut *self.0.lock();
+        earlier.push(mem::take(current).subscribe());
+        earlier.retain(|generation| generation.has_changed().is_ok());
+        let running = earlier.clone();
         async move {
-            // Each call holds the sender. The channel closes when the last of them ends.
-            while ended.changed().await.is_ok() {}
+            for mut generation in running {
+                while generation.changed().await.is_ok() {}
+            }
         }
     }
 }
@@ -51,5 +60,15 @@ mod tests {
         assert!((&mut settled).now_or_never().is_none());
         drop(other);
         assert!(settled.now_or_never().is_some());
+    }
+
+    #[test]
+    fn each_wait_covers_the_calls_of_earlier_waits() {
+        let calls = RunningCalls::default();
+        let call = calls.begin();
+        assert!(calls.settled().now_or_never().is_none());
+        assert!(calls.settled().now_or_never().is_none());
+        drop(call);
+        assert!(calls.settled().now_or_never().is_some());
     }
 }
