@@ -248,6 +248,14 @@ impl Broker {
         self.0.shards.gauges().await
     }
 
+    /// Waits until the writes that have begun in this process have their outcome. For tests whose clock jumps.
+    #[doc(hidden)]
+    pub async fn writes_ended(&self) {
+        for shard in self.0.shards.here() {
+            shard.writes_ended().await;
+        }
+    }
+
     /// Registers `collect` as a source of extra series for `/metrics` and the export. Front ends use it to publish
     /// their metrics.
     ///

@@ -46,8 +46,7 @@ impl History {
         let copy = loop {
             let (partition, from, wait) = (PartitionId(0), Offset::ZERO, Duration::ZERO);
             let all = ReadRun { partition, from, max: 1000, max_bytes: 1 << 20, wait };
-            let run = session.consumer(GRAVEYARD).unwrap().read_run(all).await.unwrap();
-            if let Some(copy) = run.records.into_iter().rfind(is_its_copy) {
+            if let Some(copy) = self.read(GRAVEYARD, all).await.into_iter().rfind(is_its_copy) {
                 break copy;
             }
             // Retention does not wait for a lease.

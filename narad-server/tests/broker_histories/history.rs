@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use narad_server::broker::{Message, Offset, PartitionId, PartitionReport, ReadRun};
+use narad_server::broker::{Message, Offset, PartitionId, PartitionReport, ReadRun, Record};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use serde_json::json;
 
@@ -196,6 +196,19 @@ impl History {
         }
     }
 
+    pub(crate) async fn read(&self, topic: &str, request: ReadRun) -> Vec<Record> {
+        let (session, patience) = (self.machine.session(), Patience::new());
+        loop {
+            match session.consumer(topic).unwrap().read_run(request).await {
+                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
+                Err(error) if error.to_string().contains("no answer in time") => {
+                    patience.wait(&error.to_string()).await;
+                }
+                run => return run.unwrap().records,
+            }
+        }
+    }
+
     /// Tells the model what the topics hold. The broker works meanwhile, so effects are read before their causes.
     async fn read_topics(&mut self) {
         let (session, now_ms) = (self.machine.session(), self.machine.now_ms());
@@ -222,8 +235,9 @@ impl History {
                     max_bytes: 1 << 20,
                     wait: Duration::ZERO,
                 };
-                let run = session.consumer(name).unwrap().read_run(request).await.unwrap();
-                found.extend(run.records.into_iter().map(|record| (name, partition, record)));
+                found.extend(
+                    self.read(name, request).await.into_iter().map(|record| (name, partition, record)),
+                );
             }
         }
         // The model gets causes first. The cause of a redriven message is its dead letter.

@@ -149,8 +149,17 @@ impl Machine {
         self.clock.unix_ms()
     }
 
+    /// A dead letter or a child's copy can be read before its sender has an answer. A step of the clock, a stop or a
+    /// hand-over would then leave the sender in doubt, and it would send the copy again.
+    pub(crate) async fn confirm_copies(&self) {
+        for broker in self.brokers() {
+            tokio::time::timeout(PATIENCE, broker.writes_ended()).await.expect("a write does not end");
+        }
+    }
+
     pub(crate) async fn pass(&self, time: Duration) {
-        // To a copy that waits for the bucket, the step would be an outage, after which it is made again.
+        self.confirm_copies().await;
+        // To whatever waits for the bucket, the step would be an outage.
         let bucket = self.running.as_ref().and_then(|running| running.bucket.as_ref());
         let replica = bucket.and_then(|bucket| bucket.replica());
         if let Some(replica) = replica {
@@ -218,6 +227,7 @@ impl Machine {
     }
 
     pub(crate) async fn stop(&mut self) {
+        self.confirm_copies().await;
         if let Some(cluster) = &mut self.cluster {
             return cluster.stop_all().await;
         }

@@ -118,6 +118,7 @@ impl SimCluster {
 impl History {
     /// Moves partitions, changes the owners of shards, or does both at once.
     pub(crate) async fn disturb_cluster(&mut self) {
+        self.machine.confirm_copies().await;
         let (moves, changes_owners) = self.pick([(true, false), (true, true), (false, true), (false, true)]);
         for _ in 0..if moves { self.rng.random_range(1..=2) } else { 0 } {
             let topic = self.pick([ORDERS, ORDERS, AUDIT, DEAD]);

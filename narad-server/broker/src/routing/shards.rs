@@ -260,7 +260,7 @@ impl Shards {
     }
 
     /// Returns the open shards of this process, `home` first.
-    pub(super) fn here(&self) -> Vec<Arc<Shard>> {
+    pub(crate) fn here(&self) -> Vec<Arc<Shard>> {
         let served = self.served.borrow();
         let others = served
             .values()

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use narad_bucket::testkit::Limits;
 use narad_core::testkit::{CallKind, Fault};
-use narad_server::broker::GroupStart;
+use narad_server::broker::{GroupStart, Message, NewTopic, PartitionId, Session, Settle};
 use serde_json::json;
 
-use super::setup::{FIRST, HOUR, ON_A_DISK};
+use super::setup::{FIRST, HOUR, ON_A_DISK, SECOND, WITH_A_BUCKET};
 use crate::{
     clients::GROUPS,
     history::{History, Patience},
+    machine::Shape,
     model::{DEAD, DEFAULT, ORDERS},
-    run,
+    run, run_on,
 };
 
 impl History {
@@ -25,6 +27,16 @@ impl History {
         self.consume(ORDERS, DEFAULT, 1).await;
         self.settle(ORDERS, DEFAULT, self.leased(ORDERS, DEFAULT)[0], None).await;
         self.catch_up().await;
+    }
+}
+
+async fn keep_shards_busy(session: &Session, topic: &'static str) {
+    for partition in (0..3).cycle() {
+        let message =
+            Message { payload: "0".into(), partition: Some(PartitionId(partition)), ..Message::default() };
+        let session = session.clone();
+        tokio::spawn(async move { session.producer(topic).unwrap().produce(message).await });
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -46,6 +58,37 @@ fn text_is_accepted_again_once_the_schema_is_removed() {
 #[test]
 fn durations_end_on_time_after_the_clock_is_set_back() {
     run(ON_A_DISK, async |history| history.set_clock_back().await);
+}
+
+#[test]
+fn nodes_with_a_slow_bucket_and_other_traffic_store_a_dead_letter_once() {
+    run_on(Shape::Nodes, WITH_A_BUCKET, async |history| {
+        history.make_orders_plain().await;
+        history.edit(ORDERS, json!({"max_deliveries": 1})).await.unwrap();
+        history.model.topic(ORDERS).max_deliveries = 1;
+        let (bucket, mut slow) =
+            (history.machine.cluster.as_ref().unwrap().bucket.clone(), Limits::default());
+        slow.latency = Duration::from_millis(50);
+        let session = history.machine.session();
+        session.create_topic(NewTopic { name: "noise".to_owned(), ..NewTopic::default() }).await.unwrap();
+        bucket.set_limits(slow);
+
+        for _ in 0..5 {
+            history.produce_of("a").await;
+            history.consume(ORDERS, DEFAULT, 1).await;
+            let release = Settle::Release { after: Duration::ZERO };
+            history.settle(ORDERS, DEFAULT, history.leased(ORDERS, DEFAULT)[0], Some(release)).await;
+            // The letter can be read after its own write to the bucket. Its sender waits for the next one too.
+            tokio::select! {
+                () = history.catch_up() => {}
+                () = keep_shards_busy(&session, "noise") => {}
+            }
+            history.pass(60 * SECOND).await;
+        }
+
+        assert_eq!(history.model.topics[DEAD].records.len(), 5);
+        bucket.set_limits(Limits::default());
+    });
 }
 
 #[test]
