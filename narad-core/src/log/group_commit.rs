@@ -3,7 +3,7 @@
 //!
 //! Knows nothing of disks: the caller passes in the work of a cycle.
 
-use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use tracing::Span;
 
@@ -28,7 +28,7 @@ pub(super) struct GroupCommit {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: VecDeque<QueuedCommit>,
+    waiting: Vec<QueuedCommit>,
     lead: Lead,
     /// The number of batches that ends the leader's wait, while it waits for some.
     enough: Option<usize>,
@@ -149,6 +149,19 @@ impl QueuedCommit {
     }
 }
 
+impl Queue {
+    /// Before the queue grows, takes out the batches whose caller has gone. They would pile up while a commit hangs.
+    fn make_room(&mut self) -> Vec<QueuedCommit> {
+        if self.waiting.len() < self.waiting.capacity() {
+            return Vec::new();
+        }
+        let abandoned = self.waiting.extract_if(.., |member| member.is_abandoned()).collect();
+        // This keeps the searches rare.
+        self.waiting.reserve(self.waiting.len());
+        abandoned
+    }
+}
+
 impl CallerSlot {
     fn call(&self, call: Call) {
         *self.call.lock() = Some(call);
@@ -202,16 +215,22 @@ impl GroupCommit {
         deliver: Deliver<Outcome>,
     ) -> Next {
         let mut queue = self.queue.lock();
+        let abandoned = queue.make_room();
         self.push(&mut queue, QueuedCommit::new(batch, observer, Waiter::Future(deliver)));
-        if queue.lead != Lead::Free {
-            return Next::Settled;
-        }
-        queue.lead = Lead::Asked;
-        Next::Worker
+        let next = if queue.lead == Lead::Free {
+            queue.lead = Lead::Asked;
+            Next::Worker
+        } else {
+            Next::Settled
+        };
+        // The drop of an observer may call the log.
+        drop(queue);
+        drop(abandoned);
+        next
     }
 
     fn push(&self, queue: &mut Queue, member: QueuedCommit) {
-        queue.waiting.push_back(member);
+        queue.waiting.push(member);
         if queue.enough == Some(queue.waiting.len()) {
             self.gathered.notify_one();
         }
@@ -239,7 +258,7 @@ impl GroupCommit {
 
     /// Takes every queued batch, except those whose caller has gone. Only the leader calls it.
     pub(super) fn take(&self) -> Vec<QueuedCommit> {
-        let mut members = Vec::from(std::mem::take(&mut self.queue.lock().waiting));
+        let mut members = std::mem::take(&mut self.queue.lock().waiting);
         members.retain(|member| !member.is_abandoned());
         members
     }

@@ -16,8 +16,8 @@ use narad_core::{
     Error,
     clock::{Clock, SystemClock},
     disk::Disk,
-    format::Batch,
-    log::Log,
+    format::{Batch, Offset},
+    log::{CommitObserver, Log},
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
 };
@@ -76,6 +76,33 @@ fn cm_04_a_batch_whose_caller_has_gone_before_its_cycle_is_left_out() {
     assert_eq!(wait(kept).unwrap(), offset(1)..offset(2));
     assert_eq!(wait(also_kept).unwrap(), offset(2)..offset(3));
     assert_eq!(payloads(&log), ["first", "kept", "also kept"]);
+}
+
+#[test]
+fn cm_04_batches_whose_callers_have_gone_do_not_pile_up_behind_a_commit_that_hangs() {
+    #[derive(Debug)]
+    struct Counted;
+
+    impl CommitObserver for Counted {
+        fn begins(&self, _: Offset) {}
+
+        fn failed(&self) {}
+    }
+
+    let ((_, log, gate), counted) = (held(), Arc::new(Counted));
+    let first = commit_in_thread(&log, "first");
+    gate.wait_for(1);
+    let kept = log.commit_async(record("kept"));
+    for _ in 0..1000 {
+        drop(log.commit_observed_async(record("gone"), Some(Arc::<Counted>::clone(&counted))));
+    }
+    let also_kept = log.commit_async(record("also kept"));
+    let in_memory = Arc::strong_count(&counted) - 1;
+    gate.open();
+    first.join().unwrap().unwrap();
+    assert!(in_memory < 10, "{in_memory} are in memory");
+    assert_eq!(wait(kept).unwrap(), offset(1)..offset(2));
+    assert_eq!(wait(also_kept).unwrap(), offset(2)..offset(3));
 }
 
 #[test]
