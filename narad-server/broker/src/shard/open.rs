@@ -221,13 +221,6 @@ impl Shard {
         self.queues.hand_over();
     }
 
-    /// Waits until the writes that have begun have their outcome.
-    pub(crate) async fn writes_ended(&self) {
-        for hosted in self.catalog.entries() {
-            hosted.state.writes.settled().await;
-        }
-    }
-
     /// Closes the shard: first consumes, then the produce logs and the fan-out, then every log and consumer position.
     /// The produce logs have up to `deadline` to move their backlog to the partitions.
     ///

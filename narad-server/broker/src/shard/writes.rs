@@ -70,6 +70,15 @@ pub(super) fn note_record_version<'a>(
     })
 }
 
+impl Shard {
+    /// Waits until the writes that have begun have their outcome.
+    pub(crate) async fn writes_ended(&self) {
+        for hosted in self.catalog.entries() {
+            hosted.state.writes.settled().await;
+        }
+    }
+}
+
 /// A running write to a produce log.
 struct Write<'a> {
     shard: &'a Shard,
