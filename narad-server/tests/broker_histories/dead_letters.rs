@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     clients::GROUPS,
-    history::{History, Patience},
+    history::{History, Patience, until_answered},
     model::{AUDIT, Coming, DEAD, DEFAULT, Id, Name, ORDERS, Place, REDRIVEN, Stored, header},
     operators::settings,
 };
@@ -80,16 +80,9 @@ impl History {
         let earlier =
             partitions.map(|partition| Offset::new(self.model.topics[DEAD].end(partition) / 2).unwrap());
         let before = self.rng.random_bool(0.3).then(|| earlier.collect::<Vec<_>>());
-        let patience = Patience::new();
-        let answer = loop {
-            match session.consumer(DEAD).unwrap().redrive_before(None, 1000, before.clone()).await {
-                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
-                Err(error) if error.to_string().contains("no answer in time") => {
-                    patience.wait(&error.to_string()).await
-                }
-                answer => break answer,
-            }
-        };
+        let redrive =
+            async || session.consumer(DEAD).unwrap().redrive_before(None, 1000, before.clone()).await;
+        let answer = until_answered(redrive).await;
         self.note(format!("redrive before {before:?}: {answer:?}"));
         let (orders, dead) = (&self.model.topics[ORDERS], &self.model.topics[DEAD]);
         let is_meant = |place: &Place| {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt::Display,
     time::{Duration, Instant},
 };
 
@@ -30,6 +31,20 @@ impl Patience {
     pub(crate) async fn wait(&self, problem: &str) {
         assert!(self.0.elapsed() < PATIENCE, "{problem}");
         tokio::time::sleep(Duration::from_millis(1).max(self.0.elapsed() / 8)).await;
+    }
+}
+
+/// Repeats `call` while it fails because a step of the clock has timed out a read of the bucket. For a moment after
+/// that, further reads fail at once.
+pub(crate) async fn until_answered<T, E: Display>(call: impl AsyncFn() -> Result<T, E>) -> Result<T, E> {
+    let patience = Patience::new();
+    loop {
+        match call().await {
+            Err(error) if error.to_string().contains("no answer in time") => {
+                patience.wait(&error.to_string()).await
+            }
+            answer => return answer,
+        }
     }
 }
 
@@ -197,16 +212,11 @@ impl History {
     }
 
     pub(crate) async fn read(&self, topic: &str, request: ReadRun) -> Vec<Record> {
-        let (session, patience) = (self.machine.session(), Patience::new());
-        loop {
-            match session.consumer(topic).unwrap().read_run(request).await {
-                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
-                Err(error) if error.to_string().contains("no answer in time") => {
-                    patience.wait(&error.to_string()).await;
-                }
-                run => return run.unwrap().records,
-            }
-        }
+        let session = self.machine.session();
+        until_answered(async || session.consumer(topic).unwrap().read_run(request).await)
+            .await
+            .unwrap()
+            .records
     }
 
     /// Tells the model what the topics hold. The broker works meanwhile, so effects are read before their causes.

@@ -35,7 +35,7 @@ use narad_server::{
 use serde_json::{Value, json};
 
 use crate::{
-    history::{PATIENCE, Patience},
+    history::{PATIENCE, Patience, until_answered},
     nodes::NODES,
     sim_cluster::{SimCluster, backup_dir},
 };
@@ -149,8 +149,8 @@ impl Machine {
         self.clock.unix_ms()
     }
 
-    /// A dead letter or a child's copy can be read before its sender has an answer. A step of the clock, a stop or a
-    /// hand-over would then leave the sender in doubt, and it would send the copy again.
+    /// Waits for running writes. A dead letter or a child's copy can be read before its sender has an answer. A step
+    /// of the clock, a stop or a hand-over would then make the sender send it again.
     pub(crate) async fn confirm_copies(&self) {
         for broker in self.brokers() {
             tokio::time::timeout(PATIENCE, broker.writes_ended()).await.expect("a write does not end");
@@ -159,7 +159,7 @@ impl Machine {
 
     pub(crate) async fn pass(&self, time: Duration) {
         self.confirm_copies().await;
-        // To whatever waits for the bucket, the step would be an outage.
+        // The step would time out any other call that waits for the bucket.
         let bucket = self.running.as_ref().and_then(|running| running.bucket.as_ref());
         let replica = bucket.and_then(|bucket| bucket.replica());
         if let Some(replica) = replica {
@@ -234,12 +234,7 @@ impl Machine {
         let running = self.running.take().unwrap();
         running.broker.close(PATIENCE).await.unwrap();
         if let Some(bucket) = &running.bucket {
-            let patience = Patience::new();
-            while let Err(error) = bucket.close().await {
-                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
-                assert!(error.to_string().contains("no answer in time"), "{error}");
-                patience.wait(&error.to_string()).await;
-            }
+            until_answered(async || bucket.close().await).await.unwrap();
         }
         // The process ends, which releases its locks.
         self.disk.crash_process();
