@@ -149,8 +149,9 @@ impl Broker {
         self.0.shards.home.stop_consumes();
     }
 
-    /// Closes the broker: first consumes, then the produce log and the fan-out, then every log and consumer position.
-    /// The produce log has up to `deadline` to move its backlog to the partitions. The next start moves the rest.
+    /// Closes the broker: first consumes, then the copies to children and dead-letter topics, then the produce log, then
+    /// every log and consumer position. Running copies and the backlog of the produce log have up to `deadline` in all.
+    /// The next start does the rest.
     ///
     /// # Errors
     /// The final state could not be written to disk. No acknowledged message is lost by that.

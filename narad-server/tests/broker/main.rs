@@ -12,6 +12,7 @@ mod after_a_loss;
 mod append;
 mod backups;
 mod builder;
+mod clean_stop;
 mod clock_steps;
 #[cfg(feature = "codec-aead")]
 mod codec_plugins;

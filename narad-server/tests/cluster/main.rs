@@ -8,6 +8,7 @@ mod balance;
 mod clean_env;
 mod clients;
 mod coordinators;
+mod copies;
 mod cuts;
 mod joining;
 mod keys;

@@ -17,7 +17,7 @@ use super::{
     Shards,
     call::{At, Call, CallBack, End, HAND_OVER, Ping},
     changes, holds, keys, leases, local, metadata, moves, queues, reads, reports,
-    served::Served,
+    served::{COPIES_WAIT, Served},
     shards::shards_in_use,
     snapshots, status,
     wire::{self, Header},
@@ -79,10 +79,18 @@ impl ShardHost {
     /// # Errors
     /// The final state could not be written. No acknowledged message is lost by that.
     pub async fn close(&self, shard: u32, why: Leave) -> Result<(), BrokerError> {
+        if why == Leave::Lost {
+            return self.0.close_shard(shard, Duration::ZERO).await;
+        }
+        let served = self.0.served.borrow().get(&shard).cloned();
+        if let Some(served) = served {
+            served.shard.stop_copies(COPIES_WAIT).await;
+        }
         if why == Leave::HandOver {
+            // A move may have opened the shard again meanwhile.
             self.0.served.borrow().get(&shard).inspect(|served| served.shard.begin_hand_over());
         }
-        self.0.close_shard(shard, if why == Leave::Lost { Duration::ZERO } else { BACKLOG }).await
+        self.0.close_shard(shard, BACKLOG).await
     }
 
     /// Waits until this node has the metadata. Returns why it cannot serve some topics, if it cannot.

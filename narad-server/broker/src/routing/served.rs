@@ -18,6 +18,8 @@ use crate::shard::{Shard, Tables};
 
 /// How long a shard that leaves or pauses waits for its running calls.
 const CALLS_WAIT: Duration = Duration::from_secs(5);
+/// How long it waits before that for its running copies to other topics.
+pub(super) const COPIES_WAIT: Duration = Duration::from_secs(2);
 
 /// One opening of a shard. A move closes the shard and opens it again.
 pub(super) struct Served {

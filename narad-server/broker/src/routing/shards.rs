@@ -15,7 +15,10 @@ use narad_core::{disk::Disk, runtime::Runtime};
 use narad_meta::is_local_shard;
 use narad_queue::leases::DeadLetters;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use super::{
     Counts,
@@ -235,6 +238,10 @@ impl Shards {
 
     /// Closes all shards. The metadata come last, because the others need them to the end.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
+        let begun = Instant::now();
+        self.home.stop_consumes();
+        join_all(self.here().iter().map(|shard| shard.stop_copies(deadline / 2))).await;
+        let deadline = deadline.saturating_sub(begun.elapsed());
         if self.is_alone {
             self.at_home.tenure.tables.close().await;
             return self.home.close(deadline).await;

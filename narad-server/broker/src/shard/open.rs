@@ -221,6 +221,12 @@ impl Shard {
         self.queues.hand_over();
     }
 
+    /// Stops the copies to children and dead-letter topics, and waits up to `deadline` for the running ones. Call it
+    /// while the shards that they go to still take messages, this one too.
+    pub(crate) async fn stop_copies(&self, deadline: Duration) {
+        tokio::join!(self.fanout.close(deadline), self.queues.stop_dead_letters(deadline));
+    }
+
     /// Closes the shard: first consumes, then the produce logs and the fan-out, then every log and consumer position.
     /// The produce logs have up to `deadline` to move their backlog to the partitions.
     ///

@@ -9,7 +9,7 @@ use narad_core::identity::PartitionId;
 use super::{Hosted, Shard, ShardFiles, group_expiry, open::close_files, produce_logs::stuck};
 use crate::{BrokerError, tasks::blocking};
 
-/// How long the running copies to children may take, and how long the backlog of the produce log.
+/// How long the backlog of the produce log may take.
 const DEADLINE: Duration = Duration::from_secs(2);
 
 impl Shard {
@@ -34,11 +34,6 @@ impl Shard {
         let (store, spec) = (self.store.clone(), Arc::clone(hosted.spec()?));
         let known = blocking(move || store.has_consumers(&spec)).await?;
         known.ok_or_else(|| BrokerError::Missing(Arc::clone(&hosted.topic.name)))
-    }
-
-    /// Stops the copies to children, until the shard is opened again.
-    pub(crate) async fn stop_copies(&self) {
-        self.fanout.close(DEADLINE).await;
     }
 
     /// Like [`close`](Self::close), but leaves the metastore open.

@@ -76,6 +76,16 @@ impl Queues {
         };
         _ = tokio::time::timeout(RETRY, wait).await;
     }
+
+    /// Stops moving messages to dead-letter topics, except for rejects. Waits up to `deadline` for the running moves:
+    /// one that has not ended when the store closes is made again after the next start.
+    #[doc(hidden)]
+    pub async fn stop_dead_letters(&self, deadline: Duration) {
+        self.shared.moves_stopped.send_replace(true);
+        if tokio::time::timeout(deadline, self.shared.moves_stopped.closed()).await.is_err() {
+            tracing::warn!("a dead letter is still on its way, and may be copied twice");
+        }
+    }
 }
 
 impl Shared {
@@ -85,10 +95,12 @@ impl Shared {
         tokio::spawn(async move {
             loop {
                 let Some(shared) = shared.upgrade() else { return };
-                let dead = queue.with(|state| state.take_dead(BATCH, shared.is_closed()));
+                let running = shared.moves_stopped.subscribe();
+                let is_stopped = *running.borrow() || shared.is_closed();
+                let dead = queue.with(|state| state.take_dead(BATCH, is_stopped));
                 let is_done = dead.is_empty();
                 let fails = !shared.move_all(&queue, dead).await;
-                drop(shared);
+                drop((running, shared));
                 queue.with(|state| state.move_fails = fails);
                 queue.moved.notify_waiters();
                 if is_done {
@@ -171,8 +183,12 @@ impl Shared {
         self.assign(queue);
         let dead = Dead { partition, offset, deliveries, reason, key: None };
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
+        let running = self.moves_stopped.subscribe();
         // Spawn a task, so that the move finishes even if the caller disconnects.
-        let moved = tokio::spawn(async move { shared.move_one(&queue, dead).await });
+        let moved = tokio::spawn(async move {
+            let _running = running;
+            shared.move_one(&queue, dead).await
+        });
         if moved.await.unwrap_or(false) { Ok(()) } else { Err(QueueError::NotMoved) }
     }
 }

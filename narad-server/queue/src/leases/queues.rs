@@ -83,6 +83,7 @@ impl Queues {
             topics: RwLock::default(),
             closed: watch::Sender::new(false),
             hands_over: false.into(),
+            moves_stopped: watch::Sender::new(false),
             details: Mutex::new(HashMap::new()),
             searched: Mutex::default(),
             expiries: Mutex::default(),

@@ -43,6 +43,8 @@ pub(super) struct Shared {
     pub(super) searched: Mutex<HashMap<(Incarnation, PartitionId), Searched>>,
     pub(super) expiries: Mutex<HashMap<(Incarnation, PartitionId), Expiries>>,
     pub(super) dead_letters: OnceLock<Arc<dyn DeadLetters>>,
+    /// True once only rejects may begin a move to a dead-letter topic. Each running move holds a receiver.
+    pub(super) moves_stopped: watch::Sender<bool>,
     /// Tells the monotonic clock of this process from those of others, in the header `narad-due`.
     pub(super) run: String,
 }

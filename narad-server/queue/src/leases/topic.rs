@@ -407,9 +407,9 @@ impl State {
     }
 
     /// Returns up to `most` messages for the dead-letter topic. If it returns none, the task that moves them ends.
-    pub(super) fn take_dead(&mut self, most: usize, is_closed: bool) -> Vec<Dead> {
+    pub(super) fn take_dead(&mut self, most: usize, is_stopped: bool) -> Vec<Dead> {
         let mut dead = Vec::new();
-        let watched = if is_closed { Vec::new() } else { self.watched.clone() };
+        let watched = if is_stopped { Vec::new() } else { self.watched.clone() };
         for partition in watched {
             let Some(queue) = self.queue(partition) else { continue };
             while dead.len() < most

@@ -17,7 +17,7 @@ use crate::support::{BOUND, Bed, HOUR, pinned, poll, texts, wait};
 
 /// A dead-letter topic that takes one message for each permit.
 #[derive(Debug)]
-struct Slow(Semaphore);
+pub(crate) struct Slow(pub(crate) Semaphore);
 
 #[async_trait]
 impl DeadLetters for Slow {
@@ -27,7 +27,7 @@ impl DeadLetters for Slow {
     }
 }
 
-fn bed_with_dead_letters() -> (Bed, Arc<Slow>) {
+pub(crate) fn bed_with_dead_letters() -> (Bed, Arc<Slow>) {
     let (mut bed, dead) = (Bed::open(&SimDisk::new(seed())), Arc::new(Slow(Semaphore::new(0))));
     (bed.topic.has_dead_letter, bed.topic.max_deliveries) = (true, 1);
     bed.queues.set_dead_letters(Arc::<Slow>::clone(&dead));
@@ -35,7 +35,7 @@ fn bed_with_dead_letters() -> (Bed, Arc<Slow>) {
 }
 
 /// Lets the pump handle the commits so far. The tests have one thread, so it is idle afterwards.
-async fn rest() {
+pub(crate) async fn rest() {
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }

@@ -9,5 +9,6 @@ mod histories;
 #[path = "../common/newest_segment.rs"]
 mod newest_segment;
 mod race_leases;
+mod stop;
 mod support;
 mod waiting;

@@ -14,7 +14,7 @@ use crate::{
     routing::{
         Shards,
         call::{HAND_OVER, RETRY, TopicRef},
-        served::{Served, Tenure},
+        served::{COPIES_WAIT, Served, Tenure},
     },
     shard::{Metadata, ShardFiles},
     tasks::blocking,
@@ -93,7 +93,7 @@ pub(super) struct Pause {
 }
 
 impl Pause {
-    /// Stops the shard's copies to children. It still takes those of other shards, so that no copy is left half done.
+    /// Stops the shard's copies to other topics. It still takes those of other shards, so that no copy is left half done.
     pub(super) async fn begin(
         shards: &Arc<Shards>,
         number: u32,
@@ -103,7 +103,7 @@ impl Pause {
         let turn = turn.map_err(|_| BrokerError::Away(format!("another move pauses shard {number}")))?;
         let served = shards.served_in(number, tenure)?;
         served.check_no_backup()?;
-        served.shard.stop_copies().await;
+        served.shard.stop_copies(COPIES_WAIT).await;
         Ok(Self { served, shards: Arc::clone(shards), number, _turn: turn })
     }
 
@@ -149,7 +149,7 @@ impl Pause {
         if !is_wanted {
             // The shard has left this node meanwhile.
             shard.begin_hand_over();
-            shard.stop_copies().await;
+            shard.stop_copies(COPIES_WAIT).await;
             _ = shard.close_partitions().await;
         }
         Ok(())
