@@ -1,4 +1,4 @@
-//! A broker that stops first finishes its copies to other topics.
+//! A broker that stops first waits for the dead letters on their way.
 
 use std::time::Duration;
 

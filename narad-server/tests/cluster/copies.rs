@@ -1,4 +1,4 @@
-//! A shard that leaves or pauses first finishes its copies to other topics, so none of them is made twice.
+//! A shard that leaves or pauses first waits for its dead letters, so none of them is copied twice.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{Point, SimCluster},
-    support::{calm, contents, create, message, move_to, partition_at, request, start, until},
+    support::{calm, contents, create, message, partition_at, request, shard_at, start, until},
 };
 
 /// Longer than a shard takes to close, and shorter than it waits for a copy.
@@ -23,9 +23,9 @@ async fn let_die(session: &Session, message: Message) {
     consumer.settle(receipt, Settle::Release { after: Duration::ZERO }).await.unwrap();
 }
 
-/// Runs `change` while `a` has stored a dead letter from a partition at `b`, and `b` does not know it yet. Returns the
+/// Makes a partition leave `b` while `a` has stored a dead letter of it, and `b` does not know that yet. Returns the
 /// dead letters after a second message has died.
-async fn dead_letters_after(change: impl AsyncFnOnce(&SimCluster, PartitionId)) -> Vec<String> {
+async fn dead_letters_after(begin_to_leave: impl AsyncFnOnce(&SimCluster, PartitionId)) -> Vec<String> {
     let cluster = start(calm()).await;
     let session = cluster.session("a");
     let dead = create(&session, "dead", json!({})).await;
@@ -38,11 +38,15 @@ async fn dead_letters_after(change: impl AsyncFnOnce(&SimCluster, PartitionId)) 
     let_die(&session, keyed("first")).await;
     let answer = answer.await;
 
-    tokio::join!(change(&cluster, from), async {
-        sleep(LATE).await;
-        drop(answer);
-    });
+    begin_to_leave(&cluster, from).await;
+    sleep(LATE).await;
+    drop(answer);
 
+    until("the partition has left b", async || {
+        let shard = session.topic("t").await.unwrap().shard_of(from);
+        cluster.owners()[shard as usize] != "b"
+    })
+    .await;
     cluster.settle().await;
     let_die(&session, keyed("second")).await;
     until("the second one is dead", async || contents(&session, "dead", to).await.len() > 1).await;
@@ -53,7 +57,6 @@ async fn dead_letters_after(change: impl AsyncFnOnce(&SimCluster, PartitionId)) 
 async fn a_hand_over_repeats_no_dead_letter() {
     let letters = dead_letters_after(async |cluster, _| {
         cluster.session("a").order(Order::Drain("b".to_owned())).await.unwrap();
-        until("b owns nothing", async || !cluster.owners().contains(&"b")).await;
     });
 
     assert_eq!(letters.await, ["first", "second"]);
@@ -61,7 +64,11 @@ async fn a_hand_over_repeats_no_dead_letter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_repeats_no_dead_letter() {
-    let letters = dead_letters_after(async |cluster, partition| move_to(cluster, "t", partition, "c").await);
+    let letters = dead_letters_after(async |cluster, partition| {
+        let pause = cluster.snares.set(Point::Before("move_freeze"));
+        cluster.session("a").move_partition("t", partition, shard_at(cluster, "c")).await.unwrap();
+        drop(pause.await);
+    });
 
     assert_eq!(letters.await, ["first", "second"]);
 }

@@ -180,6 +180,7 @@ impl Shard {
             queues,
             groups,
             fanout,
+            copies_stopped: tokio::sync::OnceCell::new(),
             links: tokio::sync::Mutex::default(),
             startup,
             data_dir: DataDir::new(dir),
@@ -222,19 +223,22 @@ impl Shard {
     }
 
     /// Stops the copies to children and dead-letter topics, and waits up to `deadline` for the running ones. Call it
-    /// while the shards that they go to still take messages, this one too.
+    /// while the shards that they go to still take messages, this one too. A later call does not wait again.
     pub(crate) async fn stop_copies(&self, deadline: Duration) {
-        tokio::join!(self.fanout.close(deadline), self.queues.stop_dead_letters(deadline));
+        let stop = async || {
+            tokio::join!(self.fanout.close(deadline), self.queues.stop_dead_letters(deadline));
+        };
+        self.copies_stopped.get_or_init(stop).await;
     }
 
-    /// Closes the shard: first consumes, then the produce logs and the fan-out, then every log and consumer position.
+    /// Closes the shard: first consumes, then the produce logs and the copies, then every log and consumer position.
     /// The produce logs have up to `deadline` to move their backlog to the partitions.
     ///
     /// # Errors
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.stop_consumes();
-        tokio::join!(self.produce_logs.close(deadline), self.fanout.close(deadline));
+        tokio::join!(self.produce_logs.close(deadline), self.stop_copies(deadline));
         group_expiry::store_uses(self).await;
         close_files(self.metastore(), self.store.clone()).await
     }

@@ -175,7 +175,7 @@ impl Fanout {
         shared.signals.nudge();
         let all = u32::try_from(shared.options.parallel.max(1)).unwrap_or(u32::MAX);
         if timeout(deadline, shared.slots.acquire_many(all)).await.is_err() {
-            tracing::warn!("closing under copies that wait for the disk");
+            tracing::warn!("a copy to a child is still on its way, and may be made twice");
         }
     }
 }

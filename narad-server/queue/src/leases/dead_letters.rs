@@ -120,6 +120,8 @@ impl Shared {
         let moves = lines.map(|line| async move {
             let mut is_moved = true;
             for dead in line {
+                // The rest of a long run could outlast the deadline of a stop.
+                is_moved &= !*self.moves_stopped.borrow();
                 if is_moved {
                     is_moved = self.move_one(queue, dead.clone()).await;
                 } else {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use narad_queue::leases::Settle;
+use narad_queue::leases::{Consume, Runs, Settle};
 use tokio::time::timeout;
 
 use crate::{
     freed::{bed_with_dead_letters, rest},
-    support::{BOUND, HOUR, poll},
+    support::{BOUND, HOUR, poll, wait},
 };
 
 #[tokio::test]
@@ -37,5 +37,27 @@ async fn after_a_stop_only_a_reject_begins_a_move() {
     rest().await;
     bed.queues.reject(&bed.topic, rejected.receipt, "why".into()).await.unwrap();
 
+    assert_eq!(dead.0.available_permits(), 1);
+}
+
+#[tokio::test]
+async fn a_stop_waits_for_one_message_of_a_key_and_leaves_the_others() {
+    let (mut bed, dead) = bed_with_dead_letters();
+    bed.topic.ordered = true;
+    bed.put_with("k", &[], "first");
+    bed.put_with("k", &[], "second");
+    let request = Consume { max: 2, ..wait(HOUR) };
+    let run = bed.queues.consume_runs(&bed.topic, request, Runs::default()).await.unwrap();
+    assert_eq!(run.len(), 2);
+    for delivery in &run {
+        bed.settle(delivery, Settle::Release { after: Duration::ZERO }).await.unwrap();
+    }
+    rest().await;
+    let mut stop = Box::pin(bed.queues.stop_dead_letters(HOUR));
+    assert!(poll(&mut stop).is_none(), "the dead-letter topic hangs");
+
+    dead.0.add_permits(2);
+
+    timeout(BOUND, stop).await.unwrap();
     assert_eq!(dead.0.available_permits(), 1);
 }
