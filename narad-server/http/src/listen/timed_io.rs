@@ -1,6 +1,8 @@
 //! A connection that times out stalled clients: in the middle of a head, between two requests, or while they read a
 //! response. The code that reads a request's body applies a separate timeout.
 
+mod closing;
+
 use std::{
     io::{self, IoSlice},
     mem::MaybeUninit,
@@ -17,49 +19,17 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::{Instant, Sleep, sleep_until},
 };
 
-use crate::{Link, TlsStream};
+pub(crate) use self::closing::Broken;
+use crate::Link;
 
 /// The maximum number of bytes to read ahead while a request runs. Reading ahead detects that a client has left, even
 /// if it pipelined more requests first.
 const AHEAD: usize = 16 << 10;
 /// A response of at most this many bytes is copied into one piece.
 pub(super) const JOINED: usize = 1 << 10;
-/// How long a closing connection waits for the client to close its side, which shows whether it received the last
-/// response.
-const LINGER: Duration = Duration::from_millis(500);
-/// How long to wait for the connection to report that a response arrived after the client had gone. Applies if the
-/// client has already closed its side.
-const ECHO: Duration = Duration::from_millis(50);
-/// How long a closing connection throws away the rest of a refused body. Many clients read the refusal only after they
-/// have sent everything, and would get a reset instead.
-const DRAIN: Duration = Duration::from_secs(2);
-
-/// A stream that knows whether the other end has refused data.
-pub(crate) trait Broken {
-    /// True if the stream sends something when it is shut down. A client that has gone refuses that too.
-    const SENDS_AT_SHUTDOWN: bool = false;
-
-    /// Returns true if the other end has refused what was sent to it.
-    fn is_broken(&self) -> bool;
-}
-
-impl Broken for TcpStream {
-    fn is_broken(&self) -> bool {
-        !matches!(self.take_error(), Ok(None))
-    }
-}
-
-impl Broken for TlsStream {
-    const SENDS_AT_SHUTDOWN: bool = true;
-
-    fn is_broken(&self) -> bool {
-        self.get_ref().0.is_broken()
-    }
-}
 
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
@@ -251,55 +221,6 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
             self.activity.link.client_left();
         }
         Poll::Pending
-    }
-}
-
-impl<S: AsyncRead + Broken + Unpin> TimedIo<S> {
-    /// Ready once waiting longer would not show whether the client received its last response.
-    fn poll_taken(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        while self.activity.link.is_in_doubt() {
-            if self.stream.is_broken() {
-                self.activity.link.broke();
-                break;
-            }
-            if !self.at_end {
-                let mut bytes = [0; 1024];
-                let mut buf = ReadBuf::new(&mut bytes);
-                match self.poll_stream(cx, &mut buf) {
-                    Poll::Ready(Ok(())) if buf.filled().is_empty() => {
-                        self.at_end = true;
-                        self.linger = None;
-                    }
-                    Poll::Ready(Ok(())) => {}
-                    Poll::Ready(Err(_)) => break,
-                    Poll::Pending => return self.poll_linger(cx, LINGER),
-                }
-                continue;
-            }
-            std::task::ready!(self.poll_linger(cx, ECHO));
-            if self.stream.is_broken() {
-                self.activity.link.broke();
-            }
-            break;
-        }
-        Poll::Ready(())
-    }
-
-    /// Ready once the client has stopped sending a body that was not read, or after [`DRAIN`].
-    fn poll_drained(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let is_unread = self.activity.is_body_unread.load(Ordering::Relaxed);
-        while is_unread && !self.at_end && self.poll_linger(cx, DRAIN).is_pending() {
-            let mut bytes = [MaybeUninit::uninit(); AHEAD];
-            let mut buf = ReadBuf::uninit(&mut bytes);
-            self.at_end =
-                std::task::ready!(self.poll_stream(cx, &mut buf)).is_err() || buf.filled().is_empty();
-        }
-        Poll::Ready(())
-    }
-
-    fn poll_linger(&mut self, cx: &mut Context<'_>, time: Duration) -> Poll<()> {
-        let linger = self.linger.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + time)));
-        linger.as_mut().poll(cx)
     }
 }
 
