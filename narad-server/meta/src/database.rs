@@ -12,12 +12,12 @@ use std::{
     time::Duration,
 };
 
-use narad_core::disk::Disk;
+use narad_core::{disk::Disk, identity::Incarnation};
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
 use tokio::sync::watch;
 
-use crate::{MetaError, failure::Failure, file, reserve::Reserve, tables::NUMBERS};
+use crate::{MetaError, MetaStore, Topic, failure::Failure, file, reserve::Reserve, tables::NUMBERS};
 
 /// How often to try to refill a reserve that was used up.
 const REFILL_INTERVAL: Duration = Duration::from_secs(5);
@@ -37,6 +37,8 @@ struct Inner {
     database: RwLock<Option<Database>>,
     /// Writers wait here and not inside redb, so that the version advances in the order of the commits.
     writer: Mutex<()>,
+    /// See [`RedbMetaStore::topic_in_turn`].
+    turn: tokio::sync::Mutex<()>,
     version: watch::Sender<u64>,
     closed: AtomicBool,
 }
@@ -80,6 +82,7 @@ impl RedbMetaStore {
             refilling: AtomicBool::new(false),
             database: RwLock::new(Some(database)),
             writer: Mutex::new(()),
+            turn: tokio::sync::Mutex::default(),
             version,
             closed: AtomicBool::new(false),
         })))
@@ -113,6 +116,17 @@ impl RedbMetaStore {
                 return outcome;
             }
         }
+    }
+
+    /// Waits for the caller's turn, and reads a topic. For changes that hundreds of requests may ask for at once: the
+    /// first one commits in its turn, and the others find that nothing is left to do.
+    pub(super) async fn topic_in_turn(
+        &self,
+        name: &str,
+        id: Incarnation,
+    ) -> Result<(tokio::sync::MutexGuard<'_, ()>, Option<Topic>), MetaError> {
+        let turn = self.0.turn.lock().await;
+        Ok((turn, self.topic(name).await?.filter(|topic| topic.id == id)))
     }
 
     /// Frees a part of the reserve, and starts a task that refills it once there is space. Returns false if the reserve

@@ -182,6 +182,13 @@ impl MetaStore for RedbMetaStore {
         id: Incarnation,
         change: TopicChange,
     ) -> Result<Topic, MetaError> {
+        let (_turn, topic) = self.topic_in_turn(name, id).await?;
+        if let Some(topic) = topic
+            && change
+                == (TopicChange { record_version: Some(topic.record_version), ..TopicChange::default() })
+        {
+            return Ok(topic);
+        }
         let name = name.to_owned();
         let takes_room = change.schema.as_ref().is_some_and(|schema| !schema.is_removal());
         let work = move |transaction: &WriteTransaction, version| {
@@ -215,6 +222,10 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
+        let (_turn, topic) = self.topic_in_turn(name, id).await?;
+        if topic.is_some_and(|topic| topic.has_default_group) {
+            return Ok(());
+        }
         let name = name.to_owned();
         self.making_room(move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;
@@ -271,6 +282,13 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
+        let (_turn, found) = self.topic_in_turn(topic, group.topic).await?;
+        if found.is_some()
+            && let Some(known) =
+                self.groups_of(group.topic).await?.into_iter().find(|one| one.name == group.name)
+        {
+            return Ok(known);
+        }
         let topic = topic.to_owned();
         self.writing(move |transaction, version| group::create(transaction, &topic, group.clone(), version))
             .await

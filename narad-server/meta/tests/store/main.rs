@@ -7,6 +7,7 @@ mod every_call_fails;
 mod full_disk;
 mod links;
 mod redb;
+mod repeats;
 mod schemas;
 mod support;
 mod syncs;
