@@ -124,9 +124,10 @@ impl RedbMetaStore {
         &self,
         name: &str,
         id: Incarnation,
-    ) -> Result<(tokio::sync::MutexGuard<'_, ()>, Option<Topic>), MetaError> {
+    ) -> (tokio::sync::MutexGuard<'_, ()>, Option<Topic>) {
         let turn = self.0.turn.lock().await;
-        Ok((turn, self.topic(name).await?.filter(|topic| topic.id == id)))
+        // After an error the caller tries its change, which may use the reserve of a full disk.
+        (turn, self.topic(name).await.ok().flatten().filter(|topic| topic.id == id))
     }
 
     /// Frees a part of the reserve, and starts a task that refills it once there is space. Returns false if the reserve

@@ -182,7 +182,7 @@ impl MetaStore for RedbMetaStore {
         id: Incarnation,
         change: TopicChange,
     ) -> Result<Topic, MetaError> {
-        let (_turn, topic) = self.topic_in_turn(name, id).await?;
+        let (_turn, topic) = self.topic_in_turn(name, id).await;
         if let Some(topic) = topic
             && change
                 == (TopicChange { record_version: Some(topic.record_version), ..TopicChange::default() })
@@ -222,7 +222,7 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
-        let (_turn, topic) = self.topic_in_turn(name, id).await?;
+        let (_turn, topic) = self.topic_in_turn(name, id).await;
         if topic.is_some_and(|topic| topic.has_default_group) {
             return Ok(());
         }
@@ -282,10 +282,10 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
-        let (_turn, found) = self.topic_in_turn(topic, group.topic).await?;
+        let (_turn, found) = self.topic_in_turn(topic, group.topic).await;
         if found.is_some()
             && let Some(known) =
-                self.groups_of(group.topic).await?.into_iter().find(|one| one.name == group.name)
+                self.groups_of(group.topic).await.into_iter().flatten().find(|one| one.name == group.name)
         {
             return Ok(known);
         }

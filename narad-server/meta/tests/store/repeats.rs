@@ -2,7 +2,7 @@
 
 use narad_core::{
     identity::Incarnation,
-    testkit::{CallKind, Fault, Gate},
+    testkit::{CallKind, Failure, Fault, Gate},
 };
 use narad_meta::{Group, GroupStart, MetaError, MetaStore, RedbMetaStore, Topic, TopicChange};
 use tokio::time::{Duration, sleep};
@@ -59,4 +59,19 @@ async fn a_group_is_created_once() {
     let (store, _) = commits_once(async |store, id| store.create_group("t", group(id)).await).await;
 
     assert_eq!(store.groups_of(ID).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_change_is_still_tried_if_the_look_for_a_repeat_finds_the_disk_full() {
+    let disk = disk(1);
+    let store = open(&disk).unwrap();
+    store.create_topic(topic("t")).await.unwrap();
+    let full = || Fault::fail(CallKind::SyncData, Failure::NoSpace).named("meta.redb");
+    disk.inject(full().onwards());
+    store.create_topic(topic("other")).await.unwrap_err();
+    disk.clear_faults();
+    // The next call has to open the file again.
+    disk.inject(full().at(1));
+
+    assert_eq!(store.update_topic("t", ID, kept_for(5)).await.unwrap().settings.retention_ms, 5);
 }
