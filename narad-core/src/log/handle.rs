@@ -66,6 +66,8 @@ pub(super) struct Inner {
     pub(super) view: RwLock<View>,
     pub(super) hot: HotSet,
     pub(super) high_watermark: AtomicU64,
+    /// Set while `view` is locked for writing, so that a reader of the view sees both change together.
+    pub(super) closed: AtomicBool,
     pub(super) retention: RwLock<Arc<dyn RetentionPolicy>>,
     /// How many partitions the topic has.
     pub(super) partitions: AtomicU32,
@@ -297,7 +299,7 @@ impl Log {
 
     /// Returns true if the log was closed.
     pub fn is_closed(&self) -> bool {
-        self.0.view.read().closed
+        self.0.is_closed()
     }
 
     /// Durably frees the space (at most 1 MiB) that was preallocated after the frames of a busy log, unless the log

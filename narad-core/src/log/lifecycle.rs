@@ -96,6 +96,7 @@ impl Inner {
             view: RwLock::new(view),
             hot: HotSet::default(),
             high_watermark: AtomicU64::new(boundary.get()),
+            closed: AtomicBool::new(false),
             announced: announcements(),
             writes_to_cache: AtomicU64::new(0),
             armed: Mutex::new(None),
@@ -188,7 +189,7 @@ impl Inner {
             self.buffer.lock().set_gate(Gate::Closed);
             writer.active = None;
             let mut view = self.view.write();
-            view.closed = true;
+            self.closed.store(true, Ordering::Release);
             view.segments.clear();
             outcome
         };

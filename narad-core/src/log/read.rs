@@ -132,13 +132,17 @@ impl Inner {
         Ok(batch)
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
     pub(super) fn check_open_for_reads(&self) -> Result<()> {
-        if self.view.read().closed { Err(Error::Closed) } else { Ok(()) }
+        if self.is_closed() { Err(Error::Closed) } else { Ok(()) }
     }
 
     fn check_visible(&self, offset: Offset) -> Result<()> {
         let view = self.view.read();
-        if view.closed {
+        if self.is_closed() {
             return Err(Error::Closed);
         }
         let (oldest, high_watermark) = (view.oldest(), self.high_watermark());
@@ -185,12 +189,12 @@ impl Inner {
 
     pub(super) fn is_gone(&self, offset: Offset) -> bool {
         let view = self.view.read();
-        view.closed || offset < view.oldest()
+        self.is_closed() || offset < view.oldest()
     }
 
     pub(super) fn gone(&self, offset: Offset) -> Error {
         let view = self.view.read();
-        if view.closed { Error::Closed } else { Error::Expired { offset, oldest: view.oldest() } }
+        if self.is_closed() { Error::Closed } else { Error::Expired { offset, oldest: view.oldest() } }
     }
 
     fn record(&self, frame: &DecodedFrame, offset: Offset) -> Result<Record> {

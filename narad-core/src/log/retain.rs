@@ -234,7 +234,7 @@ impl Inner {
         let _unlinking = self.unlinking.lock();
         let mut paths = std::mem::take(&mut *self.unlink_again.lock()).into_iter();
         while let Some(path) = paths.next() {
-            if self.view.read().closed {
+            if self.is_closed() {
                 return;
             }
             if let Err(error) = self.unlink(&path) {

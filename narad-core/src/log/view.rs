@@ -15,7 +15,6 @@ pub(super) struct View {
     pub(super) has_active: bool,
     /// The first offset kept if there is no segment.
     pub(super) oldest_if_empty: Offset,
-    pub(super) closed: bool,
 }
 
 /// A segment, and when it was written.
@@ -62,7 +61,7 @@ impl View {
             times: Times::File(file.modified_ms),
             ahead_since: None,
         });
-        Self { segments: entries.collect(), has_active: false, oldest_if_empty: end, closed: false }
+        Self { segments: entries.collect(), has_active: false, oldest_if_empty: end }
     }
 
     /// Seals the active segment, if there is one, and adds its successor.
