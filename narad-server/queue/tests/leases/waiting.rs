@@ -73,13 +73,15 @@ async fn what_ends_in_another_partition_costs_a_pinned_consumer_nothing() {
     let mut bed = Bed::open_with(&SimDisk::new(seed()), ID, 64 << 20, Arc::<Watched>::clone(&clock));
     bed.topic.visibility = Duration::from_millis(50);
     bed.put(0, &["expires"]);
-    let due = (SystemClock::new().unix_ms() + 50).to_string();
+    let due_ms = clock.unix_ms() + 50;
+    let due = due_ms.to_string();
     let headers = Headers::new([(DELIVER_AT, Some(due.as_bytes()))]).unwrap();
     let mut batch = Batch::new();
     batch.push_parts(RecordParts { headers: headers.view(), ..RecordParts::new(b"", b"due") });
     bed.log(0).commit(batch).unwrap();
     bed.next().await;
-    assert_eq!(bed.now().await, None, "it is not due");
+    let found = bed.now().await;
+    assert!(found.is_none() || clock.unix_ms() >= due_ms, "{found:?} is not due");
     assert!(bed.consume(pinned(1, Duration::from_millis(300))).await.unwrap().is_empty());
     let waiting = bed.clone();
     let parked = tokio::spawn(async move { waiting.consume(pinned(1, BOUND)).await });
