@@ -2,7 +2,7 @@
 //!
 //! Runs under the topic's lock and does no I/O.
 
-use std::time::Duration;
+use std::{cmp::Reverse, collections::BinaryHeap, time::Duration};
 
 use narad_core::identity::PartitionId;
 
@@ -12,7 +12,7 @@ use super::{
     partition::{Caps, PartitionQueue},
     shared::Shared,
     topic::State,
-    waiters::Ticket,
+    waiters::{Head, Ticket},
 };
 
 /// The longest interval between two checks of delayed messages, because the clock may jump.
@@ -21,23 +21,21 @@ const LOOK: Duration = Duration::from_secs(1);
 impl State {
     /// Serves consumers in order until no consumer at the head of a line can get a record.
     pub(super) fn assign(&mut self, shared: &Shared, now: Duration) {
-        let mut exhausted: Vec<PartitionId> = Vec::new();
-        loop {
-            let first = self
-                .waiters
-                .heads()
-                .filter(|(partition, ..)| partition.is_none_or(|partition| !exhausted.contains(&partition)))
-                .min_by_key(|&(_, ticket, _)| ticket);
-            let Some((partition, ticket, max)) = first else { return };
+        let lines =
+            self.waiters.lines().filter(|line| line.is_none_or(|partition| self.active.contains(&partition)));
+        let mut heads: BinaryHeap<_> =
+            lines.filter_map(|line| self.waiters.head(line)).map(Reverse).collect();
+        while let Some(Reverse(Head { ticket, partition, max })) = heads.pop() {
             let grants = match partition {
                 Some(partition) => self.collect_pinned(partition, (ticket, max), shared, now),
                 None => self.collect_any((ticket, max), shared, now),
             };
-            match (grants.is_empty(), partition) {
-                (false, _) => self.waiters.serve(partition, ticket, grants),
-                (true, Some(partition)) => exhausted.push(partition),
+            if !grants.is_empty() {
+                self.waiters.serve(partition, ticket, grants);
+                heads.extend(self.waiters.head(partition).map(Reverse));
+            } else if partition.is_none() {
                 // If a consumer that accepts any partition gets nothing, no other consumer would get anything.
-                (true, None) => return,
+                return;
             }
         }
     }
@@ -59,19 +57,21 @@ impl State {
         shared: &Shared,
         now: Duration,
     ) -> Vec<Receipt> {
-        let (mut grants, mut misses) = (Vec::new(), 0);
-        while grants.len() < max && misses < self.cells.len() {
-            let index = self.turn % self.cells.len();
-            self.turn = index + 1;
-            let partition = u32::try_from(index).map_or(PartitionId(u32::MAX), PartitionId);
-            match self.take(partition, ticket, shared, now) {
-                Some(grant) => {
-                    grants.push(grant);
-                    misses = 0;
-                }
-                None => misses += 1,
-            }
+        let after = |partition: PartitionId| PartitionId(partition.0.saturating_add(1));
+        let (mut grants, mut next) = (Vec::new(), self.turn);
+        for _ in 0..self.active.len() {
+            let Some(partition) = self.next_active(next).filter(|_| grants.len() < max) else { break };
+            grants.extend(self.take(partition, ticket, shared, now));
+            next = after(partition);
         }
+        // Then go round the partitions that have given a record.
+        for index in 0.. {
+            let Some(&Receipt { partition, .. }) = grants.get(index).filter(|_| grants.len() < max) else {
+                break;
+            };
+            grants.extend(self.take(partition, ticket, shared, now));
+        }
+        self.turn = grants.last().map_or(self.turn, |last| after(last.partition));
         grants
     }
 
@@ -100,7 +100,10 @@ impl State {
         queue.pass_known(|| shared.clocks());
         let taken = queue.take(now, end, caps, nonce);
         self.note_details(partition, &shared.store);
-        let offset = taken?;
+        let Some(offset) = taken else {
+            self.deactivate_if_settled(partition);
+            return None;
+        };
         if ordered {
             self.cell(partition)?.reader = Some(ticket);
         }

@@ -8,6 +8,7 @@
 //! Each consumer group has a queue of its own. Nothing here waits for a disk under a lock, speaks HTTP, or keeps a
 //! lease across a restart.
 
+mod active;
 mod amend;
 mod assign;
 mod backlog;

@@ -26,7 +26,10 @@ impl Shared {
         queue: &Arc<TopicQueue>,
         pinned: Option<PartitionId>,
     ) -> Vec<Opening> {
-        let shut = queue.with(|state| state.shut(pinned));
+        let shut: Vec<_> = queue.with(|state| {
+            state.refresh_active(pinned);
+            state.shut(pinned).collect()
+        });
         shut.into_iter().map(|partition| self.open(queue, partition)).collect()
     }
 
@@ -52,17 +55,29 @@ impl Shared {
                 if let Some(cell) = state.cell(partition) {
                     cell.opening = None;
                 }
+                // A log that was opened again can have more records, without a commit.
+                state.refresh_active(Some(partition));
                 if let Err(error) = &outcome {
                     state.say_failing(partition, error);
                 }
             });
-            let now = shared.now();
             if queue.assign(&shared) {
-                shared.signals.set_alarm(now.saturating_add(RETRY), queue.id);
+                shared.retry_later(&queue);
             }
             end(outcome);
         });
         opening
+    }
+
+    /// Makes the pump open the queue's partitions after [`RETRY`]. Failures in that time share the one alarm.
+    fn retry_later(&self, queue: &TopicQueue) {
+        queue.with(|state| {
+            let now = self.now();
+            if state.retry_at <= now {
+                state.retry_at = now.saturating_add(RETRY);
+                self.signals.set_alarm(state.retry_at, queue.id);
+            }
+        });
     }
 
     /// Returns the log of a partition that was opened before. With `reopen`, opens it again first.

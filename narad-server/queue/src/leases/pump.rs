@@ -14,7 +14,9 @@ pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
         tokio::task::coop::consume_budget().await;
         let sleep = {
             let Some(shared) = shared.upgrade() else { return };
-            signals.take_ready().into_iter().for_each(|topic| shared.look_at_topic(topic));
+            for (topic, ready) in signals.take_ready() {
+                shared.look_at_topic(topic, &ready);
+            }
             for queue in signals.take_due(shared.now()).into_iter().filter_map(|id| shared.find(id)) {
                 shared.look_at(&queue);
             }

@@ -176,13 +176,13 @@ impl Queues {
                 partitions.for_each(|partition| state.limit_deliveries(partition, &self.shared.store));
             });
         }
-        self.shared.signals.ready(topic.spec.incarnation);
+        self.shared.signals.ready(topic.spec.incarnation, None);
     }
 
     /// Serves the waiting consumers of a topic. Call it when retention has deleted messages: they may have held up
     /// others.
     pub fn wake(&self, id: Incarnation) {
-        self.shared.signals.ready(id);
+        self.shared.signals.ready(id, None);
     }
 
     /// Forgets a deleted topic. Its leases end, waiting consumers get an empty answer, and late requests find nothing.

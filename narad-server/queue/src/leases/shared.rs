@@ -23,7 +23,7 @@ use super::{
     details::PartitionDetails,
     group::QueueId,
     hold::{Expiries, Searched},
-    signals::Signals,
+    signals::{Ready, Signals},
     topic::TopicQueue,
 };
 
@@ -92,8 +92,11 @@ impl Shared {
     }
 
     /// Called by the pump for a topic that may have new records.
-    pub(super) fn look_at_topic(self: &Arc<Self>, topic: Incarnation) {
-        self.queues_of(topic).iter().for_each(|queue| self.look_at(queue));
+    pub(super) fn look_at_topic(self: &Arc<Self>, topic: Incarnation, ready: &Ready) {
+        for queue in self.queues_of(topic) {
+            queue.with(|state| ready.iter().for_each(|&partition| state.refresh_active(partition)));
+            self.look_at(&queue);
+        }
     }
 
     /// Called by the pump for one queue: serves its consumers and opens the partitions they need.

@@ -1,12 +1,12 @@
 //! Wakes the pump on commits and when a queue's alarm is due.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     time::Duration,
 };
 
 use narad_core::{
-    identity::{Incarnation, LogIdentity},
+    identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{WakeNotifier, WakeReason},
 };
 use parking_lot::Mutex;
@@ -14,20 +14,23 @@ use tokio::sync::Notify;
 
 use super::group::QueueId;
 
+/// The partitions of a topic that may have new records. `None` stands for all.
+pub(super) type Ready = BTreeSet<Option<PartitionId>>;
+
 /// Collects the events that wake the pump. The logs hold it as their notifier, so it must not refer to them.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     /// Topics that may have records.
-    ready: Mutex<HashSet<Incarnation>>,
+    ready: Mutex<HashMap<Incarnation, Ready>>,
     /// When to look at a queue again: a lease ends, a message is due, or a partition is opened again.
     alarms: Mutex<BTreeSet<(Duration, QueueId)>>,
     wake: Notify,
 }
 
 impl Signals {
-    /// Notes that a topic may have records.
-    pub(super) fn ready(&self, id: Incarnation) {
-        self.ready.lock().insert(id);
+    /// Notes that a topic may have records in `partition`, or in any if it is `None`.
+    pub(super) fn ready(&self, id: Incarnation, partition: Option<PartitionId>) {
+        self.ready.lock().entry(id).or_default().insert(partition);
         self.wake.notify_one();
     }
 
@@ -48,7 +51,7 @@ impl Signals {
     }
 
     /// Returns the topics that may have records.
-    pub(super) fn take_ready(&self) -> HashSet<Incarnation> {
+    pub(super) fn take_ready(&self) -> HashMap<Incarnation, Ready> {
         std::mem::take(&mut *self.ready.lock())
     }
 
@@ -76,7 +79,7 @@ impl WakeNotifier for Signals {
     fn wake(&self, log: &LogIdentity, reason: WakeReason) {
         // A closing log has nothing new, and must not be reopened for waiting consumers: its topic may be deleted.
         if let Some(id) = log.incarnation.filter(|_| reason != WakeReason::Closed) {
-            self.ready(id);
+            self.ready(id, Some(log.partition));
         }
     }
 

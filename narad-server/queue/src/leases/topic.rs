@@ -2,7 +2,7 @@
 //!
 //! Nothing here does I/O. Callers open partitions and read records before or after.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store};
 use parking_lot::Mutex;
@@ -38,13 +38,17 @@ pub(super) struct State {
     pub(super) cells: Vec<Cell>,
     /// The partitions that may have leases, waiting messages or dead letters. Only these are checked as time passes.
     pub(super) watched: Vec<PartitionId>,
+    /// The partitions that may have a record to give out; see [`active`](super::active).
+    pub(super) active: BTreeSet<PartitionId>,
     pub(super) waiters: Waiters,
     /// The partition that is next to give out a record.
-    pub(super) turn: usize,
+    pub(super) turn: PartitionId,
     /// The topic was deleted.
     pub(super) deleted: bool,
-    /// When the pump will look at this queue: a lease ends, a message is due, or a partition is opened again.
+    /// When the pump will look at this queue: a lease ends, or a message is due.
     pub(super) alarm: Option<Duration>,
+    /// When the pump will try again to open partitions.
+    pub(super) retry_at: Duration,
     /// True while a task moves messages to the dead-letter topic.
     pub(super) is_moving: bool,
     /// True if the dead-letter topic did not take all messages of the last round.
@@ -76,6 +80,8 @@ pub(super) struct Cell {
     is_elsewhere: bool,
     /// True if the partition is in [`State::watched`].
     is_watched: bool,
+    /// True if the partition is in [`State::active`].
+    pub(super) is_active: bool,
     /// Records that could not be read and were skipped.
     skipped: u64,
     /// Records that retention deleted before they were settled.
@@ -95,10 +101,12 @@ impl TopicQueue {
             topic: topic.clone(),
             cells: Vec::new(),
             watched: Vec::new(),
+            active: BTreeSet::new(),
             waiters: Waiters::default(),
-            turn: 0,
+            turn: PartitionId(0),
             deleted: false,
             alarm: None,
+            retry_at: Duration::ZERO,
             is_moving: false,
             move_fails: false,
             attempts: Attempts::default(),
@@ -136,8 +144,7 @@ impl TopicQueue {
             state.assign(shared, now);
             let must_move = has_dead && state.must_move();
             state.arm(self.id, shared, now);
-            let is_short =
-                !state.waiters.is_empty() && !state.deleted && state.cells.iter().any(Cell::is_shut);
+            let is_short = !state.waiters.is_empty() && !state.deleted && state.shut(None).next().is_some();
             (is_short, must_move)
         });
         if must_move {
@@ -222,6 +229,11 @@ impl State {
             .extend(new.map(|partition| Cell { is_elsewhere: !spec.is_here(partition), ..Cell::default() }));
     }
 
+    /// Returns the number of the partition `only`, or those of all partitions if it is `None`.
+    pub(super) fn numbers(&self, only: Option<PartitionId>) -> Range<u32> {
+        only.map_or(0..self.topic.spec.partitions, |PartitionId(only)| only..only.saturating_add(1))
+    }
+
     pub(super) fn cell(&mut self, partition: PartitionId) -> Option<&mut Cell> {
         self.cells.get_mut(partition.0 as usize)
     }
@@ -270,17 +282,10 @@ impl State {
         }
     }
 
-    /// Returns the closed partitions that a consumer of `pinned` needs, or of any partition if it is `None`.
-    pub(super) fn shut(&self, pinned: Option<PartitionId>) -> Vec<PartitionId> {
-        let cells = self.cells.iter().zip(0u32..).map(|(cell, index)| (cell, PartitionId(index)));
-        let needed = cells.filter(|(_, partition)| pinned.is_none_or(|pinned| pinned == *partition));
-        needed.filter(|(cell, _)| cell.is_shut()).map(|(_, partition)| partition).collect()
-    }
-
     /// Returns true if a consumer of `pinned` (any partition if `None`) can be served without opening a partition.
     pub(super) fn is_usable(&self, pinned: Option<PartitionId>) -> bool {
-        let needed = pinned.map_or(self.cells.iter().filter(|cell| !cell.is_elsewhere).count(), |_| 1);
-        self.shut(pinned).len() < needed
+        let mut needed = self.numbers(pinned).filter_map(|number| self.cells.get(number as usize));
+        needed.any(|cell| !cell.is_elsewhere && !cell.is_shut())
     }
 
     /// Logs that retention deleted unsettled records.
@@ -311,7 +316,7 @@ impl State {
     pub(super) fn skip(
         &mut self,
         partition: PartitionId,
-        range: std::ops::Range<Offset>,
+        range: Range<Offset>,
         held: &[Receipt],
         store: &Store,
         now: Duration,

@@ -23,6 +23,15 @@ pub(super) struct Waiting {
     pub(super) signal: Arc<Notify>,
 }
 
+/// The first consumer of a line. The one that came first sorts first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Head {
+    pub(super) ticket: Ticket,
+    pub(super) partition: Option<PartitionId>,
+    /// Most records it takes.
+    pub(super) max: usize,
+}
+
 /// All waiting consumers of a topic, and the leases assigned to them but not yet picked up.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
@@ -49,11 +58,14 @@ impl Waiters {
         self.lines.is_empty()
     }
 
-    /// Returns the first consumer of each line: its partition, its ticket, and how many records it takes.
-    pub(super) fn heads(&self) -> impl Iterator<Item = (Option<PartitionId>, Ticket, usize)> {
-        self.lines.iter().filter_map(|(&partition, line)| {
-            line.first_key_value().map(|(&ticket, waiter)| (partition, ticket, waiter.max))
-        })
+    /// Returns the partition of each line that has a consumer.
+    pub(super) fn lines(&self) -> impl Iterator<Item = Option<PartitionId>> {
+        self.lines.keys().copied()
+    }
+
+    pub(super) fn head(&self, partition: Option<PartitionId>) -> Option<Head> {
+        let (&ticket, waiter) = self.lines.get(&partition)?.first_key_value()?;
+        Some(Head { ticket, partition, max: waiter.max })
     }
 
     /// Assigns `grants` to the first consumer of a line, removes it from the line and wakes it.

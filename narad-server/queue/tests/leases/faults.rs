@@ -11,6 +11,7 @@ use narad_queue::{
     headers::DELIVER_AT,
     leases::{Consume, QueueError, QueueStats, Settle},
 };
+use tokio::time::{Instant, sleep};
 
 use crate::support::{BOUND, Bed, ID, pinned, text, texts, wait};
 
@@ -226,4 +227,25 @@ async fn a_delayed_message_does_not_hide_a_partition_that_is_still_opening() {
     let (got, ()) = tokio::join!(bed.now(), open_late);
 
     assert_eq!(got.as_deref(), Some("now"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_cannot_be_opened_is_tried_once_a_second_however_many_consumers_have_asked() {
+    let bed = Bed::open(&SimDisk::new(seed()));
+    bed.put(0, &["a"]);
+    let bed = bed.restart();
+    let broken = bed.disk.inject(Fault::fail(CallKind::List, Failure::Io).named("p00000").onwards());
+    let parked = bed.park(wait(BOUND)).await;
+    for _ in 0..30 {
+        assert_eq!(bed.now().await, None);
+        sleep(Duration::from_millis(10)).await;
+    }
+
+    let (before, since) = (bed.disk.fired(broken), Instant::now());
+    sleep(Duration::from_millis(1200)).await;
+    let tries = bed.disk.fired(broken) - before;
+
+    assert!(tries <= since.elapsed().as_secs() + 3, "{tries} tries");
+    bed.disk.remove_fault(broken);
+    assert_eq!(texts(&parked.await.unwrap().unwrap()), ["a"]);
 }

@@ -6,6 +6,7 @@ mod delivery;
 mod faults;
 mod freed;
 mod histories;
+mod inactive;
 #[path = "../common/newest_segment.rs"]
 mod newest_segment;
 mod race_leases;

@@ -1,0 +1,100 @@
+//! Keeps track of the active partitions: those that may have a record to give out. A search skips the others.
+//!
+//! A partition becomes inactive once all its records are settled. Only its log can change that, by a commit or by
+//! closing. Each consume checks for both when it begins. For consumers that wait, the pump checks after each commit.
+
+use narad_core::identity::PartitionId;
+
+use super::topic::{Cell, State};
+
+impl State {
+    /// Activates `only`, or each partition if it is `None`, unless all its records are settled.
+    pub(super) fn refresh_active(&mut self, only: Option<PartitionId>) {
+        for number in self.numbers(only) {
+            if let Some(cell) = self.cells.get_mut(number as usize)
+                && !cell.is_active
+                && cell.may_have_unsettled()
+            {
+                cell.is_active = true;
+                self.active.insert(PartitionId(number));
+            }
+        }
+    }
+
+    pub(super) fn deactivate_if_settled(&mut self, partition: PartitionId) {
+        if let Some(cell) = self.cell(partition).filter(|cell| !cell.may_have_unsettled()) {
+            cell.is_active = false;
+            self.active.remove(&partition);
+        }
+    }
+
+    /// Returns the first active partition at or after `from`. After the last one comes the first.
+    pub(super) fn next_active(&self, from: PartitionId) -> Option<PartitionId> {
+        self.active.range(from..).next().or_else(|| self.active.first()).copied()
+    }
+
+    /// Returns the active partitions that must be opened for a consumer of `pinned`, or of any partition if it is `None`.
+    pub(super) fn shut(&self, pinned: Option<PartitionId>) -> impl Iterator<Item = PartitionId> {
+        let numbers = self.numbers(pinned);
+        let needed = self.active.range(PartitionId(numbers.start)..PartitionId(numbers.end)).copied();
+        needed.filter(|partition| self.cells.get(partition.0 as usize).is_some_and(Cell::is_shut))
+    }
+}
+
+impl Cell {
+    /// Returns true if the partition has unsettled records, or must be opened to tell.
+    fn may_have_unsettled(&self) -> bool {
+        let open = self.queue.as_ref().zip(self.log.as_ref());
+        self.is_shut() || open.is_some_and(|(queue, log)| queue.first_unsettled() < log.high_watermark())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{path::Path, sync::Arc, time::Duration};
+
+    use narad_core::{
+        format::Batch,
+        identity::Incarnation,
+        runtime::{Runtime, RuntimeOptions},
+        store::{Store, StoreOptions, TopicSpec},
+        testkit::{SimDisk, seed},
+    };
+
+    use super::*;
+    use crate::leases::{Consume, Group, QueueTopic, Queues, Settle};
+
+    #[tokio::test]
+    async fn only_partitions_with_unsettled_records_are_searched() {
+        let mut options = RuntimeOptions::default();
+        options.disk = Arc::new(SimDisk::new(seed()));
+        let runtime = Runtime::new(options);
+        let store = Store::open(&runtime, Path::new("/data"), StoreOptions::default()).unwrap();
+        let queues = Queues::new(&runtime, store.clone());
+        let topic = QueueTopic {
+            version: 1,
+            spec: Arc::new(TopicSpec::new("t", Incarnation::new(1), 5, Arc::new(narad_codecs::None))),
+            visibility: Duration::from_secs(3600),
+            max_in_flight: 8,
+            max_acked_ahead: 8,
+            has_dead_letter: false,
+            max_deliveries: 0,
+            ordered: false,
+            group: Group::default(),
+        };
+        for partition in topic.spec.partitions_here() {
+            queues.opened(&topic, partition).await.unwrap();
+        }
+        let queue = queues.shared.topic(&topic).unwrap();
+        let active = || queue.with(|state| Vec::from_iter(state.active.clone()));
+        let consume = || queues.consume(&topic, Consume { max: 2, ..Consume::default() });
+
+        store.log(&topic.spec, PartitionId(3)).unwrap().commit(Batch::of(b"", b"a")).unwrap();
+        let leased = consume().await.unwrap().pop().unwrap();
+        assert_eq!(active(), [PartitionId(3)]);
+
+        queues.settle(&topic, leased.receipt, Settle::Ack).await.unwrap();
+        assert!(consume().await.unwrap().is_empty());
+        assert_eq!(active(), []);
+    }
+}

@@ -1,0 +1,91 @@
+//! A partition whose records are all settled is left out of searches. Each new record in it is found all the same.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::{
+    format::Offset,
+    identity::PartitionId,
+    plugin::SilentWake,
+    testkit::{SimDisk, seed},
+};
+use narad_queue::leases::Consume;
+
+use crate::support::{BOUND, Bed, ID, pinned, poll, texts, wait};
+
+/// Opens a topic whose partitions are all inactive.
+async fn all_settled() -> Bed {
+    let bed = Bed::open(&SimDisk::new(seed()));
+    for partition in 0..3 {
+        bed.put(partition, &["settled"]);
+        bed.ack(&bed.next().await).await;
+    }
+    assert_eq!(bed.now().await, None);
+    bed
+}
+
+/// The runtime has one thread, so the pump cannot run between a commit and the next consume.
+#[tokio::test]
+async fn a_consume_finds_a_commit_before_the_pump_does() {
+    for request in [wait(Duration::ZERO), pinned(1, Duration::ZERO)] {
+        let bed = all_settled().await;
+        let _ahead_in_line = bed.park(wait(BOUND)).await;
+        bed.put(1, &["a", "b"]);
+        let mut consume = Box::pin(bed.consume(request));
+        let _answer = poll(&mut consume);
+        assert_eq!(bed.queues.stats(ID)[1].in_flight, 2, "{request:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_record_behind_a_closed_log_is_found() {
+    for request in [wait(BOUND), pinned(1, BOUND)] {
+        let bed = all_settled().await;
+        let parked = bed.park(request).await;
+        bed.log(1).close().unwrap();
+        bed.put(1, &["a"]);
+        assert_eq!(texts(&parked.await.unwrap().unwrap()), ["a"], "{request:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_takes_from_the_partitions_in_turn_and_the_next_one_goes_on_there() {
+    let bed = all_settled().await;
+    bed.put(0, &["a"; 9]);
+    bed.put(1, &["b"]);
+    bed.put(2, &["c"; 3]);
+    let batch = async |max| texts(&bed.consume(Consume { max, ..wait(BOUND) }).await.unwrap()).concat();
+    assert_eq!(batch(4).await, "aabc");
+    assert_eq!(batch(1).await, "c");
+    assert_eq!(batch(100).await, "aaaaaaac");
+}
+
+#[tokio::test]
+async fn each_of_many_pinned_consumers_gets_the_record_of_its_partition() {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    Arc::make_mut(&mut bed.topic.spec).partitions = 50;
+    let mut parked = Vec::new();
+    for partition in 0..50 {
+        parked.push((partition, bed.park(pinned(partition, BOUND)).await));
+    }
+    for (partition, consumer) in parked.into_iter().rev() {
+        bed.put(partition, &[&partition.to_string()]);
+        assert_eq!(texts(&consumer.await.unwrap().unwrap()), [partition.to_string()]);
+    }
+}
+
+#[tokio::test]
+async fn a_record_without_a_notification_is_found_by_a_wake_or_when_its_log_is_opened_again() {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    Arc::make_mut(&mut bed.topic.spec).wake = Arc::new(SilentWake);
+
+    let parked = bed.park(wait(BOUND)).await;
+    bed.put(1, &["a"]);
+    bed.queues.wake(ID);
+    assert_eq!(texts(&parked.await.unwrap().unwrap()), ["a"]);
+
+    let parked = bed.park(wait(BOUND)).await;
+    bed.put(2, &["b"]);
+    bed.log(2).close().unwrap();
+    bed.queues.backlog(&bed.topic, PartitionId(2), Offset::ZERO).await.unwrap();
+    assert_eq!(texts(&parked.await.unwrap().unwrap()), ["b"]);
+}
