@@ -63,6 +63,8 @@ fn with_payload(head: &mut Schema) {
 const MAX_BODY_BYTES: usize = 8 << 20;
 /// Room in a body for what follows the list of messages, in bytes.
 const REST_BYTES: usize = 64;
+/// Room for the fields around the payload of a message without headers, in bytes.
+const USUAL_HEAD_BYTES: usize = 256;
 
 /// The first part of a response with several messages.
 pub(crate) struct List {
@@ -139,7 +141,7 @@ fn write(
         Ok(key) => (Some(key.to_owned()), None),
         Err(_) => (Some(STANDARD.encode(&record.key)), Some("base64")),
     };
-    let mut object = serde_json::to_vec(&Head {
+    let head = Head {
         topic,
         partition: partition.0,
         offset: record.offset.get(),
@@ -151,10 +153,13 @@ fn write(
         timestamp: record.committed_at_ms.div_euclid(1000),
         receipt_handle: lease.map(|lease| lease.receipt.to_string()),
         deliveries: lease.map(|lease| lease.deliveries),
-    })?;
+    };
+    let payload = payload.as_deref().unwrap_or(&record.payload);
+    let mut object = Vec::with_capacity(USUAL_HEAD_BYTES + payload.len());
+    serde_json::to_writer(&mut object, &head)?;
     object.pop();
     object.extend_from_slice(b",\"payload\":");
-    object.extend_from_slice(payload.as_deref().unwrap_or(&record.payload));
+    object.extend_from_slice(payload);
     object.push(b'}');
     Ok(object)
 }
