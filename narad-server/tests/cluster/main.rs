@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod balance;
+mod batch_acks;
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
 mod clients;

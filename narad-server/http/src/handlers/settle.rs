@@ -1,6 +1,6 @@
 //! `/ack`: acknowledges, renews, gives back or rejects one lease or up to a hundred.
 
-use std::time::Duration;
+use std::{collections::HashSet, pin::pin, sync::LazyLock, time::Duration};
 
 use axum::{
     Extension, Json,
@@ -8,6 +8,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
+use futures_util::{
+    FutureExt,
+    future::{join, join_all, poll_immediate},
+};
 use narad_broker::{Consumer, LONGEST_LEASE, Session};
 use narad_queue::leases::{Receipt, Settle};
 use schemars::JsonSchema;
@@ -36,6 +40,15 @@ struct Outcome {
     status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+}
+
+impl Outcome {
+    fn of(settled: Result<(), ApiError>) -> Self {
+        match settled {
+            Ok(()) => Self { status: StatusCode::NO_CONTENT.as_u16(), error: None },
+            Err(error) => Self { status: error.status.as_u16(), error: Some(error.message) },
+        }
+    }
 }
 
 /// The outcomes, in the order of the handles.
@@ -71,13 +84,7 @@ pub(crate) async fn settle(
             }
             // If the topic does not exist, the request fails as a whole, and not each handle.
             consumer.topic().await?;
-            let mut results = Vec::with_capacity(handles.len());
-            for handle in &handles {
-                results.push(match one(&consumer, handle, verb).await {
-                    Ok(()) => Outcome { status: StatusCode::NO_CONTENT.as_u16(), error: None },
-                    Err(error) => Outcome { status: error.status.as_u16(), error: Some(error.message) },
-                });
-            }
+            let results = Box::pin(many(&consumer, &handles, verb)).await;
             Ok(Json(Results { results }).into_response())
         }
     }
@@ -125,6 +132,29 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
             ));
         }
     }))
+}
+
+/// Settles each handle. If one has to wait, such as for another node, the rest run beside it, so that the waits do not
+/// add up. Rejects and batches with a repeated handle keep their order.
+async fn many(consumer: &Consumer<'_>, handles: &[String], verb: Verb<'_>) -> Vec<Outcome> {
+    let may_overlap = LazyLock::new(|| {
+        matches!(verb, Verb::Settle(_)) && handles.iter().collect::<HashSet<_>>().len() == handles.len()
+    });
+    let (mut outcomes, mut rest) = (Vec::with_capacity(handles.len()), handles.iter());
+    while let Some(handle) = rest.next() {
+        let mut call = pin!(one(consumer, handle, verb).map(Outcome::of));
+        match poll_immediate(&mut call).await {
+            Some(outcome) => outcomes.push(outcome),
+            None if *may_overlap => {
+                let others = rest.by_ref().map(|handle| one(consumer, handle, verb).map(Outcome::of));
+                let (outcome, others) = join(call, join_all(others)).await;
+                outcomes.push(outcome);
+                outcomes.extend(others);
+            }
+            None => outcomes.push(call.await),
+        }
+    }
+    outcomes
 }
 
 async fn one(consumer: &Consumer<'_>, handle: &str, verb: Verb<'_>) -> Result<(), ApiError> {
