@@ -5,7 +5,7 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
 use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
@@ -96,7 +96,7 @@ impl Shards {
     ) -> BoxFuture<'a, Result<Vec<Delivery>, BrokerError>> {
         Box::pin(async move {
             let begun = Instant::now();
-            if timeout_at(begun, self.home.consumes_stopped()).await.is_ok() {
+            if self.home.consumes_stopped().now_or_never().is_some() {
                 return Err(BrokerError::ShuttingDown);
             }
             let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
