@@ -43,7 +43,7 @@ impl Queue {
 
     fn receive(&self) -> Request {
         match self {
-            Self::Topic => Http.consume(0, 1),
+            Self::Topic => Http.consume(0, 1, false),
             Self::Sqs(url) => action("ReceiveMessage", url, r#""WaitTimeSeconds":1"#),
         }
     }

@@ -67,9 +67,10 @@ impl Protocol for Http {
         post(&format!("{TOPIC}/produce/batch"), &format!(r#"{{"messages":[{}]}}"#, messages.join(",")))
     }
 
-    fn consume(&self, _: usize, max: usize) -> Request {
+    fn consume(&self, consumer: usize, max: usize, pinned: bool) -> Request {
         let max = if max > 1 { format!("&max={max}") } else { String::new() };
-        get(&format!("{TOPIC}/consume?wait=1s{max}"))
+        let partition = if pinned { format!("&partition={consumer}") } else { String::new() };
+        get(&format!("{TOPIC}/consume?wait=1s{max}{partition}"))
     }
 
     fn handles<'a>(&self, answer: &'a [u8]) -> Vec<&'a str> {

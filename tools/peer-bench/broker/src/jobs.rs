@@ -11,6 +11,8 @@ pub struct Load {
     pub batch: usize,
     pub keys: bool,
     pub consumers: usize,
+    /// Each partition has a consumer of its own, in place of `consumers`.
+    pub pinned: bool,
     /// The most messages in a consume, and so in an ack.
     pub consume_max: usize,
     /// Sends one message at a time to a consumer that waits for it, with pauses.
@@ -52,15 +54,28 @@ const MEMORY: &[Figure] = &[
 ];
 
 const fn producers(producers: usize) -> Load {
-    Load { partitions: 6, producers, batch: 1, keys: false, consumers: 0, consume_max: 1, paced: false }
+    Load {
+        partitions: 6,
+        producers,
+        batch: 1,
+        keys: false,
+        consumers: 0,
+        pinned: false,
+        consume_max: 1,
+        paced: false,
+    }
 }
+
+const KEYS: Load = Load { keys: true, ..producers(64) };
+const FLOW: Load = Load { consumers: 64, ..producers(64) };
+const FLOW_IN_BATCHES: Load = Load { consumers: 2, consume_max: 100, ..producers(64) };
 
 const fn against_redis(name: &'static str, what: &'static str, load: Load) -> Job {
     Job { name, what, load, baseline: Baseline::Redis, figures: RATE }
 }
 
-const fn spread(name: &'static str, what: &'static str, partitions: usize, keys: bool) -> Job {
-    let load = Load { partitions, keys, ..producers(64) };
+const fn spread(name: &'static str, what: &'static str, partitions: usize, load: Load) -> Job {
+    let load = Load { partitions, ..load };
     Job { name, what, load, baseline: Baseline::Partitions(6), figures: RATE }
 }
 
@@ -70,19 +85,29 @@ pub const JOBS: &[Job] = &[
     against_redis("produce-16", "single messages, 16 connections", producers(16)),
     against_redis("produce-64", "single messages, 64 connections", producers(64)),
     against_redis("produce-256", "single messages, 256 connections", producers(256)),
-    spread("partitions-60", "64 connections, 60 partitions", 60, false),
-    spread("partitions-600", "64 connections, 600 partitions", 600, false),
-    spread("keys-60", "64 connections, 60 partitions, with keys", 60, true),
-    spread("keys-600", "64 connections, 600 partitions, with keys", 600, true),
-    against_redis(
-        "flow-single",
-        "produce, consume and ack, 64 + 64 connections",
-        Load { consumers: 64, ..producers(64) },
+    spread("partitions-60", "64 connections, 60 partitions", 60, producers(64)),
+    spread("partitions-600", "64 connections, 600 partitions", 600, producers(64)),
+    spread("keys-60", "64 connections, 60 partitions, with keys", 60, KEYS),
+    spread("keys-600", "64 connections, 600 partitions, with keys", 600, KEYS),
+    spread("consumers-single", "64 + 64 connections, 600 partitions", 600, FLOW),
+    spread("consumers-batch", "2 consumers with batches, 600 partitions", 600, FLOW_IN_BATCHES),
+    spread(
+        "consumers-pinned",
+        "a consumer for each of 600 partitions",
+        600,
+        Load { pinned: true, ..FLOW_IN_BATCHES },
     ),
+    spread(
+        "consumers-keys",
+        "2 consumers with batches, 600 partitions, with keys",
+        600,
+        Load { keys: true, ..FLOW_IN_BATCHES },
+    ),
+    against_redis("flow-single", "produce, consume and ack, 64 + 64 connections", FLOW),
     against_redis(
         "flow-batch",
         "64 single producers, 2 consumers with batches of up to 100",
-        Load { consumers: 2, consume_max: 100, ..producers(64) },
+        FLOW_IN_BATCHES,
     ),
     Job {
         figures: DELAY,

@@ -66,8 +66,9 @@ impl Clients {
     /// Returns the time until the last answer.
     pub async fn saturate(self: &Rc<Self>, server: &Server, duration: Duration) -> Result<Duration> {
         let (mut producers, mut consumers) = (JoinSet::new(), JoinSet::new());
-        for number in 0..self.load.consumers {
-            let consume = server.protocol.consume(number, self.load.consume_max);
+        let Load { partitions, consume_max, pinned, .. } = self.load;
+        for number in 0..if pinned { partitions } else { self.load.consumers } {
+            let consume = server.protocol.consume(number, consume_max, pinned);
             consumers.spawn_local(Rc::clone(self).consume(server.connect().await?, consume));
         }
         let mut connections = Vec::new();
@@ -94,7 +95,7 @@ impl Clients {
     /// Sends single messages to a consumer that waits, for `duration`. Returns how long each took to arrive.
     pub async fn pace(&self, server: &Server, duration: Duration) -> Result<Vec<Duration>> {
         let (mut producer, mut consumer) = (server.connect().await?, server.connect().await?);
-        let consume = server.protocol.consume(0, 1);
+        let consume = server.protocol.consume(0, 1, false);
         // The messages that opened the partitions.
         while self.acked.get() < self.accepted.get() {
             self.consume_once(&mut consumer, &consume).await?;
@@ -123,7 +124,7 @@ impl Clients {
     /// Returns an error unless consumers, if there are any, have acked as many messages as were accepted.
     pub fn check_acks(&self) -> Result<()> {
         let (accepted, acked) = (self.accepted.get(), self.acked.get());
-        if self.load.consumers > 0 && acked != accepted {
+        if (self.load.consumers > 0 || self.load.pinned) && acked != accepted {
             return Err(format!("{accepted} messages were accepted, and {acked} acked").into());
         }
         Ok(())

@@ -29,8 +29,8 @@ pub trait Protocol: Sync {
 
     fn produce_batch(&self, payloads: &[String]) -> Request;
 
-    /// Waits for up to a second for a message.
-    fn consume(&self, consumer: usize, max: usize) -> Request;
+    /// Waits for up to a second for a message. A `pinned` consumer asks only the partition with its number.
+    fn consume(&self, consumer: usize, max: usize, pinned: bool) -> Request;
 
     /// Returns the handles of the messages in the answer to a consume.
     fn handles<'a>(&self, answer: &'a [u8]) -> Vec<&'a str>;

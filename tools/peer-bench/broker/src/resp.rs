@@ -72,7 +72,7 @@ impl Protocol for Resp {
         Request { bytes, answers: payloads.len() }
     }
 
-    fn consume(&self, consumer: usize, max: usize) -> Request {
+    fn consume(&self, consumer: usize, max: usize, _: bool) -> Request {
         let (name, max) = (consumer.to_string(), max.to_string());
         command(&[
             "XREADGROUP",
