@@ -64,12 +64,13 @@ impl State {
             grants.extend(self.take(partition, ticket, shared, now));
             next = after(partition);
         }
-        // Then go round the partitions that have given a record.
-        for index in 0.. {
-            let Some(&Receipt { partition, .. }) = grants.get(index).filter(|_| grants.len() < max) else {
-                break;
-            };
+        // Ask each partition again after each record that it gives. `grants` keeps their order.
+        let mut index = 0;
+        while grants.len() < max
+            && let Some(&Receipt { partition, .. }) = grants.get(index)
+        {
             grants.extend(self.take(partition, ticket, shared, now));
+            index += 1;
         }
         self.turn = grants.last().map_or(self.turn, |last| after(last.partition));
         grants

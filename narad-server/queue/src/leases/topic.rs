@@ -80,7 +80,7 @@ pub(super) struct Cell {
     is_elsewhere: bool,
     /// True if the partition is in [`State::watched`].
     is_watched: bool,
-    /// True if the partition is in [`State::active`].
+    /// True if the partition is in [`State::active`]. Saves each consume a lookup for each partition.
     pub(super) is_active: bool,
     /// Records that could not be read and were skipped.
     skipped: u64,
