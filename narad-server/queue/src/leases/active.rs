@@ -1,29 +1,54 @@
 //! Keeps track of the active partitions: those that may have a record to give out. A search skips the others.
 //!
-//! A partition becomes inactive once all its records are settled. Only its log can change that, by a commit or by
-//! closing. Each consume checks for both when it begins. For consumers that wait, the pump checks after each commit.
+//! A partition becomes inactive when a search finds nothing in it. It becomes active when its queue changes
+//! ([`State::change`]), or its log: by a commit, by retention or by closing. A consume checks the logs when it begins.
+//! For consumers that wait, the pump checks after each commit.
 
-use narad_core::identity::PartitionId;
+use std::time::Duration;
 
-use super::topic::{Cell, State};
+use narad_core::{format::Offset, identity::PartitionId};
+
+use super::{
+    Consume,
+    topic::{Cell, State},
+};
+
+/// How often consumers that wait behind others check all logs. A log that was opened again sends no notification.
+const REFRESH: Duration = Duration::from_millis(100);
 
 impl State {
-    /// Activates `only`, or each partition if it is `None`, unless all its records are settled.
+    /// Checks the logs that a new consume needs. One that waits behind others can mostly rely on the pump.
+    pub(super) fn refresh_for(&mut self, request: &Consume, now: Duration) {
+        if request.partition.is_none() {
+            let waits_behind_others = request.wait >= REFRESH && self.waiters.head(None).is_some();
+            if waits_behind_others && now.saturating_sub(self.refreshed_at) < REFRESH {
+                return;
+            }
+            self.refreshed_at = now;
+        }
+        self.refresh_active(request.partition);
+    }
+
+    /// Activates `only`, or each partition if it is `None`, if its log has changed since the last search.
     pub(super) fn refresh_active(&mut self, only: Option<PartitionId>) {
         for number in self.numbers(only) {
-            if let Some(cell) = self.cells.get_mut(number as usize)
-                && !cell.is_active
-                && cell.may_have_unsettled()
-            {
-                cell.is_active = true;
-                self.active.insert(PartitionId(number));
+            if self.cells.get(number as usize).is_some_and(Cell::log_has_changed) {
+                self.activate(PartitionId(number));
             }
         }
     }
 
-    pub(super) fn deactivate_if_settled(&mut self, partition: PartitionId) {
-        if let Some(cell) = self.cell(partition).filter(|cell| !cell.may_have_unsettled()) {
-            cell.is_active = false;
+    pub(super) fn activate(&mut self, partition: PartitionId) {
+        if let Some(cell) = self.cell(partition).filter(|cell| !cell.is_elsewhere) {
+            cell.searched = None;
+            self.active.insert(partition);
+        }
+    }
+
+    /// Notes that a search has found nothing in the records below `end`.
+    pub(super) fn deactivate(&mut self, partition: PartitionId, end: Offset) {
+        if let Some(Cell { queue: Some(queue), searched, .. }) = self.cell(partition) {
+            *searched = Some(queue.first_unsettled()..end);
             self.active.remove(&partition);
         }
     }
@@ -42,16 +67,18 @@ impl State {
 }
 
 impl Cell {
-    /// Returns true if the partition has unsettled records, or must be opened to tell.
-    fn may_have_unsettled(&self) -> bool {
-        let open = self.queue.as_ref().zip(self.log.as_ref());
-        self.is_shut() || open.is_some_and(|(queue, log)| queue.first_unsettled() < log.high_watermark())
+    /// Returns true if the partition is inactive, and its log has closed, has grown, or has lost unsettled records.
+    fn log_has_changed(&self) -> bool {
+        let (Some(searched), Some(log)) = (&self.searched, &self.log) else { return false };
+        log.is_closed()
+            || log.high_watermark() != searched.end
+            || !searched.is_empty() && log.oldest_offset() > searched.start
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{path::Path, sync::Arc, time::Duration};
+    use std::{path::Path, sync::Arc};
 
     use narad_core::{
         format::Batch,
@@ -62,10 +89,10 @@ mod tests {
     };
 
     use super::*;
-    use crate::leases::{Consume, Group, QueueTopic, Queues, Settle};
+    use crate::leases::{Group, QueueTopic, Queues, Settle};
 
     #[tokio::test]
-    async fn only_partitions_with_unsettled_records_are_searched() {
+    async fn a_partition_is_searched_again_only_after_a_change() {
         let mut options = RuntimeOptions::default();
         options.disk = Arc::new(SimDisk::new(seed()));
         let runtime = Runtime::new(options);
@@ -91,9 +118,11 @@ mod tests {
 
         store.log(&topic.spec, PartitionId(3)).unwrap().commit(Batch::of(b"", b"a")).unwrap();
         let leased = consume().await.unwrap().pop().unwrap();
-        assert_eq!(active(), [PartitionId(3)]);
+        assert!(consume().await.unwrap().is_empty());
+        assert_eq!(active(), [], "a lease keeps no partition active");
 
         queues.settle(&topic, leased.receipt, Settle::Ack).await.unwrap();
+        assert_eq!(active(), [PartitionId(3)]);
         assert!(consume().await.unwrap().is_empty());
         assert_eq!(active(), []);
     }

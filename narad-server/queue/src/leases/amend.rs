@@ -57,16 +57,15 @@ impl Queues {
         let (queue, log) = self.opened(topic, partition).await?;
         let (now, end) = (shared.now(), log.high_watermark());
         let amended = queue.with(|state| {
-            let open = state.queue(partition)?;
-            open.expire(now);
-            let keeps_order = !topic.ordered || how == Amend::Ack && open.came_back(receipt.offset);
-            let by_offset = proof == Proof::Offset && keeps_order && receipt.offset < end;
-            let amended = amend(open, receipt, how, by_offset, now);
+            let amended = state.change(partition, &shared.store, |open| {
+                open.expire(now);
+                let keeps_order = !topic.ordered || how == Amend::Ack && open.came_back(receipt.offset);
+                let by_offset = proof == Proof::Offset && keeps_order && receipt.offset < end;
+                amend(open, receipt, how, by_offset, now)
+            })?;
             if (how, amended) == (Amend::Ack, Amended::Done) {
                 state.record(partition, &shared.store);
             }
-            state.note_details(partition, &shared.store);
-            state.arm(queue.id, shared, now);
             Some(amended)
         });
         shared.assign(&queue);
@@ -81,7 +80,7 @@ impl Queues {
         let (queue, log) = self.opened(topic, partition).await?;
         let end = log.high_watermark();
         queue.with(|state| {
-            state.queue(partition).into_iter().for_each(|queue| queue.ack_below(end));
+            state.change(partition, &self.shared.store, |queue| queue.ack_below(end));
             state.record(partition, &self.shared.store);
         });
         self.shared.assign(&queue);

@@ -8,23 +8,16 @@ use narad_core::identity::PartitionId;
 
 use super::{
     Receipt,
-    group::QueueId,
-    partition::{Caps, PartitionQueue},
+    partition::Caps,
     shared::Shared,
     topic::State,
     waiters::{Head, Ticket},
 };
 
-/// The longest interval between two checks of delayed messages, because the clock may jump.
-const LOOK: Duration = Duration::from_secs(1);
-
 impl State {
     /// Serves consumers in order until no consumer at the head of a line can get a record.
     pub(super) fn assign(&mut self, shared: &Shared, now: Duration) {
-        let lines =
-            self.waiters.lines().filter(|line| line.is_none_or(|partition| self.active.contains(&partition)));
-        let mut heads: BinaryHeap<_> =
-            lines.filter_map(|line| self.waiters.head(line)).map(Reverse).collect();
+        let mut heads: BinaryHeap<_> = self.waiters.heads(&self.active).into_iter().map(Reverse).collect();
         while let Some(Reverse(Head { ticket, partition, max })) = heads.pop() {
             let grants = match partition {
                 Some(partition) => self.collect_pinned(partition, (ticket, max), shared, now),
@@ -87,50 +80,24 @@ impl State {
         let caps =
             Caps { max_in_flight: self.topic.max_in_flight, max_acked_ahead: self.topic.max_acked_ahead };
         let ordered = self.topic.ordered;
-        let (oldest, end) = {
-            let cell = self.cell(partition).filter(|cell| !cell.is_shut())?;
-            if ordered && cell.reader.is_some_and(|reader| reader != ticket) {
-                return None;
-            }
-            let log = cell.log.as_ref()?;
-            (log.oldest_offset(), log.high_watermark())
-        };
+        if ordered && self.readers.get(&partition).is_some_and(|&reader| reader != ticket) {
+            return None;
+        }
+        let log = self.cell(partition).filter(|cell| !cell.is_shut())?.log.as_ref()?;
+        let (oldest, end) = (log.oldest_offset(), log.high_watermark());
         self.jump(partition, oldest, &shared.store);
         let nonce = rand::random();
-        let queue = self.queue(partition)?;
-        queue.pass_known(|| shared.clocks());
-        let taken = queue.take(now, end, caps, nonce);
-        self.note_details(partition, &shared.store);
-        let Some(offset) = taken else {
-            self.deactivate_if_settled(partition);
+        let taken = self.change(partition, &shared.store, |queue| {
+            queue.pass_known(|| shared.clocks());
+            queue.take(now, end, caps, nonce)
+        });
+        let Some(offset) = taken? else {
+            self.deactivate(partition, end);
             return None;
         };
         if ordered {
-            self.cell(partition)?.reader = Some(ticket);
+            self.readers.insert(partition, ticket);
         }
         Some(Receipt { partition, offset, nonce })
-    }
-
-    /// Sets the pump's alarm for the next lease expiry or due message, if a consumer is waiting. With a dead-letter
-    /// topic, lease expiries set the alarm even without consumers.
-    pub(super) fn arm(&mut self, id: QueueId, shared: &Shared, now: Duration) {
-        self.alarm = self.alarm.filter(|&at| at > now);
-        let has_waiters = !self.waiters.is_empty();
-        if !has_waiters && !self.topic.has_dead_letter {
-            return;
-        }
-        let cells = || self.watched.iter().filter_map(|partition| self.cells.get(partition.0 as usize));
-        let queues = || cells().filter_map(|cell| cell.queue.as_ref());
-        let expiry = queues().filter_map(PartitionQueue::next_expiry).min();
-        let times = queues().flat_map(PartitionQueue::next_due).filter(|_| has_waiters);
-        let due = times.map(|due| due.left(shared.clocks())).min().map(|left| {
-            let left = u64::try_from(left).unwrap_or_default();
-            now.saturating_add(Duration::from_millis(left).min(LOOK))
-        });
-        let next = expiry.into_iter().chain(due).min();
-        if let Some(at) = next.filter(|&at| self.alarm.is_none_or(|alarm| at < alarm)) {
-            self.alarm = Some(at);
-            shared.signals.set_alarm(at, id);
-        }
     }
 }

@@ -97,13 +97,12 @@ impl Queues {
         let counted = queue.with(|state| {
             let (oldest, end) = (log.oldest_offset(), log.high_watermark());
             state.jump(partition, oldest, &shared.store);
+            state.end_waits(shared, shared.now());
             let delays = Arc::clone(&state.cell(partition)?.delays);
             let Some(queue) = state.queue(partition) else {
                 let all = end.get().saturating_sub(from.max(oldest).get());
                 return Some((Open { all, hidden: 0 }, oldest, end, delays));
             };
-            queue.expire(shared.now());
-            queue.recall(shared.clocks());
             Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))
         });
         shared.assign(&queue);

@@ -97,7 +97,8 @@ impl Shared {
                 let Some(shared) = shared.upgrade() else { return };
                 let running = shared.moves_stopped.subscribe();
                 let is_stopped = *running.borrow() || shared.is_closed();
-                let dead = queue.with(|state| state.take_dead(BATCH, is_stopped));
+                let most = if is_stopped { 0 } else { BATCH };
+                let dead = queue.with(|state| state.take_dead(most, &shared.store));
                 let is_done = dead.is_empty();
                 let fails = !shared.move_all(&queue, dead).await;
                 drop((running, shared));
@@ -175,10 +176,7 @@ impl Shared {
         let now = self.now();
         let deliveries = queue
             .with(|state| {
-                let queue = state.queue(partition)?;
-                let deliveries = queue.reject(offset, nonce, now, &reason).ok()?;
-                state.note_details(partition, &self.store);
-                Some(deliveries)
+                state.change(partition, &self.store, |queue| queue.reject(offset, nonce, now, &reason))?.ok()
             })
             .ok_or(QueueError::Gone)?;
         // The lease has ended, so another one may begin while the copy is made.

@@ -22,27 +22,28 @@ impl State {
         let (is_ours, due) =
             if record.headers.is_empty() { (true, None) } else { self.read(&record.headers, shared) };
         let (ordered, now, store) = (self.topic.ordered, shared.now(), &shared.store);
-        let queue = self.queue(partition)?;
         let key = (ordered && !record.key.is_empty()).then(|| partitioner::hash(&record.key));
         // No message of a key is settled before a parked one.
-        let delivered = if !is_ours && !key.is_some_and(|key| queue.is_behind_parked(key, offset)) {
-            // This dead letter was moved back for another group only.
-            if queue.ack(offset, nonce, now).is_ok() {
-                self.record(partition, store);
-            }
-            None
-        } else if let Some(key) = key
-            && !queue.keep_order(offset, nonce, key).ok()?
+        if !is_ours
+            && !key.zip(self.queue(partition)).is_some_and(|(key, queue)| queue.is_behind_parked(key, offset))
         {
-            None
-        } else if let Some(due) = due.filter(|due| due.left(shared.clocks()) > 0) {
-            queue.postpone(offset, nonce, due).ok()?;
-            None
-        } else {
-            Some(queue.deliver(offset, nonce, now, length).ok()?)
-        };
-        self.note_details(partition, store);
-        delivered
+            // This dead letter was moved back for another group only.
+            self.change(partition, store, |queue| queue.ack(offset, nonce, now))?.ok()?;
+            self.record(partition, store);
+            return None;
+        }
+        self.change(partition, store, |queue| {
+            if let Some(key) = key
+                && !queue.keep_order(offset, nonce, key).ok()?
+            {
+                None
+            } else if let Some(due) = due.filter(|due| due.left(shared.clocks()) > 0) {
+                queue.postpone(offset, nonce, due).ok()?;
+                None
+            } else {
+                queue.deliver(offset, nonce, now, length).ok()
+            }
+        })?
     }
 
     /// Frees the memory of records that were read and have to wait. `grants` are sorted by partition and offset.

@@ -30,7 +30,7 @@ impl Queues {
     ) -> Option<QueueStats> {
         let queue = self.shared.find(QueueId { topic, group: 0 })?;
         queue.with(|state| {
-            state.queue(partition)?.jump_to(start);
+            state.change(partition, &self.shared.store, |queue| queue.jump_to(start))?;
             state.jump(partition, oldest, &self.shared.store);
             Some(())
         })?;

@@ -14,6 +14,7 @@ mod assign;
 mod backlog;
 mod consume;
 mod dead_letters;
+mod deadlines;
 mod deliver;
 mod details;
 pub(crate) mod due;

@@ -26,10 +26,7 @@ impl Shared {
         queue: &Arc<TopicQueue>,
         pinned: Option<PartitionId>,
     ) -> Vec<Opening> {
-        let shut: Vec<_> = queue.with(|state| {
-            state.refresh_active(pinned);
-            state.shut(pinned).collect()
-        });
+        let shut: Vec<_> = queue.with(|state| state.shut(pinned).collect());
         shut.into_iter().map(|partition| self.open(queue, partition)).collect()
     }
 
@@ -55,8 +52,6 @@ impl Shared {
                 if let Some(cell) = state.cell(partition) {
                     cell.opening = None;
                 }
-                // A log that was opened again can have more records, without a commit.
-                state.refresh_active(Some(partition));
                 if let Err(error) = &outcome {
                     state.say_failing(partition, error);
                 }
@@ -130,11 +125,11 @@ impl Shared {
             let Some(cell) = state.cell(partition) else { return };
             let (oldest, end) = (log.oldest_offset(), log.high_watermark());
             (cell.log, cell.failing) = (Some(log), false);
-            if let Some(queue) = &mut cell.queue {
+            let Some((found, saved, details)) = stored else {
                 // The records before this were given up while their files were missing, so retention did not lose them.
-                queue.jump_to(start);
-            }
-            let Some((found, saved, details)) = stored else { return };
+                state.change(partition, &self.store, |queue| queue.jump_to(start));
+                return;
+            };
             let position = if group.is_default() { found.position } else { settled_below(start) };
             let (mut recovered, recovery) = PartitionQueue::restore(&saved, &position, oldest, end);
             recovered.share(&details.facts);
@@ -162,7 +157,6 @@ impl Shared {
                 state.record(partition, &self.store);
             }
             state.limit_deliveries(partition, &self.store);
-            state.note_details(partition, &self.store);
         });
         Ok(())
     }

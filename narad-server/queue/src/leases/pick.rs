@@ -21,7 +21,7 @@ const LEASE: Duration = Duration::from_secs(60);
 
 impl State {
     /// Returns true if a consumer could get the message now, or once the messages in `picked` are settled.
-    fn may_go(&mut self, lease: &Receipt, record: &Record, picked: &[Delivery], shared: &Shared) -> bool {
+    fn may_go(&self, lease: &Receipt, record: &Record, picked: &[Delivery], shared: &Shared) -> bool {
         let (is_ours, due) = self.read(&record.headers, shared);
         let is_ordered = self.topic.ordered && !record.key.is_empty();
         let Some(queue) = self.queue(lease.partition) else { return false };
@@ -83,16 +83,18 @@ impl Queues {
         let leased = queue.with(|state| {
             let log = state.cell(partition)?.log.clone()?;
             state.jump(partition, log.oldest_offset(), store);
-            let (queue, end) = (state.queue(partition)?, log.high_watermark());
-            queue.recall(self.shared.clocks());
-            let mut leases = Vec::new();
-            while leases.len() < most {
-                let nonce = rand::random();
-                let Some(offset) = queue.pick(next, now, end, nonce, LEASE) else { break };
-                leases.push(Receipt { partition, offset, nonce });
-                next = offset.saturating_add(1);
-            }
-            Some((log, leases))
+            let end = log.high_watermark();
+            state.change(partition, store, |queue| {
+                queue.recall(self.shared.clocks());
+                let mut leases = Vec::new();
+                while leases.len() < most {
+                    let nonce = rand::random();
+                    let Some(offset) = queue.pick(next, now, end, nonce, LEASE) else { break };
+                    leases.push(Receipt { partition, offset, nonce });
+                    next = offset.saturating_add(1);
+                }
+                (log, leases)
+            })
         });
         leased.ok_or(Error::Closed)
     }
@@ -125,7 +127,7 @@ impl Queues {
                         read.map(drop)
                             .or_else(|error| if error.is_unreadable_record() { Ok(()) } else { Err(error) }),
                     );
-                    queue.with(|state| state.undeliver(&[lease], self.shared.now()));
+                    queue.with(|state| state.undeliver(&[lease], &self.shared.store, self.shared.now()));
                 }
             }
         }

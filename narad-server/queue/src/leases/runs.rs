@@ -116,13 +116,15 @@ impl Gathering<'_> {
     /// Leases the next message of the key of `last`, if it can be delivered now.
     async fn follower(&mut self, last: &Delivery) -> Option<Delivery> {
         let key = Some(&last.record.key).filter(|key| !key.is_empty()).map(|key| partitioner::hash(key))?;
-        let (partition, nonce) = (last.partition, rand::random());
+        let (partition, nonce, store) = (last.partition, rand::random(), &self.shared.store);
         let offset = self.queue.with(|state| {
             let caps = Caps {
                 max_in_flight: state.topic.max_in_flight,
                 max_acked_ahead: state.topic.max_acked_ahead,
             };
-            state.queue(partition)?.take_follower((key, last.receipt.offset), caps, nonce)
+            state.change(partition, store, |queue| {
+                queue.take_follower((key, last.receipt.offset), caps, nonce)
+            })?
         })?;
         let receipt = Receipt { partition, offset, nonce };
         self.held.push(receipt);
@@ -130,11 +132,11 @@ impl Gathering<'_> {
         let record = self.read(receipt).await?;
         let deliveries = self.queue.with(|state| {
             let (is_ours, due) = state.read(&record.headers, self.shared);
-            let may_go = is_ours && due.is_none_or(|due| due.left(self.shared.clocks()) <= 0);
+            if !is_ours || due.is_some_and(|due| due.left(self.shared.clocks()) > 0) {
+                return None;
+            }
             state
-                .queue(partition)
-                .filter(|_| may_go)?
-                .deliver(offset, nonce, self.shared.now(), GATHERING)
+                .change(partition, store, |queue| queue.deliver(offset, nonce, self.shared.now(), GATHERING))?
                 .ok()
         })?;
         Some(Delivery { partition, record, receipt, deliveries })
@@ -151,9 +153,8 @@ impl Gathering<'_> {
         let leases = self.queue.with(|state| {
             let leases = state.attempts.get(attempt, now)?;
             for (receipt, _) in &leases {
-                let queue = state.queue(receipt.partition)?;
-                queue.expire(now);
-                queue.is_leased(receipt.offset, receipt.nonce).then_some(())?;
+                state.change(receipt.partition, &self.shared.store, |queue| queue.expire(now));
+                state.queue(receipt.partition)?.is_leased(receipt.offset, receipt.nonce).then_some(())?;
             }
             Some(leases)
         })?;
@@ -172,8 +173,8 @@ impl Gathering<'_> {
         self.held.retain(|held| deliveries.iter().all(|one| one.receipt != *held));
         self.queue.with(|state| {
             deliveries.retain(|&Delivery { receipt: Receipt { partition, offset, nonce }, .. }| {
-                let renewed = state.queue(partition).map(|queue| queue.renew_for(offset, nonce, now, length));
-                state.note_details(partition, &shared.store);
+                let renewed = state
+                    .change(partition, &shared.store, |queue| queue.renew_for(offset, nonce, now, length));
                 renewed == Some(Ok(()))
             });
             if let Some(attempt) = attempt.filter(|_| !deliveries.is_empty()) {
@@ -187,7 +188,7 @@ impl Gathering<'_> {
 impl Drop for Gathering<'_> {
     fn drop(&mut self) {
         if !self.held.is_empty() {
-            self.queue.with(|state| state.undeliver(&self.held, self.shared.now()));
+            self.queue.with(|state| state.undeliver(&self.held, &self.shared.store, self.shared.now()));
             self.shared.assign(self.queue);
         }
     }

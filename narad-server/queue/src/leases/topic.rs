@@ -2,7 +2,12 @@
 //!
 //! Nothing here does I/O. Callers open partitions and read records before or after.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store};
 use parking_lot::Mutex;
@@ -12,6 +17,7 @@ use super::{
     Blocked, QueueStats, QueueTopic, Receipt, Settle,
     backlog::Delays,
     dead_letters::Dead,
+    deadlines::Deadlines,
     details::PartitionDetails,
     due::Due,
     group::QueueId,
@@ -36,11 +42,17 @@ pub(super) struct TopicQueue {
 pub(super) struct State {
     pub(super) topic: QueueTopic,
     pub(super) cells: Vec<Cell>,
-    /// The partitions that may have leases, waiting messages or dead letters. Only these are checked as time passes.
-    pub(super) watched: Vec<PartitionId>,
     /// The partitions that may have a record to give out; see [`active`](super::active).
     pub(super) active: BTreeSet<PartitionId>,
+    /// When the logs of all partitions were last checked for changes.
+    pub(super) refreshed_at: Duration,
+    /// The partitions that have messages for the dead-letter topic.
+    with_dead: BTreeSet<PartitionId>,
+    pub(super) deadlines: Deadlines,
     pub(super) waiters: Waiters,
+    /// On an ordered topic, the consumer that is currently reading records of a partition. Other consumers wait,
+    /// because the keys of these records decide what can be delivered next.
+    pub(super) readers: BTreeMap<PartitionId, Ticket>,
     /// The partition that is next to give out a record.
     pub(super) turn: PartitionId,
     /// The topic was deleted.
@@ -59,7 +71,7 @@ pub(super) struct State {
 /// One partition.
 #[derive(Debug, Default)]
 pub(super) struct Cell {
-    /// `None` until the position is read from disk.
+    /// `None` until the position is read from disk. Change it only through [`State::change`].
     pub(super) queue: Option<PartitionQueue>,
     /// The log at its last use; it may be closed by now.
     pub(super) log: Option<Log>,
@@ -71,17 +83,13 @@ pub(super) struct Cell {
     pub(super) opening: Option<Opening>,
     /// Its stored queue state. `None` until the position is read from disk.
     pub(super) details: Option<Arc<PartitionDetails>>,
-    /// On an ordered topic, the consumer that is currently reading records. Other consumers wait, because the keys of
-    /// these records decide what can be delivered next.
-    pub(super) reader: Option<Ticket>,
     /// The delayed messages that a count has found.
     pub(super) delays: Arc<tokio::sync::Mutex<Delays>>,
     /// True if the partition is in another store. It is never opened.
-    is_elsewhere: bool,
-    /// True if the partition is in [`State::watched`].
-    is_watched: bool,
-    /// True if the partition is in [`State::active`]. Saves each consume a lookup for each partition.
-    pub(super) is_active: bool,
+    pub(super) is_elsewhere: bool,
+    /// The offsets from the first unsettled one to the end of the log, when a search last found nothing. `None` while
+    /// the partition is in [`State::active`].
+    pub(super) searched: Option<Range<Offset>>,
     /// Records that could not be read and were skipped.
     skipped: u64,
     /// Records that retention deleted before they were settled.
@@ -100,9 +108,12 @@ impl TopicQueue {
         let mut state = State {
             topic: topic.clone(),
             cells: Vec::new(),
-            watched: Vec::new(),
             active: BTreeSet::new(),
+            refreshed_at: Duration::ZERO,
+            with_dead: BTreeSet::new(),
+            deadlines: Deadlines::default(),
             waiters: Waiters::default(),
+            readers: BTreeMap::new(),
             turn: PartitionId(0),
             deleted: false,
             alarm: None,
@@ -111,7 +122,7 @@ impl TopicQueue {
             move_fails: false,
             attempts: Attempts::default(),
         };
-        state.grow();
+        state.apply_settings();
         Self { id: topic.id(), state: Mutex::new(state), moved: Notify::new() }
     }
 
@@ -126,7 +137,7 @@ impl TopicQueue {
         self.with(|state| {
             if topic.version > state.topic.version {
                 state.topic = QueueTopic { group: state.topic.group.clone(), ..topic.clone() };
-                state.grow();
+                state.apply_settings();
             }
         });
     }
@@ -140,9 +151,9 @@ impl TopicQueue {
             }
             let now = shared.now();
             // Otherwise a time that has passed would set the alarm again and again.
-            let has_dead = state.end_waits(shared, now);
+            state.end_waits(shared, now);
             state.assign(shared, now);
-            let must_move = has_dead && state.must_move();
+            let must_move = state.must_move();
             state.arm(self.id, shared, now);
             let is_short = !state.waiters.is_empty() && !state.deleted && state.shut(None).next().is_some();
             (is_short, must_move)
@@ -153,13 +164,12 @@ impl TopicQueue {
         is_short
     }
 
-    /// Applies a consumer's ack, extension or release.
+    /// Applies a consumer's ack, extension or release. Call [`assign`](Self::assign) afterwards.
     pub(super) fn settle(&self, receipt: Receipt, how: Settle, shared: &Shared) -> Result<(), LeaseGone> {
         let Receipt { partition, offset, nonce } = receipt;
         let now = shared.now();
         self.with(|state| {
-            let queue = state.queue(partition).ok_or(LeaseGone)?;
-            let outcome = match how {
+            let outcome = state.change(partition, &shared.store, |queue| match how {
                 Settle::Ack => queue.ack(offset, nonce, now),
                 Settle::Extend => queue.renew(offset, nonce, now),
                 Settle::Release { after } => {
@@ -167,14 +177,11 @@ impl TopicQueue {
                     queue.release(offset, nonce, now, (!after.is_zero()).then_some(at))
                 }
                 Settle::Undelivered => queue.undeliver(offset, nonce, now),
-            };
-            if how == Settle::Ack && outcome.is_ok() {
+            });
+            if how == Settle::Ack && outcome == Some(Ok(())) {
                 state.record(partition, &shared.store);
             }
-            // Do this after an error too: other leases may have expired.
-            state.note_details(partition, &shared.store);
-            state.arm(self.id, shared, now);
-            outcome
+            outcome.ok_or(LeaseGone)?
         })
     }
 
@@ -221,12 +228,13 @@ impl TopicQueue {
 }
 
 impl State {
-    /// Adds cells for new partitions. The number never shrinks.
-    fn grow(&mut self) {
+    /// Adds cells for new partitions; the number never shrinks. Activates all, because a limit may have been raised.
+    fn apply_settings(&mut self) {
         let spec = &self.topic.spec;
         let new = (0..spec.partitions).skip(self.cells.len()).map(PartitionId);
         self.cells
             .extend(new.map(|partition| Cell { is_elsewhere: !spec.is_here(partition), ..Cell::default() }));
+        self.numbers(None).for_each(|number| self.activate(PartitionId(number)));
     }
 
     /// Returns the number of the partition `only`, or those of all partitions if it is `None`.
@@ -238,45 +246,46 @@ impl State {
         self.cells.get_mut(partition.0 as usize)
     }
 
-    /// Returns the queue of a partition, to change it. The partition is watched from now on.
-    pub(super) fn queue(&mut self, partition: PartitionId) -> Option<&mut PartitionQueue> {
-        let cell = self.cells.get_mut(partition.0 as usize)?;
-        if !std::mem::replace(&mut cell.is_watched, true) {
-            self.watched.push(partition);
-        }
-        cell.queue.as_mut()
+    pub(super) fn queue(&self, partition: PartitionId) -> Option<&PartitionQueue> {
+        self.cells.get(partition.0 as usize)?.queue.as_ref()
     }
 
-    /// Expires leases and makes due messages available. Returns true if there are dead letters.
-    fn end_waits(&mut self, shared: &Shared, now: Duration) -> bool {
-        let (clocks, mut has_dead, mut changed) = (shared.clocks(), false, Vec::new());
-        let cells = &mut self.cells;
-        self.watched.retain(|&partition| {
-            let Some(cell) = cells.get_mut(partition.0 as usize) else { return false };
-            cell.is_watched = cell.queue.as_mut().is_some_and(|queue| {
-                queue.expire(now);
-                queue.recall(clocks);
-                has_dead |= queue.has_dead();
-                if queue.take_change() {
-                    changed.push(partition);
-                }
-                queue.next_expiry().is_some() || queue.next_due().next().is_some() || queue.has_dead()
-            });
-            cell.is_watched
-        });
-        for partition in changed {
-            self.record_details(partition, &shared.store);
+    /// Changes the queue of a partition, and updates what depends on it. Returns `None` if it was never opened.
+    pub(super) fn change<T>(
+        &mut self,
+        partition: PartitionId,
+        store: &Store,
+        change: impl FnOnce(&mut PartitionQueue) -> T,
+    ) -> Option<T> {
+        let outcome = change(self.cell(partition)?.queue.as_mut()?);
+        self.after_change(partition, store);
+        Some(outcome)
+    }
+
+    fn after_change(&mut self, partition: PartitionId, store: &Store) {
+        let Some(Cell { queue: Some(queue), searched, .. }) = self.cells.get_mut(partition.0 as usize) else {
+            return;
+        };
+        if searched.take().is_some() {
+            self.active.insert(partition);
         }
-        has_dead
+        self.deadlines.include(queue);
+        if queue.has_dead() {
+            self.with_dead.insert(partition);
+        } else {
+            self.with_dead.remove(&partition);
+        }
+        if queue.take_change() {
+            self.record_details(partition, store);
+        }
     }
 
     /// Follows retention: keeps the frontier at or above the log's oldest offset.
     pub(super) fn jump(&mut self, partition: PartitionId, oldest: Offset, store: &Store) {
-        let Some(cell) = self.cell(partition) else { return };
-        let Some(queue) = &mut cell.queue else { return };
-        let lost = queue.jump_to(oldest);
-        if lost > 0 {
-            cell.lost = cell.lost.saturating_add(lost);
+        if self.queue(partition).is_some_and(|queue| queue.first_unsettled() < oldest)
+            && let Some(lost @ 1..) = self.change(partition, store, |queue| queue.jump_to(oldest))
+        {
+            self.count_lost(partition, lost);
             self.say_lost(partition, oldest, lost);
             self.record(partition, store);
         }
@@ -321,13 +330,9 @@ impl State {
         store: &Store,
         now: Duration,
     ) -> u64 {
-        let Some(cell) = self.cell(partition) else { return 0 };
-        let Some(queue) = &mut cell.queue else { return 0 };
-        for grant in held {
-            // Retention may have ended the lease already; that does not matter here.
-            _ = queue.undeliver(grant.offset, grant.nonce, now);
-        }
-        let skipped = queue.skip(range.clone(), now);
+        self.undeliver(held, store, now);
+        let skipped = self.change(partition, store, |queue| queue.skip(range.clone(), now));
+        let Some((cell, skipped)) = self.cell(partition).zip(skipped) else { return 0 };
         cell.skipped = cell.skipped.saturating_add(skipped);
         if skipped > 0 {
             tracing::error!(
@@ -339,43 +344,29 @@ impl State {
         skipped
     }
 
-    /// Gives leased records back.
-    pub(super) fn undeliver(&mut self, grants: &[Receipt], now: Duration) {
+    /// Gives leased records back, unless their leases have ended.
+    pub(super) fn undeliver(&mut self, grants: &[Receipt], store: &Store, now: Duration) {
         for grant in grants {
-            if let Some(queue) = self.queue(grant.partition) {
-                _ = queue.undeliver(grant.offset, grant.nonce, now);
-            }
+            self.change(grant.partition, store, |queue| queue.undeliver(grant.offset, grant.nonce, now));
         }
     }
 
     /// Notes that a consumer of an ordered topic has read its records. Returns true if others may read now.
     pub(super) fn stop_reading(&mut self, ticket: Ticket) -> bool {
-        let mut read = false;
-        for cell in self.cells.iter_mut().filter(|cell| cell.reader == Some(ticket)) {
-            (cell.reader, read) = (None, true);
-        }
-        read
+        self.readers.extract_if(.., |_, reader| *reader == ticket).count() > 0
     }
 
-    /// Passes the partition's position to the store.
+    /// Passes the partition's position to the store. Named groups have theirs in the details.
     pub(super) fn record(&mut self, partition: PartitionId, store: &Store) {
-        let spec = Arc::clone(&self.topic.spec);
-        let is_default = self.topic.group.is_default();
-        if let Some(queue) = self.queue(partition).filter(|_| is_default) {
-            store.record_position(&spec, partition, queue.position());
-        }
-        self.note_details(partition, store);
-    }
-
-    /// Tells the store if the details of a partition have changed.
-    pub(super) fn note_details(&mut self, partition: PartitionId, store: &Store) {
-        if self.queue(partition).is_some_and(PartitionQueue::take_change) {
-            self.record_details(partition, store);
+        if self.topic.group.is_default()
+            && let Some(Cell { queue: Some(queue), .. }) = self.cells.get_mut(partition.0 as usize)
+        {
+            store.record_position(&self.topic.spec, partition, queue.position());
         }
     }
 
     /// Makes the store write the details of a partition.
-    pub(super) fn record_details(&mut self, partition: PartitionId, store: &Store) {
+    fn record_details(&mut self, partition: PartitionId, store: &Store) {
         let (spec, group) = (Arc::clone(&self.topic.spec), self.topic.group.id);
         let Some(details) = self.cell(partition).and_then(|cell| cell.details.clone()) else { return };
         details.change(group);
@@ -385,13 +376,10 @@ impl State {
     /// Saves the open leases at shutdown, so that the next process knows how often their records were delivered. Also
     /// saves durations again, because the wall clock may have been set since they began.
     pub(super) fn keep_leases(&mut self, store: &Store) {
-        for partition in self.watched.clone() {
+        for partition in self.numbers(None).map(PartitionId) {
             let has_durations =
                 |queue: &PartitionQueue| queue.next_due().any(|due| matches!(due, Due::Steady(_)));
-            if self
-                .queue(partition)
-                .is_some_and(|queue| queue.has_leases() || has_durations(queue) || queue.take_change())
-            {
+            if self.queue(partition).is_some_and(|queue| queue.has_leases() || has_durations(queue)) {
                 self.record_details(partition, store);
             }
         }
@@ -400,28 +388,26 @@ impl State {
     /// Applies the topic's limit of deliveries to the messages of a partition.
     pub(super) fn limit_deliveries(&mut self, partition: PartitionId, store: &Store) {
         let (has_dead_letter, most) = (self.topic.has_dead_letter, self.topic.max_deliveries);
-        if let Some(queue) = self.queue(partition) {
-            queue.set_limit(has_dead_letter, most);
-            self.note_details(partition, store);
-        }
+        self.change(partition, store, |queue| queue.set_limit(has_dead_letter, most));
     }
 
     /// Returns true if the caller must start to move messages to the dead-letter topic.
     fn must_move(&mut self) -> bool {
-        self.topic.has_dead_letter && !self.deleted && !std::mem::replace(&mut self.is_moving, true)
+        let has_work = self.topic.has_dead_letter && !self.with_dead.is_empty() && !self.deleted;
+        has_work && !std::mem::replace(&mut self.is_moving, true)
     }
 
     /// Returns up to `most` messages for the dead-letter topic. If it returns none, the task that moves them ends.
-    pub(super) fn take_dead(&mut self, most: usize, is_stopped: bool) -> Vec<Dead> {
+    pub(super) fn take_dead(&mut self, most: usize, store: &Store) -> Vec<Dead> {
         let mut dead = Vec::new();
-        let watched = if is_stopped { Vec::new() } else { self.watched.clone() };
-        for partition in watched {
-            let Some(queue) = self.queue(partition) else { continue };
-            while dead.len() < most
-                && let Some((offset, deliveries, reason)) = queue.take_dead()
-            {
-                dead.push(Dead { partition, offset, deliveries, reason, key: queue.key_of(offset) });
-            }
+        for partition in Vec::from_iter(self.with_dead.iter().copied().take(most)) {
+            self.change(partition, store, |queue| {
+                while dead.len() < most
+                    && let Some((offset, deliveries, reason)) = queue.take_dead()
+                {
+                    dead.push(Dead { partition, offset, deliveries, reason, key: queue.key_of(offset) });
+                }
+            });
         }
         dead.sort_by_key(|dead| dead.key);
         self.is_moving = !dead.is_empty();
@@ -430,12 +416,11 @@ impl State {
 
     /// Settles a message that was copied to the dead-letter topic, or keeps it for a retry.
     pub(super) fn moved(&mut self, partition: PartitionId, offset: Offset, is_moved: bool, store: &Store) {
-        let Some(queue) = self.queue(partition) else { return };
         if is_moved {
-            queue.moved(offset);
+            self.change(partition, store, |queue| queue.moved(offset));
             self.record(partition, store);
         } else {
-            queue.not_moved(offset);
+            self.change(partition, store, |queue| queue.not_moved(offset));
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct Waiter {
     pub(super) max: usize,
     ticket: Ticket,
     signal: Arc<Notify>,
-    /// True on an ordered topic: see [`Cell::reader`](super::topic::Cell::reader).
+    /// True on an ordered topic: see [`State::readers`](super::topic::State::readers).
     is_reader: bool,
     /// Leases picked up and not yet delivered.
     pub(super) held: Vec<Receipt>,
@@ -98,7 +98,7 @@ impl Waiter {
             return;
         }
         let has_read = self.queue.with(|state| {
-            state.undeliver(&held, self.shared.now());
+            state.undeliver(&held, &self.shared.store, self.shared.now());
             state.stop_reading(self.ticket)
         });
         if !held.is_empty() || has_read {

@@ -2,7 +2,7 @@
 //! goes to the consumer that came first in either line.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -58,9 +58,15 @@ impl Waiters {
         self.lines.is_empty()
     }
 
-    /// Returns the partition of each line that has a consumer.
-    pub(super) fn lines(&self) -> impl Iterator<Item = Option<PartitionId>> {
-        self.lines.keys().copied()
+    /// Returns the first consumer of each line that can take records of `partitions`.
+    pub(super) fn heads(&self, partitions: &BTreeSet<PartitionId>) -> Vec<Head> {
+        // Either can have hundreds of entries, so go through the shorter one.
+        if partitions.len() < self.lines.len() {
+            partitions.iter().copied().map(Some).chain([None]).filter_map(|line| self.head(line)).collect()
+        } else {
+            let lines = self.lines.keys().filter(|line| line.is_none_or(|one| partitions.contains(&one)));
+            lines.filter_map(|&line| self.head(line)).collect()
+        }
     }
 
     pub(super) fn head(&self, partition: Option<PartitionId>) -> Option<Head> {

@@ -10,7 +10,7 @@ use crate::support::{BOUND, Bed, HOUR, ID, text, wait};
 /// 1970, just after it, 2100, and the extreme values.
 const STEPS: [i64; 5] = [0, 1000, 4_102_444_800_000, i64::MAX, i64::MIN];
 
-fn bed() -> (Bed, ManualClock) {
+pub(crate) fn bed() -> (Bed, ManualClock) {
     let clock = ManualClock::new();
     let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
     (Bed::open_with(&disk, ID, 64 << 20, Arc::new(clock.clone())), clock)

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod clock;
+mod deadlines;
 mod delivery;
 mod faults;
 mod freed;

@@ -90,6 +90,10 @@ impl Bed {
 
     /// Commits one message with a key and headers to partition 0.
     pub(crate) fn put_with(&self, key: &str, headers: &[(&str, &str)], text: &str) {
+        self.put_with_to(0, key, headers, text);
+    }
+
+    pub(crate) fn put_with_to(&self, partition: u32, key: &str, headers: &[(&str, &str)], text: &str) {
         let headers =
             Headers::new(headers.iter().map(|(name, value)| (*name, Some(value.as_bytes())))).unwrap();
         let mut batch = Batch::new();
@@ -97,7 +101,7 @@ impl Bed {
             headers: headers.view(),
             ..RecordParts::new(key.as_bytes(), text.as_bytes())
         });
-        self.log(0).commit(batch).unwrap();
+        self.log(partition).commit(batch).unwrap();
     }
 
     pub(crate) async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, QueueError> {
