@@ -87,6 +87,10 @@ pub(super) struct Lane {
     pub(super) wake: Arc<Notify>,
     /// Ends the leisure of the driver, but not the wait of the sync policy.
     pub(super) hurried: Arc<Notify>,
+    /// No message of this lane below this offset gets leisure.
+    pub(super) hurried_to: Offset,
+    /// Tells that messages may have left the lane.
+    pub(super) progress: Arc<Notify>,
     /// Held by every commit to the partition: by a driver alone, or by producers together.
     pub(super) turn: Arc<RwLock<()>>,
 }
@@ -131,6 +135,11 @@ impl Lane {
             .min()
     }
 
+    /// Returns true if a message below `end` is not in a partition yet.
+    pub(super) fn has_below(&self, end: Offset) -> bool {
+        self.oldest().is_some_and(|oldest| oldest < end)
+    }
+
     /// Returns true if no message waits and no commit runs.
     pub(super) fn is_unused(&self) -> bool {
         !self.has_driver && self.oldest().is_none() && Arc::strong_count(&self.turn) == 1
@@ -172,6 +181,7 @@ impl Lane {
     /// Ends a commit that has left over the messages `rest`. They go first again.
     pub(super) fn put_back(&mut self, rest: Vec<Place>) {
         self.taken = None;
+        self.progress.notify_waiters();
         if !rest.is_empty() {
             self.loads.push_front(Load::spilled(rest));
             self.spill();
@@ -192,6 +202,7 @@ impl Lane {
         let before = self.free.len() + self.pinned.len();
         self.free.retain(|&offset| !is_done(offset));
         self.pinned.retain(|&offset| !is_done(offset));
+        self.progress.notify_waiters();
         before - self.free.len() - self.pinned.len()
     }
 
@@ -293,5 +304,14 @@ mod tests {
         assert!(lane.has_full_load(&options));
         assert_eq!(lane.remove(|_| true), 3);
         assert!(lane.is_unused());
+    }
+
+    #[test]
+    fn a_message_that_leaves_without_a_commit_is_progress() {
+        let (mut lane, options) = of(2);
+        push(&mut lane, 0, false, true, &options);
+        let progress = Arc::clone(&lane.progress).notified_owned();
+        assert_eq!(lane.remove(|_| true), 1);
+        assert!(std::pin::pin!(progress).enable());
     }
 }

@@ -3,18 +3,21 @@
 
 use std::sync::Arc;
 
+use narad_core::{format::Offset, identity::Incarnation};
 use tokio::time::timeout;
 
 use super::{Lanes, lane::Lane, table::State};
 use crate::log::destination::Route;
 
 impl Lanes {
-    /// Waits as long as the topic allows, until the lane has enough for a commit, or until [`State::hurry`].
+    /// Waits as long as the topic allows, until the lane has enough for a commit, or until it is hurried.
     pub(super) async fn take_time(&self, route: &Route) {
         let hurried = {
             let state = self.state.lock();
-            let may_wait =
-                |lane: &&Lane| lane.oldest() >= Some(state.hurried_to) && !lane.has_enough(&self.options);
+            let may_wait = |lane: &&Lane| {
+                lane.oldest() >= Some(state.hurried_to.max(lane.hurried_to))
+                    && !lane.has_enough(&self.options)
+            };
             let Some(lane) = state.lanes.get(route).filter(may_wait) else { return };
             Arc::clone(&lane.hurried).notified_owned()
         };
@@ -26,6 +29,19 @@ impl Lanes {
 }
 
 impl State {
+    /// Ends the leisure of a topic's messages below `end`. Returns the lanes that have some.
+    pub(super) fn hurry_topic(&mut self, id: Incarnation, end: Offset) -> Vec<Route> {
+        let mut routes = Vec::new();
+        for (route, lane) in
+            self.lanes.iter_mut().filter(|(route, lane)| route.id == id && lane.has_below(end))
+        {
+            lane.hurried_to = lane.hurried_to.max(end);
+            lane.hurried.notify_waiters();
+            routes.push(route.clone());
+        }
+        routes
+    }
+
     /// Ends the leisure of all messages that the produce log has now.
     pub(super) fn hurry(&mut self) {
         if std::mem::replace(&mut self.hurried_to, self.logged) < self.logged {

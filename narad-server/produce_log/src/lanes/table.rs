@@ -10,7 +10,10 @@ use narad_core::{format::Offset, identity::Incarnation, log::Log, runtime::Runti
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, Semaphore, futures::Notified},
+    sync::{
+        Notify, Semaphore,
+        futures::{Notified, OwnedNotified},
+    },
     task::JoinSet,
 };
 
@@ -92,11 +95,7 @@ impl State {
 
     /// Returns true if the partition has all its messages that lie below `end` in the produce log.
     pub(super) fn has_passed(&self, route: &Route, end: Offset) -> bool {
-        self.entered >= end && self.lanes.get(route).and_then(Lane::oldest).is_none_or(|oldest| oldest >= end)
-    }
-
-    fn topic_has_passed(&self, id: Incarnation, end: Offset) -> bool {
-        self.entered >= end && self.lanes.keys().all(|route| route.id != id || self.has_passed(route, end))
+        self.entered >= end && !self.lanes.get(route).is_some_and(|lane| lane.has_below(end))
     }
 }
 
@@ -147,13 +146,26 @@ impl Lanes {
     /// Returns true if no message of the topic waits.
     pub(crate) fn is_clear_of(&self, id: Incarnation) -> bool {
         let state = self.state.lock();
-        state.topic_has_passed(id, state.logged)
+        state.entered >= state.logged
+            && state.lanes.iter().all(|(route, lane)| route.id != id || lane.oldest().is_none())
     }
 
-    /// Waits for the messages of the topic that the produce log has now.
+    /// Waits for the messages of the topic that the produce log has now. Once they are in their lanes, it neither
+    /// hurries other topics nor wakes for their commits.
     pub(crate) async fn clear_of(&self, id: Incarnation) {
         let end = self.state.lock().logged;
-        self.until(|state| state.topic_has_passed(id, end).then_some(())).await;
+        for route in self.until(|state| (state.entered >= end).then(|| state.hurry_topic(id, end))).await {
+            while let Some(progress) = self.progress_below(&route, end) {
+                progress.await;
+            }
+        }
+    }
+
+    /// Returns a future for the next progress of a lane, if it still has a message below `end`.
+    fn progress_below(&self, route: &Route, end: Offset) -> Option<OwnedNotified> {
+        let state = self.state.lock();
+        let lane = state.lanes.get(route).filter(|lane| lane.has_below(end))?;
+        Some(Arc::clone(&lane.progress).notified_owned())
     }
 
     /// Waits for all messages that the produce log has now.

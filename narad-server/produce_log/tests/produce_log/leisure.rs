@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_core::{
+    identity::Incarnation,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     testkit::{SimDisk, seed},
 };
-use narad_produce_log::{ProduceLog, ProduceLogOptions};
+use narad_produce_log::{ProduceLog, ProduceLogOptions, Staged};
 use tokio::time::timeout;
 
 use crate::support::{BOUND, Fake, ID, message, open, quick, until};
@@ -52,6 +53,34 @@ async fn messages_share_one_commit_until_a_reader_comes() {
     timeout(BOUND, produce_log.clear_of(ID)).await.unwrap();
 
     assert_eq!((fake.payloads("orders", ID, 0).len(), fake.lookups(0)), (21, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_of_another_topic_does_not_end_it() {
+    let (produce_log, fake) = at_leisure(FOR_EVER, quick()).await;
+    let other = Incarnation::new(2);
+    for count in 1..=20 {
+        // The reader mostly comes before this lane asks for its leisure.
+        *fake.next_leisure.lock() = FOR_EVER;
+        produce_log.produce(vec![Staged { id: other, ..message(0, "read") }]).await.unwrap();
+
+        timeout(BOUND, produce_log.clear_of(other)).await.unwrap();
+
+        assert_eq!(fake.payloads("orders", other, 0).len(), count);
+    }
+    assert!(produce_log.is_clear_of(other) && !produce_log.is_clear_of(ID));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_waits_for_every_commit_of_every_lane() {
+    let mut options = quick();
+    options.batch_records = 2;
+    let (produce_log, fake) = at_leisure(FOR_EVER, options).await;
+    produce_log.produce((0..300).map(|n| message(n % 3, "more")).collect()).await.unwrap();
+
+    timeout(BOUND, produce_log.clear_of(ID)).await.unwrap();
+
+    assert_eq!([0, 1, 2].map(|partition| fake.payloads("orders", ID, partition).len()), [101, 100, 100]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
