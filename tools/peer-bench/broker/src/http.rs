@@ -51,9 +51,10 @@ impl Protocol for Http {
         get("/readyz")
     }
 
-    fn create(&self, partitions: usize) -> (Request, Vec<Request>) {
-        let first =
-            (0..partitions).map(|number| post(&format!("{TOPIC}/produce?partition={number}"), "first"));
+    fn create(&self, partitions: usize, delayed: bool) -> (Request, Vec<Request>) {
+        let delay = if delayed { "&deliver_after=1h" } else { "" };
+        let first = (0..partitions)
+            .map(|number| post(&format!("{TOPIC}/produce?partition={number}{delay}"), "first"));
         (post("/v1/topics", &format!(r#"{{"name":"bench","partitions":{partitions}}}"#)), first.collect())
     }
 

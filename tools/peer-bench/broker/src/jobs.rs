@@ -13,6 +13,8 @@ pub struct Load {
     pub consumers: usize,
     /// Each partition has a consumer of its own, in place of `consumers`.
     pub pinned: bool,
+    /// Each partition begins with a message that is not due before the job ends.
+    pub delayed: bool,
     /// The most messages in a consume, and so in an ack.
     pub consume_max: usize,
     /// Sends one message at a time to a consumer that waits for it, with pauses.
@@ -61,6 +63,7 @@ const fn producers(producers: usize) -> Load {
         keys: false,
         consumers: 0,
         pinned: false,
+        delayed: false,
         consume_max: 1,
         paced: false,
     }
@@ -90,6 +93,12 @@ pub const JOBS: &[Job] = &[
     spread("keys-60", "64 connections, 60 partitions, with keys", 60, KEYS),
     spread("keys-600", "64 connections, 600 partitions, with keys", 600, KEYS),
     spread("consumers-single", "64 + 64 connections, 600 partitions", 600, FLOW),
+    spread(
+        "consumers-delayed",
+        "64 + 64 connections, a delayed message in each of 600 partitions",
+        600,
+        Load { delayed: true, ..FLOW },
+    ),
     spread("consumers-batch", "2 consumers with batches, 600 partitions", 600, FLOW_IN_BATCHES),
     spread(
         "consumers-pinned",

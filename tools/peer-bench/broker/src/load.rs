@@ -29,6 +29,7 @@ pub struct Clients {
     sent: Cell<usize>,
     /// Messages since the server started.
     pub accepted: Cell<usize>,
+    /// Includes the delayed messages, which no consumer waits for.
     acked: Cell<usize>,
     last_answer: Cell<Instant>,
 }
@@ -57,7 +58,7 @@ impl Clients {
             produces: produces.collect(),
             sent: Cell::new(0),
             accepted: Cell::new(0),
-            acked: Cell::new(0),
+            acked: Cell::new(if load.delayed { load.partitions } else { 0 }),
             last_answer: Cell::new(Instant::now()),
         })
     }

@@ -23,7 +23,8 @@ pub trait Protocol: Sync {
     fn ping(&self) -> Request;
 
     /// Creates the topic. Also returns a produce for each partition, so that all are open before the clock starts.
-    fn create(&self, partitions: usize) -> (Request, Vec<Request>);
+    /// If they are `delayed`, no consumer gets their messages.
+    fn create(&self, partitions: usize, delayed: bool) -> (Request, Vec<Request>);
 
     fn produce(&self, key: Option<usize>, payload: &str) -> Request;
 

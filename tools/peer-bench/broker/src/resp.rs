@@ -58,7 +58,7 @@ impl Protocol for Resp {
         command(&["PING"])
     }
 
-    fn create(&self, _: usize) -> (Request, Vec<Request>) {
+    fn create(&self, _: usize, _: bool) -> (Request, Vec<Request>) {
         (command(&["XGROUP", "CREATE", STREAM, GROUP, "0", "MKSTREAM"]), Vec::new())
     }
 

@@ -46,7 +46,7 @@ pub fn take(program: Program<'_>, load: Load, duration: Duration, dir: &Path) ->
 async fn measure(server: &mut Server, load: Load, duration: Duration) -> Result<Sample> {
     let mut control = server.ready().await?;
     let clients = Clients::new(load, server.protocol);
-    let (create, first_messages) = server.protocol.create(load.partitions);
+    let (create, first_messages) = server.protocol.create(load.partitions, load.delayed);
     control.ask(&create).await?;
     for produce in &first_messages {
         control.ask(produce).await?;
