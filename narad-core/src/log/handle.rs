@@ -66,6 +66,8 @@ pub(super) struct Inner {
     pub(super) view: RwLock<View>,
     pub(super) hot: HotSet,
     pub(super) high_watermark: AtomicU64,
+    /// A copy of [`View::oldest`] that needs no lock; see [`change_segments`](Self::change_segments).
+    pub(super) oldest: AtomicU64,
     /// Set while `view` is locked for writing, so that a reader of the view sees both change together.
     pub(super) closed: AtomicBool,
     pub(super) retention: RwLock<Arc<dyn RetentionPolicy>>,
@@ -228,7 +230,7 @@ impl Log {
 
     /// The oldest offset kept.
     pub fn oldest_offset(&self) -> Offset {
-        self.0.view.read().oldest()
+        Offset::new(self.0.oldest.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
     }
 
     /// The offset of the next record that is appended.

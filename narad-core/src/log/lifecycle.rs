@@ -93,6 +93,7 @@ impl Inner {
             buffer: Mutex::new(Buffer::new(next)),
             group_commit: GroupCommit::default(),
             writer: Mutex::new(writer),
+            oldest: AtomicU64::new(view.oldest().get()),
             view: RwLock::new(view),
             hot: HotSet::default(),
             high_watermark: AtomicU64::new(boundary.get()),
@@ -160,7 +161,7 @@ impl Inner {
         }
         self.runtime.cache().cut_from(self.cache_id, boundary);
         self.hot.clear();
-        *self.view.write() = view;
+        self.change_segments(|before| *before = view);
         *writer = fresh;
         let mut buffer = self.buffer.lock();
         buffer.discard(next, boundary);
@@ -287,6 +288,14 @@ fn adopt(survey: Survey, boundary: Offset, writer: &mut Writer) -> (View, Offset
 }
 
 impl Inner {
+    /// Adds segments to the view of an open log, or removes some.
+    pub(super) fn change_segments<T>(&self, change: impl FnOnce(&mut View) -> T) -> T {
+        let mut view = self.view.write();
+        let outcome = change(&mut view);
+        self.oldest.store(view.oldest().get(), Ordering::Release);
+        outcome
+    }
+
     /// The exclusive upper bound of what readers see.
     pub(super) fn high_watermark(&self) -> Offset {
         Offset::new(self.high_watermark.load(Ordering::Acquire)).unwrap_or(Offset::MAX)

@@ -220,10 +220,11 @@ impl Inner {
     }
 
     fn detach_below(&self, end: Offset) -> Vec<Entry> {
-        let mut view = self.view.write();
-        let keep = view.segments.partition_point(|entry| entry.segment.base() < end);
-        let keep = if view.has_active { keep.min(view.segments.len().saturating_sub(1)) } else { keep };
-        view.segments.drain(..keep).collect()
+        self.change_segments(|view| {
+            let keep = view.segments.partition_point(|entry| entry.segment.base() < end);
+            let keep = if view.has_active { keep.min(view.segments.len().saturating_sub(1)) } else { keep };
+            view.segments.drain(..keep).collect()
+        })
     }
 
     /// Unlinks detached segments, oldest first, each one durably before the next, so that no failure or crash leaves a

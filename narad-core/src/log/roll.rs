@@ -73,12 +73,11 @@ impl Inner {
         }
         let times = writer.active.as_ref().map(|active| (active.first_write_ms, active.last_write_ms));
         let segment = writer.start_segment(base, &self.dir, &**self.runtime.disk())?;
-        let former = {
-            let mut view = self.view.write();
+        let former = self.change_segments(|view| {
             let former = view.active().cloned();
             view.push_active(segment, times);
             former
-        };
+        });
         if let Some(former) = former {
             // A reader at the tail still finds the index; the next read opens the file again.
             former.release_file();
