@@ -16,6 +16,9 @@ const MAX_INLINE: u64 = 512;
 /// After a read, the frames of so many commits enter the cache. Busy producers commit several times between two reads.
 const CACHED_WRITES: u64 = 16;
 
+/// A reader that goes through a log gets up to this many records of small frames from one read of the file.
+const READ_AHEAD: usize = 64;
+
 /// The maximum capacity reserved for a result, in records. Its final size is not known in advance.
 const MOST_RESERVED: usize = 1024;
 
@@ -33,7 +36,7 @@ pub(super) enum At {
 impl Inner {
     pub(super) fn read(&self, offset: Offset) -> Result<Record> {
         self.check_visible(offset)?;
-        match self.frame_at(offset, &mut ReadWindow::new(READ_CHUNK))? {
+        match self.frame_at(offset, &mut self.window(offset, 1, READ_CHUNK))? {
             At::Frame(frame) => self.record(&frame, offset),
             At::Lost(_, error) => Err(error),
         }
@@ -50,9 +53,19 @@ impl Inner {
     }
 
     pub(super) fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
-        let joining = Joining { records: max_records, below: self.high_watermark() };
-        let mut window = ReadWindow::onwards(4 * READ_CHUNK, joining);
+        let mut window = self.window(from, max_records, 4 * READ_CHUNK);
         self.gather(from, max_records, max_bytes, |offset| self.frame_at(offset, &mut window).map(Some))
+    }
+
+    /// Returns a window for reading `records` records at `from`. If the record before them is cached, the reader
+    /// probably goes on, so small frames are decoded ahead.
+    fn window(&self, from: Offset, records: usize, chunk: usize) -> ReadWindow {
+        let before = from.get().checked_sub(1).and_then(Offset::new).filter(|_| records < READ_AHEAD);
+        let goes_on = before.is_some_and(|before| self.runtime.cache().contains(self.cache_id, before));
+        match if goes_on { READ_AHEAD } else { records } {
+            ..=1 => ReadWindow::new(chunk),
+            records => ReadWindow::onwards(chunk, Joining { records, below: self.high_watermark() }),
+        }
     }
 
     /// Like `read_cached`, for a short batch. Returns it only if every record can be served without file I/O.
@@ -167,7 +180,7 @@ impl Inner {
         match found {
             Ok(Found::Frame(frame)) => {
                 let frame = Arc::new(frame);
-                self.runtime.cache().insert(self.cache_id, Arc::clone(&frame));
+                self.runtime.cache().insert_read(self.cache_id, &frame, offset);
                 // A close or a sweep may have dropped this log's frames from the cache before this one was added.
                 self.check_visible(offset)
                     .inspect_err(|_| self.runtime.cache().cut_below(self.cache_id, frame.end()))?;

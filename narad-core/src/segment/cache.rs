@@ -1,6 +1,12 @@
 //! A cache of decoded frames with limited memory. The logs of a process share it.
+//!
+//! Readers that take turns on many large frames would push out each other's, and read a whole frame for each record.
+//! So when a frame was pushed out before its reader was done, only its next records are cached.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use super::DecodedFrame;
 use crate::{
@@ -10,6 +16,11 @@ use crate::{
         atomic::{AtomicU64, Ordering},
     },
 };
+
+/// The fewest bytes that a part of a frame may fill. Smaller frames are always cached whole.
+const SMALLEST_PART: usize = 8 << 10;
+/// How many of the frames that were read from files are remembered.
+const REMEMBERED: usize = 4096;
 
 /// Distinguishes the frames of one open log from those of all others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +39,8 @@ struct State {
     frames: BTreeMap<(CacheId, Offset), Entry>,
     /// Frames by last use, oldest first.
     order: BTreeMap<u64, (CacheId, Offset)>,
+    /// The last frames above [`SMALLEST_PART`] that were read from files, oldest first.
+    read_before: VecDeque<(CacheId, Offset)>,
     clock: u64,
     bytes: usize,
     hits: u64,
@@ -79,6 +92,11 @@ impl FrameCache {
         Some(Arc::clone(&entry.frame))
     }
 
+    /// Returns true if the record at `offset` is cached. This counts as no use.
+    pub(crate) fn contains(&self, id: CacheId, offset: Offset) -> bool {
+        self.state.lock().contains(id, offset)
+    }
+
     /// Counts a read that must read the file.
     pub(crate) fn count_miss(&self) {
         self.state.lock().misses += 1;
@@ -90,6 +108,26 @@ impl FrameCache {
         CacheStats { hits: state.hits, misses: state.misses, bytes: state.bytes as u64 }
     }
 
+    /// Adds a frame that was read from its file for the record at `wanted`, or a part of it.
+    pub(crate) fn insert_read(&self, id: CacheId, frame: &Arc<DecodedFrame>, wanted: Offset) {
+        let share = {
+            let mut state = self.state.lock();
+            if state.contains(id, wanted) {
+                return;
+            }
+            let is_repeat = frame.len() > SMALLEST_PART && state.note_read((id, frame.base()), wanted);
+            // Parts leave half of the cache to whole frames.
+            let room = self.limit / 2;
+            is_repeat.then(|| room / (state.logs().take(room / SMALLEST_PART).count() + 1))
+        };
+        match share.filter(|&share| share < frame.len()) {
+            Some(share) => {
+                frame.part(wanted, share).into_iter().for_each(|part| self.insert(id, Arc::new(part)))
+            }
+            None => self.insert(id, Arc::clone(frame)),
+        }
+    }
+
     /// Adds a frame, unless it would take more than half of the cache.
     pub(crate) fn insert(&self, id: CacheId, frame: Arc<DecodedFrame>) {
         let memory = frame.memory();
@@ -98,7 +136,12 @@ impl FrameCache {
         }
         let mut state = self.state.lock();
         let key = (id, frame.base());
-        state.remove(key);
+        // A frame that lies within this one would hide the records after it.
+        while let Some((&inner, entry)) = state.frames.range(key..(id, frame.end())).next()
+            && (inner == key || entry.frame.end() <= frame.end())
+        {
+            state.remove(inner);
+        }
         state.clock += 1;
         let used = state.clock;
         state.order.insert(used, key);
@@ -146,6 +189,29 @@ impl FrameCache {
 }
 
 impl State {
+    fn contains(&self, id: CacheId, offset: Offset) -> bool {
+        let nearest = self.frames.range((id, Offset::ZERO)..=(id, offset)).next_back();
+        nearest.is_some_and(|(_, entry)| offset < entry.frame.end())
+    }
+
+    /// Notes a read of a frame from its file. Returns true if it was read before, and `wanted` is not its first record.
+    fn note_read(&mut self, key @ (_, base): (CacheId, Offset), wanted: Offset) -> bool {
+        if wanted > base && self.read_before.contains(&key) {
+            return true;
+        }
+        if self.read_before.len() == REMEMBERED {
+            self.read_before.pop_front();
+        }
+        self.read_before.push_back(key);
+        false
+    }
+
+    /// Returns the logs that have frames in the cache.
+    fn logs(&self) -> impl Iterator<Item = CacheId> {
+        let first_from = |id| self.frames.range((CacheId(id), Offset::ZERO)..).next().map(|(key, _)| key.0);
+        std::iter::successors(first_from(0), move |id| first_from(id.0 + 1))
+    }
+
     fn remove(&mut self, key: (CacheId, Offset)) {
         if let Some(entry) = self.frames.remove(&key) {
             self.order.remove(&entry.used);
@@ -176,6 +242,22 @@ mod tests {
         assert!(cache.get(id, Offset::from(15)).is_none());
         assert!(cache.get(id, Offset::from(99)).is_some());
         assert!(cache.state.lock().bytes <= 4096);
+    }
+
+    #[test]
+    fn rd_04_only_a_frame_that_is_read_again_for_a_later_record_is_cached_in_part() {
+        let (cache, whole) = (FrameCache::new(300_000), frame(0, 1000));
+        let id = cache.new_id();
+        (0..9).for_each(|_| cache.insert(cache.new_id(), frame(0, 1)));
+        let read = |wanted: u32| {
+            cache.insert_read(id, &whole, wanted.into());
+            [0u32, 500, 600, 999].map(|offset| cache.contains(id, offset.into()))
+        };
+        assert_eq!(read(500), [true; 4], "the first read");
+        assert_eq!(read(500), [true; 4], "another reader at the same time");
+        cache.forget(id);
+        assert_eq!(read(500), [false, true, true, false]);
+        assert_eq!(read(0), [true; 4], "a new reader");
     }
 
     #[test]

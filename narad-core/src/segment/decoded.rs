@@ -105,6 +105,17 @@ impl DecodedFrame {
         Joined { base: self.base, raw, records: self.records }
     }
 
+    /// Copies as many records from `from` on as fit into `bytes`. Returns `None` if not even one does.
+    pub(super) fn part(&self, from: Offset, bytes: usize) -> Option<Self> {
+        let rest = self.records.get(usize::try_from(from.since(self.base)).ok()?..)?;
+        let &(first, _) = rest.first()?;
+        let end = |&(start, len): &(u32, u32)| start as usize + len as usize;
+        let moved = rest.iter().map(|&(start, len)| (start - first, len));
+        let records: Vec<_> = moved.take_while(|record| end(record) <= bytes).collect();
+        let raw = Bytes::copy_from_slice(self.raw.get(first as usize..)?.get(..end(records.last()?))?);
+        Some(Self { base: from, held: raw.len(), raw, records })
+    }
+
     /// The first offset.
     pub(crate) fn base(&self) -> Offset {
         self.base
@@ -178,7 +189,10 @@ impl Joined {
 
     /// Returns the joined frame.
     pub(super) fn finish(self) -> DecodedFrame {
-        let Self { base, raw, records } = self;
+        let Self { base, mut raw, records } = self;
+        if raw.len() < raw.capacity() / 2 {
+            raw.shrink_to_fit();
+        }
         DecodedFrame { base, held: raw.capacity(), raw: raw.into(), records }
     }
 }

@@ -353,3 +353,41 @@ fn rd_05_a_batch_of_unreadable_records_ends_soon() {
     }
     assert_eq!(reads, 3);
 }
+
+/// Reads 500 records from each of 40 logs in turn, `at_once` at a time, with a cache of 1 MiB. Returns how often a log
+/// had to read its file, on average.
+fn misses_in_turns(records_in_a_frame: u64, at_once: usize) -> u64 {
+    let mut settings = RuntimeOptions::default();
+    (settings.disk, settings.cache_bytes) = (Arc::new(Rig::new().disk.clone()), 1 << 20);
+    let runtime = Runtime::new(settings);
+    let open =
+        |number| Log::open(&runtime, format!("/log-{number}").as_ref(), LogOptions::new("test", none()));
+    let logs: Vec<_> = (0..40).map(|number| open(number).unwrap()).collect();
+    for (log, number) in logs.iter().zip(0..) {
+        for first in (0..500).filter(|at| at % records_in_a_frame == 0) {
+            let records = (first..first + records_in_a_frame).map(|at| (b"", payload(at + number, 150)));
+            log.commit(records.collect::<Batch>()).unwrap();
+        }
+    }
+    for from in (0..500).step_by(at_once) {
+        for (log, number) in logs.iter().zip(0..) {
+            let records = match at_once {
+                1 => vec![log.read(offset(from)).unwrap()],
+                _ => log.read_batch(offset(from), at_once, usize::MAX).unwrap().records,
+            };
+            let got: Vec<_> =
+                records.iter().map(|record| (record.offset.get(), record.payload.to_vec())).collect();
+            assert_eq!(got, Vec::from_iter((from..).take(at_once).map(|at| (at, payload(at + number, 150)))));
+        }
+    }
+    assert!(runtime.cache_stats().bytes <= 1 << 20);
+    runtime.cache_stats().misses / 40
+}
+
+#[test]
+fn rd_04_readers_that_take_turns_do_not_read_a_frame_for_each_record() {
+    for (records_in_a_frame, at_once) in [(500, 1), (500, 2), (250, 1), (1, 1), (1, 2)] {
+        let misses = misses_in_turns(records_in_a_frame, at_once);
+        assert!(misses <= 20, "{misses} with frames of {records_in_a_frame}, {at_once} at a time");
+    }
+}
