@@ -15,6 +15,8 @@ pub struct Load {
     pub pinned: bool,
     /// Each partition begins with a message that is not due before the job ends.
     pub delayed: bool,
+    /// So many produces come before the clock starts. Unless it is 0, only consumers are measured.
+    pub backlog: usize,
     /// The most messages in a consume, and so in an ack.
     pub consume_max: usize,
     /// Sends one message at a time to a consumer that waits for it, with pauses.
@@ -63,6 +65,7 @@ const fn producers(producers: usize) -> Load {
         keys: false,
         consumers: 0,
         pinned: false,
+        backlog: 0,
         delayed: false,
         consume_max: 1,
         paced: false,
@@ -111,6 +114,18 @@ pub const JOBS: &[Job] = &[
         "2 consumers with batches, 600 partitions, with keys",
         600,
         Load { keys: true, ..FLOW_IN_BATCHES },
+    ),
+    spread(
+        "backlog-single",
+        "64 consumers of a backlog in 600 partitions",
+        600,
+        Load { backlog: 600, batch: 1000, ..FLOW },
+    ),
+    spread(
+        "backlog-batch",
+        "2 consumers with batches, a backlog in 600 partitions",
+        600,
+        Load { backlog: 600, batch: 1000, ..FLOW_IN_BATCHES },
     ),
     against_redis("flow-single", "produce, consume and ack, 64 + 64 connections", FLOW),
     against_redis(

@@ -93,6 +93,37 @@ impl Clients {
         Ok(self.last_answer.get() - began)
     }
 
+    /// Produces the backlog of the load.
+    pub async fn fill(&self, connection: &mut Connection) -> Result<()> {
+        for _ in 0..self.load.backlog {
+            connection.ask(self.next_produce()?).await?;
+            self.add(&self.accepted, self.load.batch);
+        }
+        Ok(())
+    }
+
+    /// Consumes the backlog for `duration`. Returns the time until the last answer.
+    pub async fn drain(self: &Rc<Self>, server: &Server, duration: Duration) -> Result<Duration> {
+        let (began, mut consumers) = (Instant::now(), JoinSet::<Result<()>>::new());
+        for number in 0..self.load.consumers {
+            let consume = server.protocol.consume(number, self.load.consume_max, false);
+            let (clients, mut connection) = (Rc::clone(self), server.connect().await?);
+            consumers.spawn_local(async move {
+                while began.elapsed() < duration {
+                    clients.consume_once(&mut connection, &consume).await?;
+                }
+                Ok(())
+            });
+        }
+        consumers.join_all().await.into_iter().collect::<Result<()>>()?;
+        Ok(self.last_answer.get() - began)
+    }
+
+    /// Returns the number of messages so far that count for the rate.
+    pub fn done(&self) -> usize {
+        if self.load.backlog > 0 { self.acked.get() } else { self.accepted.get() }
+    }
+
     /// Sends single messages to a consumer that waits, for `duration`. Returns how long each took to arrive.
     pub async fn pace(&self, server: &Server, duration: Duration) -> Result<Vec<Duration>> {
         let (mut producer, mut consumer) = (server.connect().await?, server.connect().await?);

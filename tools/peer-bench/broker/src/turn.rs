@@ -55,13 +55,14 @@ async fn measure(server: &mut Server, load: Load, duration: Duration) -> Result<
     arrival(server, &mut control, &clients).await?;
     let idle_mb = server.memory_mb("VmRSS")?;
 
+    clients.fill(&mut control).await?;
     run(server, &clients, load, duration / 4).await?;
     arrival(server, &mut control, &clients).await?;
 
-    let (accepted_before, time_before) = (clients.accepted.get(), server.processor_time()?);
+    let (done_before, time_before) = (clients.done(), server.processor_time()?);
     let (elapsed, mut delays) = run(server, &clients, load, duration).await?;
     arrival(server, &mut control, &clients).await?;
-    let messages = (clients.accepted.get() - accepted_before) as f64;
+    let messages = (clients.done() - done_before) as f64;
     let processor_time = server.processor_time()? - time_before;
 
     delays.sort();
@@ -85,6 +86,9 @@ async fn run(
     load: Load,
     duration: Duration,
 ) -> Result<(Duration, Vec<Duration>)> {
+    if load.backlog > 0 {
+        return Ok((clients.drain(server, duration).await?, Vec::new()));
+    }
     let outcome = if load.paced {
         (duration, clients.pace(server, duration).await?)
     } else {
