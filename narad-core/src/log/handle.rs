@@ -66,7 +66,7 @@ pub(super) struct Inner {
     pub(super) view: RwLock<View>,
     pub(super) hot: HotSet,
     pub(super) high_watermark: AtomicU64,
-    /// A copy of [`View::oldest`] that needs no lock; see [`change_segments`](Self::change_segments).
+    /// A copy of [`View::oldest`] that needs no lock; see [`change_segments`](Self::change_segments). A closed log keeps it.
     pub(super) oldest: AtomicU64,
     /// Set while `view` is locked for writing, so that a reader of the view sees both change together.
     pub(super) closed: AtomicBool,

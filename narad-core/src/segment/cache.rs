@@ -1,7 +1,7 @@
 //! A cache of decoded frames with limited memory. The logs of a process share it.
 //!
 //! Readers that take turns on many large frames would push out each other's, and read a whole frame for each record.
-//! So when a frame was pushed out before its reader was done, only its next records are cached.
+//! So frames that are missed again and again share half of the cache, and keep only their next records there.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,10 +17,10 @@ use crate::{
     },
 };
 
-/// The fewest bytes that a part of a frame may fill. Smaller frames are always cached whole.
-const SMALLEST_PART: usize = 8 << 10;
-/// How many of the frames that were read from files are remembered.
-const REMEMBERED: usize = 4096;
+/// Frames up to this size are always cached whole, in bytes.
+const SMALL: usize = 8 << 10;
+/// The most entries of [`State::missed`].
+const MOST_MISSED: usize = 4096;
 
 /// Distinguishes the frames of one open log from those of all others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,8 +39,8 @@ struct State {
     frames: BTreeMap<(CacheId, Offset), Entry>,
     /// Frames by last use, oldest first.
     order: BTreeMap<u64, (CacheId, Offset)>,
-    /// The last frames above [`SMALLEST_PART`] that were read from files, oldest first.
-    read_before: VecDeque<(CacheId, Offset)>,
+    /// The large frames that were missed at a record after their first one. The latest miss comes first.
+    missed: VecDeque<(CacheId, Offset)>,
     clock: u64,
     bytes: usize,
     hits: u64,
@@ -115,10 +115,9 @@ impl FrameCache {
             if state.contains(id, wanted) {
                 return;
             }
-            let is_repeat = frame.len() > SMALLEST_PART && state.note_read((id, frame.base()), wanted);
-            // Parts leave half of the cache to whole frames.
-            let room = self.limit / 2;
-            is_repeat.then(|| room / (state.logs().take(room / SMALLEST_PART).count() + 1))
+            let is_within = frame.len() > SMALL && wanted > frame.base();
+            let others = if is_within { state.note_miss((id, frame.base())) } else { None };
+            others.map(|others| self.limit / 2 / (others + 1))
         };
         match share.filter(|&share| share < frame.len()) {
             Some(share) => {
@@ -194,22 +193,12 @@ impl State {
         nearest.is_some_and(|(_, entry)| offset < entry.frame.end())
     }
 
-    /// Notes a read of a frame from its file. Returns true if it was read before, and `wanted` is not its first record.
-    fn note_read(&mut self, key @ (_, base): (CacheId, Offset), wanted: Offset) -> bool {
-        if wanted > base && self.read_before.contains(&key) {
-            return true;
-        }
-        if self.read_before.len() == REMEMBERED {
-            self.read_before.pop_front();
-        }
-        self.read_before.push_back(key);
-        false
-    }
-
-    /// Returns the logs that have frames in the cache.
-    fn logs(&self) -> impl Iterator<Item = CacheId> {
-        let first_from = |id| self.frames.range((CacheId(id), Offset::ZERO)..).next().map(|(key, _)| key.0);
-        std::iter::successors(first_from(0), move |id| first_from(id.0 + 1))
+    /// Notes a miss of a frame. If it was missed before, returns how many other frames were missed since.
+    fn note_miss(&mut self, key: (CacheId, Offset)) -> Option<usize> {
+        let others = self.missed.iter().position(|&other| other == key);
+        self.missed.remove(others.unwrap_or(MOST_MISSED - 1));
+        self.missed.push_front(key);
+        others
     }
 
     fn remove(&mut self, key: (CacheId, Offset)) {
@@ -245,19 +234,25 @@ mod tests {
     }
 
     #[test]
-    fn rd_04_only_a_frame_that_is_read_again_for_a_later_record_is_cached_in_part() {
+    fn rd_04_a_frame_is_cached_in_part_only_while_it_is_missed_in_turn_with_others() {
         let (cache, whole) = (FrameCache::new(300_000), frame(0, 1000));
         let id = cache.new_id();
-        (0..9).for_each(|_| cache.insert(cache.new_id(), frame(0, 1)));
+        let push_out = || (0..9).for_each(|_| cache.insert_read(cache.new_id(), &whole, 1u32.into()));
         let read = |wanted: u32| {
             cache.insert_read(id, &whole, wanted.into());
             [0u32, 500, 600, 999].map(|offset| cache.contains(id, offset.into()))
         };
-        assert_eq!(read(500), [true; 4], "the first read");
-        assert_eq!(read(500), [true; 4], "another reader at the same time");
-        cache.forget(id);
+        push_out();
+        assert_eq!(read(500), [true; 4], "the first miss");
+        push_out();
         assert_eq!(read(500), [false, true, true, false]);
+        assert_eq!(read(501), [false, true, true, false], "another reader at the same time");
+        assert_eq!(read(700), [true; 4], "the others have ended");
+        push_out();
         assert_eq!(read(0), [true; 4], "a new reader");
+
+        (0..MOST_MISSED).for_each(|_| push_out());
+        assert_eq!(cache.state.lock().missed.len(), MOST_MISSED);
     }
 
     #[test]
