@@ -4,31 +4,11 @@
 //! ([`State::change`]), or its log: by a commit, by retention or by closing. A consume checks the logs when it begins.
 //! For consumers that wait, the pump checks after each commit.
 
-use std::time::Duration;
-
 use narad_core::{format::Offset, identity::PartitionId};
 
-use super::{
-    Consume,
-    topic::{Cell, State},
-};
-
-/// How often consumers that wait behind others check all logs. A log that was opened again sends no notification.
-const REFRESH: Duration = Duration::from_millis(100);
+use super::topic::{Cell, State};
 
 impl State {
-    /// Checks the logs that a new consume needs. One that waits behind others can mostly rely on the pump.
-    pub(super) fn refresh_for(&mut self, request: &Consume, now: Duration) {
-        if request.partition.is_none() {
-            let waits_behind_others = request.wait >= REFRESH && self.waiters.head(None).is_some();
-            if waits_behind_others && now.saturating_sub(self.refreshed_at) < REFRESH {
-                return;
-            }
-            self.refreshed_at = now;
-        }
-        self.refresh_active(request.partition);
-    }
-
     /// Activates `only`, or each partition if it is `None`, if its log has changed since the last search.
     pub(super) fn refresh_active(&mut self, only: Option<PartitionId>) {
         for number in self.numbers(only) {
@@ -78,7 +58,7 @@ impl Cell {
 
 #[cfg(test)]
 mod tests {
-    use std::{path::Path, sync::Arc};
+    use std::{path::Path, sync::Arc, time::Duration};
 
     use narad_core::{
         format::Batch,
@@ -89,7 +69,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::leases::{Group, QueueTopic, Queues, Settle};
+    use crate::leases::{Consume, Group, QueueTopic, Queues, Settle};
 
     #[tokio::test]
     async fn a_partition_is_searched_again_only_after_a_change() {

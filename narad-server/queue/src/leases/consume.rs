@@ -36,7 +36,6 @@ pub(super) async fn consume(
     if let Some(partition) = request.partition {
         check(queue, partition)?;
     }
-    queue.with(|state| state.refresh_for(&request, shared.now()));
     let opens = shared.open_shut(queue, request.partition);
     if request.max > 1 {
         // Most opens are faster than this, and then the batch can be full.

@@ -26,7 +26,10 @@ impl Shared {
         queue: &Arc<TopicQueue>,
         pinned: Option<PartitionId>,
     ) -> Vec<Opening> {
-        let shut: Vec<_> = queue.with(|state| state.shut(pinned).collect());
+        let shut: Vec<_> = queue.with(|state| {
+            state.refresh_active(pinned);
+            state.shut(pinned).collect()
+        });
         shut.into_iter().map(|partition| self.open(queue, partition)).collect()
     }
 
@@ -156,6 +159,7 @@ impl Shared {
             if changed {
                 state.record(partition, &self.store);
             }
+            // As the first change of the queue, this also notes its restored deadlines and dead letters.
             state.limit_deliveries(partition, &self.store);
         });
         Ok(())

@@ -44,8 +44,6 @@ pub(super) struct State {
     pub(super) cells: Vec<Cell>,
     /// The partitions that may have a record to give out; see [`active`](super::active).
     pub(super) active: BTreeSet<PartitionId>,
-    /// When the logs of all partitions were last checked for changes.
-    pub(super) refreshed_at: Duration,
     /// The partitions that have messages for the dead-letter topic.
     with_dead: BTreeSet<PartitionId>,
     pub(super) deadlines: Deadlines,
@@ -71,7 +69,7 @@ pub(super) struct State {
 /// One partition.
 #[derive(Debug, Default)]
 pub(super) struct Cell {
-    /// `None` until the position is read from disk. Change it only through [`State::change`].
+    /// `None` until the position is read from disk. Its messages change their state only through [`State::change`].
     pub(super) queue: Option<PartitionQueue>,
     /// The log at its last use; it may be closed by now.
     pub(super) log: Option<Log>,
@@ -88,7 +86,7 @@ pub(super) struct Cell {
     /// True if the partition is in another store. It is never opened.
     pub(super) is_elsewhere: bool,
     /// The offsets from the first unsettled one to the end of the log, when a search last found nothing. `None` while
-    /// the partition is in [`State::active`].
+    /// the partition is in [`State::active`], or elsewhere.
     pub(super) searched: Option<Range<Offset>>,
     /// Records that could not be read and were skipped.
     skipped: u64,
@@ -109,7 +107,6 @@ impl TopicQueue {
             topic: topic.clone(),
             cells: Vec::new(),
             active: BTreeSet::new(),
-            refreshed_at: Duration::ZERO,
             with_dead: BTreeSet::new(),
             deadlines: Deadlines::default(),
             waiters: Waiters::default(),
@@ -150,7 +147,6 @@ impl TopicQueue {
                 return (false, false);
             }
             let now = shared.now();
-            // Otherwise a time that has passed would set the alarm again and again.
             state.end_waits(shared, now);
             state.assign(shared, now);
             let must_move = state.must_move();

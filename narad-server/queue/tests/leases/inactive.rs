@@ -10,7 +10,7 @@ use narad_core::{
 };
 use narad_queue::leases::Consume;
 
-use crate::support::{BOUND, Bed, HOUR, ID, pinned, poll, texts, wait};
+use crate::support::{BOUND, Bed, ID, pinned, poll, texts, wait};
 
 /// Opens a topic whose partitions are all inactive.
 async fn all_settled() -> Bed {
@@ -88,25 +88,6 @@ async fn a_record_without_a_notification_is_found_by_a_wake_or_when_its_log_is_o
     bed.log(2).close().unwrap();
     bed.queues.backlog(&bed.topic, PartitionId(2), Offset::ZERO).await.unwrap();
     assert_eq!(texts(&parked.await.unwrap().unwrap()), ["b"]);
-}
-
-#[tokio::test]
-async fn a_consumer_checks_the_logs_unless_it_waits_behind_one_that_just_did() {
-    let (mut bed, clock) = crate::clock::bed();
-    Arc::make_mut(&mut bed.topic.spec).wake = Arc::new(SilentWake);
-    assert_eq!(bed.now().await, None);
-    bed.put(1, &["a"]);
-    bed.ack(&bed.next().await).await;
-
-    clock.advance_monotonic(HOUR);
-    let first = bed.park(wait(BOUND)).await;
-    bed.put(1, &["b"]);
-    assert!(poll(&mut Box::pin(bed.consume(wait(BOUND)))).is_none());
-    assert_eq!(bed.queues.stats(ID)[1].in_flight, 0);
-
-    clock.advance_monotonic(Duration::from_millis(100));
-    assert!(poll(&mut Box::pin(bed.consume(wait(BOUND)))).is_none());
-    assert_eq!(texts(&first.await.unwrap().unwrap()), ["b"]);
 }
 
 /// Opens a topic with a segment for each message. The lease of the first message holds up the second.
