@@ -156,6 +156,16 @@ impl Store {
         self.inner.open_log(spec, partition).ok().flatten().map(|open| open.log.clone())
     }
 
+    /// Returns the high watermark of each of `partitions` whose log is open. Counts as [`opened`](Self::opened) does,
+    /// and is much cheaper than calling that for each.
+    #[doc(hidden)]
+    pub fn opened_ends(&self, spec: &TopicSpec, partitions: &[PartitionId]) -> Vec<Option<Offset>> {
+        match self.inner.topics.get(&spec.name) {
+            Some(topic) => topic.ends(spec.incarnation, partitions, self.inner.now()),
+            None => vec![None; partitions.len()],
+        }
+    }
+
     /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: one per core, at most 8).
     /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
     pub fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {

@@ -116,6 +116,11 @@ impl OpenLog {
         self.used_ms.store(millis(now), Ordering::Relaxed);
     }
 
+    /// Returns true if the log belongs to `incarnation`, and is not closed.
+    pub(super) fn serves(&self, incarnation: Incarnation) -> bool {
+        self.incarnation == incarnation && !self.log.is_closed()
+    }
+
     /// Returns how long the log has been neither requested nor written to.
     pub(super) fn idle_for(&self, now: Duration) -> Duration {
         let next = self.log.next_offset().get();

@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{Arc, Weak, atomic::AtomicBool},
+    time::Duration,
 };
 
 use parking_lot::{Mutex, RwLock};
@@ -18,6 +19,7 @@ use super::{
 };
 use crate::{
     Result,
+    format::Offset,
     identity::{Incarnation, PartitionId},
     log::KnownCodecs,
     plugin::{Codec, CodecSet, RetentionPolicy},
@@ -107,7 +109,23 @@ impl Topic {
     /// Returns the partition's log if it is open and belongs to this incarnation.
     pub(super) fn find(&self, incarnation: Incarnation, partition: PartitionId) -> Option<Arc<OpenLog>> {
         let logs = self.logs.read();
-        logs.get(&partition).filter(|open| open.incarnation == incarnation && !open.log.is_closed()).cloned()
+        logs.get(&partition).filter(|open| open.serves(incarnation)).cloned()
+    }
+
+    /// Returns the high watermark of each of `partitions` whose log is open, and counts these as used at `now`.
+    pub(super) fn ends(
+        &self,
+        incarnation: Incarnation,
+        partitions: &[PartitionId],
+        now: Duration,
+    ) -> Vec<Option<Offset>> {
+        let logs = self.logs.read();
+        let end = |partition| {
+            let open = logs.get(partition).filter(|open| open.serves(incarnation))?;
+            open.touch(now);
+            Some(open.log.high_watermark())
+        };
+        partitions.iter().map(end).collect()
     }
 
     /// Returns all logs that are open now.

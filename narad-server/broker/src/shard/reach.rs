@@ -27,14 +27,15 @@ pub(super) struct Reach {
 impl Reach {
     /// Returns the reach of `partitions` with `coming` more messages. A closed log counts as empty.
     pub(super) fn of(shard: &Shard, entry: &Hosted, partitions: &[PartitionId], coming: usize) -> Self {
-        let end = |&partition: &PartitionId| {
-            let log = entry.spec().ok().and_then(|spec| shard.store.opened(spec, partition));
-            log.map_or_else(|| entry.history.of(partition).start, |log| log.high_watermark()).get()
+        let ends = match entry.spec() {
+            Ok(spec) => shard.store.opened_ends(spec, partitions),
+            Err(_) => vec![None; partitions.len()],
         };
-        Self {
-            logs: name(entry, partitions),
-            end: partitions.iter().map(end).fold(coming as u64, u64::saturating_add),
-        }
+        let ends = ends
+            .into_iter()
+            .zip(partitions)
+            .map(|(end, &one)| end.unwrap_or_else(|| entry.history.of(one).start).get());
+        Self { logs: name(entry, partitions), end: ends.fold(coming as u64, u64::saturating_add) }
     }
 }
 
