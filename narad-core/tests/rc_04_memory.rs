@@ -7,25 +7,22 @@
 mod common;
 #[path = "common/disk.rs"]
 mod disk;
+#[path = "common/memory.rs"]
+mod memory;
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{BufWriter, Write},
     os::unix::fs::FileExt,
 };
 
 use common::{offset, options};
+use memory::peak_megabytes;
 use narad_core::{
     format::Batch,
     log::{Log, SEGMENT_BYTES},
     runtime::Runtime,
 };
-
-fn peak_megabytes() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1000
-}
 
 #[test]
 fn rc_04_a_full_segment_of_tiny_frames_with_damaged_blocks_opens_in_little_memory() {

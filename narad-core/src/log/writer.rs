@@ -20,12 +20,11 @@ use crate::{
     format::{Batch, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
     identity::LogIdentity,
     plugin::{Codec, Unsynced},
-    segment::{EncodeError, Place, Segment, encode_frame, is_written, may_hold_frame},
+    segment::{Buffers, EncodeError, Place, Segment, encode_frame, is_written, may_hold_frame},
 };
 
-/// The maximum buffer memory kept between frames. It fits a thousand messages of 1 KiB, so such a batch does not
-/// allocate new pages for each frame.
-const KEPT_BYTES: usize = 2 << 20;
+/// Empty buffers for [`Writer::unsynced`].
+static BUFFERS: Buffers = Buffers::new();
 /// The maximum uncompressed size of a frame, in bytes. `encode_run` splits a run whose encoded form is too large.
 const RAW_LIMIT: usize = MAX_FRAME_BYTES as usize;
 
@@ -133,7 +132,7 @@ impl Writer {
         context: WriteContext<'_>,
     ) -> Result<Batch, (Error, Drained)> {
         if self.unsynced.is_empty() {
-            self.unsynced_start = self.end;
+            (self.unsynced, self.unsynced_start) = (BUFFERS.take(), self.end);
         }
         self.newest_ms = self.newest_ms.max(context.now_ms);
         drained.batch.stamp(self.newest_ms);
@@ -236,7 +235,7 @@ impl Writer {
         file.sync_data().map_err(|error| Error::io("fsync", &active.path, error))?;
         if self.written == self.unsynced.len() {
             self.unsynced.clear();
-            self.unsynced.shrink_to(KEPT_BYTES);
+            BUFFERS.give_back(std::mem::take(&mut self.unsynced));
             (self.written, self.unsynced_start) = (0, self.end);
         }
         (self.unsynced_since, self.unsynced_records) = (None, 0);
@@ -334,8 +333,7 @@ impl Writer {
     /// Forgets frames that are encoded and not synced.
     pub(super) fn drop_unsynced(&mut self) {
         self.pending.clear();
-        self.unsynced.clear();
-        self.unsynced.shrink_to(KEPT_BYTES);
+        self.unsynced = Vec::new();
         (self.written, self.unsynced_records, self.unsynced_since) = (0, 0, None);
         self.needs_anchor = false;
     }

@@ -3,6 +3,7 @@
 //! Knows nothing of other segments or of the high watermark.
 
 mod ascending;
+mod buffers;
 mod cache;
 mod crc_range;
 mod damaged_header;
@@ -23,6 +24,7 @@ mod window;
 
 pub use self::cache::CacheStats;
 pub(crate) use self::{
+    buffers::Buffers,
     cache::{CacheId, FrameCache},
     damaged_header::is_plausible,
     decoded::{DecodedFrame, Unreadable},

@@ -2,27 +2,21 @@
 
 use std::io;
 
-use parking_lot::Mutex;
-
+use super::Buffers;
 use crate::{
     disk::{File, FileExt},
     format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, crc32c_append, header_crc},
 };
 
 const CHUNK: usize = 256 << 10;
-/// Buffers kept between commits, for all logs together.
-const KEPT: usize = 4;
 
-static BUFFERS: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+static BUFFERS: Buffers = Buffers::new();
 
 /// Returns true if the frame with this header is at `pos`: the same header, and a valid CRC.
 pub(crate) fn is_written(file: &dyn File, pos: u64, header: &FrameHeader) -> io::Result<bool> {
-    let mut buffer = BUFFERS.lock().pop().unwrap_or_default();
+    let mut buffer = BUFFERS.take();
     let holds = check(file, pos, header, &mut buffer);
-    let mut buffers = BUFFERS.lock();
-    if buffers.len() < KEPT {
-        buffers.push(buffer);
-    }
+    BUFFERS.give_back(buffer);
     holds
 }
 
