@@ -123,8 +123,11 @@ impl Reader<'_> {
     async fn read_all(&mut self) -> Result<(), Error> {
         self.waiter.held.sort_unstable_by_key(place);
         let wanted = self.waiter.held.clone();
-        let mut rest = wanted.as_slice();
+        let (mut rest, mut detached) = (wanted.as_slice(), 0);
         while let Some((partition, run)) = first_run(rest).filter(|_| self.has_room()) {
+            // Otherwise a batch from many partitions would keep a frame of each in memory.
+            self.read.iter_mut().skip(detached).for_each(|(_, record)| detach(record));
+            detached = self.read.len();
             let find = |reopen| self.shared.log(self.queue, partition, reopen);
             let reached = match with_open_log(find, |log| self.read_run(log, &run)).await? {
                 Ok(batch) => self.take_in(partition, &run, batch)?,
@@ -249,6 +252,12 @@ impl Reader<'_> {
         self.waiter.give_back();
         deliveries
     }
+}
+
+/// Copies a record out of its frame.
+fn detach(record: &mut Record) {
+    (record.key, record.payload) = (record.key.to_vec().into(), record.payload.to_vec().into());
+    record.headers = record.headers.copied();
 }
 
 /// Returns where the record of a lease is. Records are read in this order.

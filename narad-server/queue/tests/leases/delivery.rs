@@ -6,7 +6,7 @@ use std::time::Duration;
 use narad_core::testkit::{SimDisk, seed};
 use narad_queue::leases::{Consume, QueueError, Settle};
 
-use crate::support::{Bed, pinned, text, texts, wait};
+use crate::support::{BOUND, Bed, pinned, text, texts, wait};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acked_is_not_delivered_after_a_restart_and_all_else_is() {
@@ -124,4 +124,25 @@ async fn many_consumers_share_the_messages_and_none_is_held_by_two() {
     assert_eq!(all, (0..300).collect::<Vec<_>>());
     assert_eq!(bed.now().await, None);
     assert_eq!([0, 1, 2].map(|partition| bed.frontier(partition)), [Some(99); 3]);
+}
+
+#[tokio::test]
+async fn a_batch_keeps_only_the_frames_of_its_last_read_in_memory() {
+    let bed = Bed::open(&SimDisk::new(seed()));
+    for partition in 0..3 {
+        bed.put(partition, &["opens the partition"]);
+        bed.ack(&bed.next().await).await;
+    }
+    (0..3).for_each(|partition| bed.put_with_to(partition, "key", &[("name", "value")], "text"));
+
+    let batch = bed.consume(Consume { max: 3, ..wait(BOUND) }).await.unwrap();
+
+    let shares_memory = batch.iter().map(|delivery| {
+        let cached = bed.log(delivery.partition.0).read(delivery.record.offset).unwrap();
+        assert_eq!(delivery.record, cached);
+        let [ours, theirs] = [&delivery.record, &cached]
+            .map(|one| [one.key.as_ptr(), one.payload.as_ptr(), one.headers.get("name").unwrap().as_ptr()]);
+        ours.iter().any(|address| theirs.contains(address))
+    });
+    assert_eq!(Vec::from_iter(shares_memory), [false, false, true]);
 }
