@@ -18,6 +18,8 @@ use super::{
 
 /// How long the messages stay leased. The caller settles them long before that.
 const LEASE: Duration = Duration::from_secs(60);
+/// No further message is picked once those before it have this many bytes.
+const ENOUGH_BYTES: usize = 4 << 20;
 
 impl State {
     /// Returns true if a consumer could get the message now, or once the messages in `picked` are settled.
@@ -39,6 +41,7 @@ impl Queues {
     /// Leases up to `most` messages of a partition that wait for a consumer, from the offset `from` on. This does not
     /// count as a delivery, and no limit applies. Settle each of them. Messages stay if they cannot be read, if they
     /// are for another group, if their time has not come, or if they have to wait for an earlier one of their key.
+    /// It stops early after 4 MiB, so only an empty result means that none is left.
     ///
     /// # Errors
     /// `Storage` if the partition could not be opened or read; nothing is leased then. `Closed` after a close.
@@ -99,8 +102,8 @@ impl Queues {
         leased.ok_or(Error::Closed)
     }
 
-    /// Adds the messages that may be moved to `picked`, and gives the others back. After an error, it gives back all
-    /// that remain.
+    /// Adds the messages that may be moved to `picked`, and gives the others back. After an error or
+    /// [`ENOUGH_BYTES`], it gives back all that remain.
     async fn read_picked(
         &self,
         queue: &TopicQueue,
@@ -108,28 +111,25 @@ impl Queues {
         leases: Vec<Receipt>,
         picked: &mut Vec<Delivery>,
     ) -> Result<(), Error> {
-        let mut outcome = Ok(());
+        let (mut outcome, mut bytes) = (Ok(()), 0);
         for lease in leases {
-            match log.read_async(lease.offset).await {
-                Ok(record)
-                    if outcome.is_ok()
-                        && queue.with(|state| state.may_go(&lease, &record, picked, &self.shared)) =>
-                {
-                    picked.push(Delivery {
-                        partition: lease.partition,
-                        record,
-                        receipt: lease,
-                        deliveries: 0,
-                    });
-                }
-                read => {
-                    outcome = outcome.and(
-                        read.map(drop)
-                            .or_else(|error| if error.is_unreadable_record() { Ok(()) } else { Err(error) }),
-                    );
-                    queue.with(|state| state.undeliver(&[lease], &self.shared.store, self.shared.now()));
+            if outcome.is_ok() && bytes < ENOUGH_BYTES {
+                match log.read_async(lease.offset).await {
+                    Ok(record) if queue.with(|state| state.may_go(&lease, &record, picked, &self.shared)) => {
+                        bytes += record.size();
+                        picked.push(Delivery {
+                            partition: lease.partition,
+                            record,
+                            receipt: lease,
+                            deliveries: 0,
+                        });
+                        continue;
+                    }
+                    Err(error) if !error.is_unreadable_record() => outcome = Err(error),
+                    Ok(_) | Err(_) => {}
                 }
             }
+            queue.with(|state| state.undeliver(&[lease], &self.shared.store, self.shared.now()));
         }
         outcome
     }
