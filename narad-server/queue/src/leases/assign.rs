@@ -2,7 +2,11 @@
 //!
 //! Runs under the topic's lock and does no I/O.
 
-use std::{cmp::Reverse, collections::BinaryHeap, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BinaryHeap, VecDeque},
+    time::Duration,
+};
 
 use narad_core::identity::PartitionId;
 
@@ -13,6 +17,9 @@ use super::{
     topic::State,
     waiters::{Head, Ticket},
 };
+
+/// A batch from a backlog consists of about this many runs of consecutive records. Each run costs a read.
+const RUNS: usize = 4;
 
 impl State {
     /// Serves consumers in order until no consumer at the head of a line can get a record.
@@ -43,7 +50,7 @@ impl State {
         std::iter::from_fn(|| self.take(partition, ticket, shared, now)).take(max).collect()
     }
 
-    /// Takes one record from each partition in turn, so that a busy partition does not starve the others.
+    /// Takes a run of records from each partition in turn, so that a busy partition does not starve the others.
     fn collect_any(
         &mut self,
         (ticket, max): (Ticket, usize),
@@ -51,19 +58,21 @@ impl State {
         now: Duration,
     ) -> Vec<Receipt> {
         let after = |partition: PartitionId| PartitionId(partition.0.saturating_add(1));
-        let (mut grants, mut next) = (Vec::new(), self.turn);
-        for _ in 0..self.active.len() {
-            let Some(partition) = self.next_active(next).filter(|_| grants.len() < max) else { break };
-            grants.extend(self.take(partition, ticket, shared, now));
-            next = after(partition);
-        }
-        // Ask each partition again after each record that it gives. `grants` keeps their order.
-        let mut index = 0;
-        while grants.len() < max
-            && let Some(&Receipt { partition, .. }) = grants.get(index)
-        {
-            grants.extend(self.take(partition, ticket, shared, now));
-            index += 1;
+        // On an ordered topic, consecutive records often have to wait for each other.
+        let run = if self.topic.ordered { 1 } else { (max / RUNS).max(1) };
+        let (mut grants, mut again) = (Vec::new(), VecDeque::new());
+        let (mut unasked, mut next) = (self.active.len(), self.turn);
+        while let Some(partition) = if unasked > 0 { self.next_active(next) } else { again.pop_front() } {
+            (unasked, next) = (unasked.saturating_sub(1), after(partition));
+            let before = grants.len();
+            let records = std::iter::from_fn(|| self.take(partition, ticket, shared, now));
+            grants.extend(records.take(run.min(max - before)));
+            if grants.len() == max {
+                break;
+            }
+            if grants.len() == before + run {
+                again.push_back(partition);
+            }
         }
         self.turn = grants.last().map_or(self.turn, |last| after(last.partition));
         grants

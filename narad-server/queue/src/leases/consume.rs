@@ -24,6 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const MOMENT: Duration = Duration::from_millis(50);
 /// The maximum number of records that a consumer reads at a time while it finds none that can be delivered yet.
 const MOST_AHEAD: usize = 256;
+/// How many times larger a record may be in a front end's answer. JSON needs up to six bytes for one.
+const MOST_GROWTH: usize = 8;
 
 /// Leases the next records. See [`Queues::consume`](super::Queues::consume).
 pub(super) async fn consume(
@@ -122,7 +124,7 @@ impl Reader<'_> {
     /// Reads the assigned records up to the byte limit. Skips those that cannot be read.
     async fn read_all(&mut self) -> Result<(), Error> {
         self.waiter.held.sort_unstable_by_key(place);
-        let wanted = self.waiter.held.clone();
+        let wanted = from_any_partition(&self.waiter.held);
         let (mut rest, mut detached) = (wanted.as_slice(), 0);
         while let Some((partition, run)) = first_run(rest).filter(|_| self.has_room()) {
             // Otherwise a batch from many partitions would keep a frame of each in memory.
@@ -152,7 +154,7 @@ impl Reader<'_> {
                     return Err(error);
                 }
             };
-            let done = rest.partition_point(|grant| (grant.partition, grant.offset) < (partition, reached));
+            let done = rest.partition_point(|grant| grant.partition == partition && grant.offset < reached);
             rest = rest.get(done..).unwrap_or_default();
         }
         Ok(())
@@ -224,10 +226,14 @@ impl Reader<'_> {
 
     /// Starts the leases of the records that were read, and gives the others back.
     fn lease(&mut self) -> Vec<Delivery> {
-        let read = std::mem::take(&mut self.read);
-        self.bytes = 0;
+        let mut read = std::mem::take(&mut self.read);
+        // A large batch keeps its random order of partitions, because a front end may cut off its end.
+        if std::mem::take(&mut self.bytes) <= self.max_bytes / MOST_GROWTH {
+            read.sort_by_key(|(grant, _)| place(grant));
+        }
         let now = self.shared.now();
-        let grants: Vec<Receipt> = read.iter().map(|(grant, _)| *grant).collect();
+        let mut grants: Vec<Receipt> = read.iter().map(|(grant, _)| *grant).collect();
+        grants.sort_by_key(place);
         self.waiter.held.retain(|held| grants.binary_search_by_key(&place(held), place).is_err());
         let deliveries = self.queue.with(|state| {
             let length = self.visibility.unwrap_or(state.topic.visibility);
@@ -260,7 +266,17 @@ fn detach(record: &mut Record) {
     record.headers = record.headers.copied();
 }
 
-/// Returns where the record of a lease is. Records are read in this order.
+/// Rotates sorted leases so that a random partition comes first. Otherwise the byte limit would always cut off the same ones.
+fn from_any_partition(sorted: &[Receipt]) -> Vec<Receipt> {
+    let mut grants = sorted.to_vec();
+    // Nonces are random.
+    if let Some(first) = sorted.iter().min_by_key(|grant| grant.nonce) {
+        grants.rotate_left(sorted.partition_point(|grant| grant.partition < first.partition));
+    }
+    grants
+}
+
+/// Returns where the record of a lease is.
 fn place(grant: &Receipt) -> (PartitionId, Offset) {
     (grant.partition, grant.offset)
 }

@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{SimDisk, seed};
+use narad_core::{
+    identity::PartitionId,
+    testkit::{SimDisk, seed},
+};
 use narad_queue::leases::{Consume, QueueError, Settle};
 
 use crate::support::{BOUND, Bed, pinned, text, texts, wait};
@@ -145,4 +148,57 @@ async fn a_batch_keeps_only_the_frames_of_its_last_read_in_memory() {
         ours.iter().any(|address| theirs.contains(address))
     });
     assert_eq!(Vec::from_iter(shares_memory), [false, false, true]);
+}
+
+/// Returns a topic whose three partitions are open, and have 20 messages of 4 bytes each.
+async fn backlog(ordered: bool) -> Bed {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    bed.topic.ordered = ordered;
+    for partition in 0..3 {
+        bed.put(partition, &["aaaa"; 20]);
+        let first = bed.consume(pinned(partition, BOUND)).await.unwrap();
+        bed.settle(&first[0], Settle::Undelivered).await.unwrap();
+    }
+    bed
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_takes_runs_in_turn_unless_the_topic_is_ordered() {
+    for (ordered, shares) in [(false, [[6, 3, 3], [3, 6, 3], [3, 3, 6]]), (true, [[4; 3]; 3])] {
+        let bed = backlog(ordered).await;
+        for share in shares {
+            let leased = bed.consume(Consume { max: 12, ..wait(BOUND) }).await.unwrap();
+            assert!(leased.is_sorted_by_key(|one| (one.partition, one.record.offset)));
+            assert_eq!([0, 1, 2].map(|n| leased.iter().filter(|one| one.partition.0 == n).count()), share);
+        }
+        assert_eq!(bed.consume(Consume { max: 25, ..wait(BOUND) }).await.unwrap().len(), 24);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_of_bytes_starves_no_partition() {
+    // With the larger limit all 240 bytes fit, but their JSON may not.
+    for (max_bytes, count) in [(8, 2), (6 * 240, 60)] {
+        let (bed, mut was_first) = (backlog(false).await, [false; 3]);
+        for _ in 0..100 {
+            let leased = bed.consume(Consume { max: 100, max_bytes, ..wait(BOUND) }).await.unwrap();
+            assert_eq!((leased.len(), leased[0].record.offset.get()), (count, 0));
+            was_first[leased[0].partition.0 as usize] = true;
+            for delivery in &leased {
+                bed.settle(delivery, Settle::Undelivered).await.unwrap();
+            }
+        }
+        assert_eq!(was_first, [true; 3]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_messages_are_picked_a_few_at_a_time() {
+    let bed = Bed::open(&SimDisk::new(seed()));
+    bed.put(0, &[&*"x".repeat(1 << 20); 6]);
+    for offsets in [0..4u32, 4..6, 6..6] {
+        let picked = bed.queues.pick(&bed.topic, PartitionId(0), offsets.start.into(), 100).await.unwrap();
+        let picked: Vec<_> = picked.iter().map(|one| one.record.offset.get()).collect();
+        assert_eq!(picked, Vec::from_iter(offsets.map(u64::from)));
+    }
 }
