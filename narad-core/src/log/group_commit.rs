@@ -1,5 +1,5 @@
-//! Group commit: combines commits that arrive together. One caller leads, takes every batch queued by then, and all of
-//! them share the outcome. Batches that arrive meanwhile form the next cycle.
+//! Group commit: combines commits that arrive together. One caller leads, takes the batches queued by then, and all of
+//! them share the outcome. Batches that arrive meanwhile, or exceed [`CYCLE_BYTES`], form the next cycle.
 //!
 //! Knows nothing of disks: the caller passes in the work of a cycle.
 
@@ -14,6 +14,9 @@ use crate::{
     runtime::Deliver,
     sync::{Condvar, Mutex},
 };
+
+/// Batches are combined up to this size. They become one frame, which is read whole and should fit in the cache.
+const CYCLE_BYTES: usize = 8 << 20;
 
 /// The outcome of a committed batch.
 pub(super) type Outcome = Result<Range<Offset>>;
@@ -32,6 +35,8 @@ struct Queue {
     lead: Lead,
     /// The number of batches that ends the leader's wait, while it waits for some.
     enough: Option<usize>,
+    /// True if the last cycle had no room for all batches. The rest does not wait for others again.
+    has_rest: bool,
 }
 
 /// The leader state for the next cycle.
@@ -160,6 +165,17 @@ impl Queue {
         self.waiting.reserve(self.waiting.len());
         abandoned
     }
+
+    /// Returns how many batches the next cycle takes. It includes that of the first thread, which may be the leader.
+    fn cycle_len(&self) -> usize {
+        let mut bytes = 0;
+        let fitting = self.waiting.iter().take_while(|member| {
+            bytes += member.batch.size();
+            bytes <= CYCLE_BYTES
+        });
+        let first_thread = self.waiting.iter().position(|member| matches!(member.waiter, Waiter::Thread(_)));
+        fitting.count().max(first_thread.unwrap_or(0) + 1).min(self.waiting.len())
+    }
 }
 
 impl CallerSlot {
@@ -239,7 +255,7 @@ impl GroupCommit {
     /// Blocks for `time`, or until `enough` batches are queued. Only the leader calls it.
     pub(super) fn gather(&self, time: Duration, enough: Option<usize>) {
         let mut queue = self.queue.lock();
-        if enough.is_none_or(|enough| queue.waiting.len() < enough) {
+        if !queue.has_rest && enough.is_none_or(|enough| queue.waiting.len() < enough) {
             queue.enough = enough;
             self.gathered.wait_for(&mut queue, time);
             queue.enough = None;
@@ -256,9 +272,14 @@ impl GroupCommit {
         needed
     }
 
-    /// Takes every queued batch, except those whose caller has gone. Only the leader calls it.
+    /// Takes the batches of a cycle, except those whose caller has gone. Only the leader calls it.
     pub(super) fn take(&self) -> Vec<QueuedCommit> {
-        let mut members = std::mem::take(&mut self.queue.lock().waiting);
+        let mut members = {
+            let queue = &mut *self.queue.lock();
+            let rest = queue.waiting.split_off(queue.cycle_len());
+            queue.has_rest = !rest.is_empty();
+            std::mem::replace(&mut queue.waiting, rest)
+        };
         members.retain(|member| !member.is_abandoned());
         members
     }
@@ -294,5 +315,60 @@ impl GroupCommit {
             queue.lead = Lead::Free;
         }
         drained
+    }
+}
+
+#[cfg(all(test, not(feature = "shuttle")))]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::runtime::promise;
+
+    fn mib(count: usize) -> Batch {
+        Batch::of(b"", &vec![0; count << 20])
+    }
+
+    /// Returns a queue with futures of these sizes in MiB, and what keeps them from being abandoned.
+    fn queued(sizes: &[usize]) -> (GroupCommit, impl Sized + use<>) {
+        let commits = GroupCommit::default();
+        let enter = |&size| {
+            let (deliver, outcome) = promise();
+            commits.enter(mib(size), None, deliver);
+            outcome
+        };
+        let outcomes: Vec<_> = sizes.iter().map(enter).collect();
+        (commits, outcomes)
+    }
+
+    fn take(commits: &GroupCommit) -> Vec<usize> {
+        commits.take().iter().map(|member| member.batch.size() >> 20).collect()
+    }
+
+    #[test]
+    fn cm_04_large_batches_are_spread_over_cycles_in_their_order() {
+        let (commits, _outcomes) = queued(&[3, 4, 2, 9, 0, 1]);
+        for cycle in [&[3, 4][..], &[2], &[9], &[0, 1], &[]] {
+            assert_eq!(take(&commits), cycle);
+            assert_eq!(commits.queue.lock().has_rest, commits.waiting() > 0);
+        }
+    }
+
+    #[test]
+    fn cm_04_a_thread_that_leads_is_in_its_own_cycle() {
+        let (commits, _outcomes) = queued(&[5, 6]);
+        assert!(matches!(commits.enter_blocking(mib(1)), (_, Turn::Lead)));
+        assert_eq!(take(&commits), [5, 6, 1]);
+    }
+
+    #[test]
+    fn cm_04_the_rest_of_a_full_cycle_does_not_wait_again() {
+        let ((commits, _outcomes), (send, taken)) = (queued(&[5, 6]), mpsc::channel());
+        assert_eq!(take(&commits), [5]);
+        std::thread::spawn(move || {
+            commits.gather(Duration::from_secs(3600), None);
+            send.send(take(&commits))
+        });
+        assert_eq!(taken.recv_timeout(Duration::from_secs(30)).unwrap(), [6]);
     }
 }
