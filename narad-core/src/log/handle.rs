@@ -15,7 +15,8 @@ use super::{
     buffer::{Buffer, Gate},
     codecs::Codecs,
     group_commit::GroupCommit,
-    view::{HotSet, Times, View},
+    hot::HotSet,
+    view::{Times, View},
     writer::{WriteContext, Writer},
 };
 use crate::{

@@ -7,11 +7,12 @@ use super::{
     buffer::{Buffer, Gate},
     codecs::Codecs,
     group_commit::GroupCommit,
+    hot::HotSet,
     notify::{announcements, is_silent},
     observe::{Recovering, open_span},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
     tail,
-    view::{HotSet, View},
+    view::View,
     watermark::WatermarkFile,
     writer::{Failure, Writer},
 };

@@ -28,6 +28,7 @@ pub(crate) mod files;
 mod group_commit;
 mod group_delay;
 mod handle;
+mod hot;
 pub mod inspect;
 mod lifecycle;
 #[cfg(all(test, feature = "shuttle"))]
