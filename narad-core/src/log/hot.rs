@@ -1,45 +1,57 @@
 //! Decides which sealed segments keep their descriptor and their index between reads.
+//!
+//! Opening a file again is cheap. To rebuild an index, a read has to scan the segment from its start.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use crate::{format::Offset, segment::Segment, sync::Mutex};
 
-/// How many sealed segments keep their descriptor and index between reads.
-const HOT: usize = 2;
+/// How many segments keep their descriptor and their index without a time limit.
+const MOST_OPEN: usize = 2;
+/// How many segments keep their index. An index has up to a thousandth of its segment's size.
+const MOST_INDEXED: usize = 64;
+/// How long after its last read a segment without a descriptor keeps its index.
+const INDEX_LIFE: Duration = Duration::from_secs(60);
 
-/// The sealed segments that were read most recently.
+/// The sealed segments that were read most recently, with the monotonic time of the read. The latest comes first.
 #[derive(Debug, Default)]
-pub(super) struct HotSet(Mutex<VecDeque<Arc<Segment>>>);
+pub(super) struct HotSet(Mutex<VecDeque<(Arc<Segment>, Duration)>>);
 
 impl HotSet {
-    /// Notes a read of a sealed segment. The segment that it displaces drops its descriptor and its index.
-    pub(super) fn touch(&self, segment: &Arc<Segment>) {
-        let mut hot = self.0.lock();
-        if hot.front().is_some_and(|first| Arc::ptr_eq(first, segment)) {
-            return;
-        }
-        hot.retain(|other| !Arc::ptr_eq(other, segment));
-        hot.push_front(Arc::clone(segment));
-        while hot.len() > HOT
-            && let Some(cold) = hot.pop_back()
+    /// Notes a read of a sealed segment.
+    pub(super) fn touch(&self, segment: &Arc<Segment>, now: Duration) {
         {
-            if !cold.try_cool() {
-                // A reader is using it at this moment. Do not wait: the next touch tries again.
-                hot.push_back(cold);
-                break;
-            }
+            let mut hot = self.0.lock();
+            hot.retain(|(other, _)| !Arc::ptr_eq(other, segment));
+            hot.push_front((Arc::clone(segment), now));
+        }
+        self.trim(now);
+    }
+
+    /// Drops the descriptors and indexes beyond the limits. A segment that a read has locked waits for the next call.
+    pub(super) fn trim(&self, now: Duration) {
+        let mut hot = self.0.lock();
+        while hot.len() > MOST_OPEN
+            && let Some((oldest, read_at)) = hot.back()
+            && (hot.len() > MOST_INDEXED || now.saturating_sub(*read_at) > INDEX_LIFE)
+            && oldest.try_cool()
+        {
+            hot.pop_back();
+        }
+        for (segment, _) in hot.iter().skip(MOST_OPEN) {
+            segment.try_release_file();
         }
     }
 
     /// Forgets the segments that begin below `oldest`. An unlinked file takes space until it is closed, which happens
     /// when its last reader has dropped the segment too.
     pub(super) fn forget_below(&self, oldest: Offset) {
-        self.0.lock().retain(|segment| segment.base() >= oldest);
+        self.0.lock().retain(|(segment, _)| segment.base() >= oldest);
     }
 
     /// Forgets everything.
     pub(super) fn clear(&self) {
-        for segment in self.0.lock().drain(..) {
+        for (segment, _) in self.0.lock().drain(..) {
             segment.cool();
         }
     }

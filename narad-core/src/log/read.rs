@@ -174,7 +174,7 @@ impl Inner {
         let found = self.view.read().find(offset);
         let Some((segment, is_active)) = found else { return Err(self.gone(offset)) };
         if !is_active {
-            self.hot.touch(&segment);
+            self.hot.touch(&segment, self.runtime.clock().monotonic());
         }
         let found = segment.read(offset, self.read_context(&self.codecs()), window);
         match found {

@@ -46,6 +46,7 @@ impl Log {
         wanted: Option<u64>,
         hold: Hold<'_>,
     ) -> Result<Swept> {
+        self.0.hot.trim(self.0.runtime.clock().monotonic());
         let swept = self.0.detach_expired(frontier, wanted, hold);
         self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
         swept

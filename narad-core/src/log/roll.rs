@@ -81,7 +81,7 @@ impl Inner {
         if let Some(former) = former {
             // A reader at the tail still finds the index; the next read opens the file again.
             former.release_file();
-            self.hot.touch(&former);
+            self.hot.touch(&former, self.runtime.clock().monotonic());
         }
         Ok(())
     }

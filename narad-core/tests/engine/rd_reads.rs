@@ -391,3 +391,41 @@ fn rd_04_readers_that_take_turns_do_not_read_a_frame_for_each_record() {
         assert!(misses <= 20, "{misses} with frames of {records_in_a_frame}, {at_once} at a time");
     }
 }
+
+#[test]
+fn rd_04_a_frame_that_is_too_large_for_the_cache_is_not_read_for_each_record() {
+    let mut settings = RuntimeOptions::default();
+    (settings.disk, settings.cache_bytes) = (Arc::new(Rig::new().disk.clone()), 100_000);
+    let runtime = Runtime::new(settings);
+    let log = Log::open(&runtime, "/large".as_ref(), LogOptions::new("test", none())).unwrap();
+    log.commit((0..1000).map(|at| (b"", payload(at, 150))).collect::<Batch>()).unwrap();
+    for at in 0..1000 {
+        assert_eq!(log.read(offset(at)).unwrap().payload, payload(at, 150));
+    }
+    assert!(runtime.cache_stats().misses <= 8, "{:?}", runtime.cache_stats());
+}
+
+#[test]
+fn rd_04_the_last_64_segments_that_were_read_keep_their_index_for_a_minute() {
+    let parts: Vec<_> = (0..66).map(|n| Made::frames(&*none(), 10 * n, &[1; 10], 20_000)).collect();
+    let rig = Rig::with(parts.iter().map(|made| (made.frames[0].offsets.start, &made.bytes[..])));
+    let log = Log::open(&uncached(&rig), DIR.as_ref(), LogOptions::new("test", none())).unwrap();
+    let scans = |part: u64| {
+        rig.disk.take_calls();
+        assert_eq!(log.read(offset(10 * part + 8)).unwrap().payload, payload(10 * part + 8, 20_000));
+        let reads = rig.disk.take_calls().into_iter().filter(|call| call.kind == CallKind::Read);
+        reads.map(|call| call.bytes).sum::<u64>() > 100_000
+    };
+    let sweep_after = |seconds| {
+        rig.clock.advance(std::time::Duration::from_secs(seconds));
+        log.sweep(None).unwrap();
+    };
+    assert!((0..65).all(scans));
+    for _ in 0..2 {
+        sweep_after(59);
+        assert!(!(1..65).any(scans));
+    }
+    assert!(scans(0), "there were too many");
+    sweep_after(61);
+    assert_eq!([63, 0].map(scans), [true, false], "the latest stays");
+}
