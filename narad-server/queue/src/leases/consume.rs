@@ -27,7 +27,7 @@ const MOST_AHEAD: usize = 256;
 /// How many times larger a record may be in a front end's answer. JSON needs up to six bytes for one.
 const MOST_GROWTH: usize = 8;
 
-/// Leases the next records. See [`Queues::consume`](super::Queues::consume).
+/// Leases the next records, beginning with a random partition. See [`Queues::consume`](super::Queues::consume).
 pub(super) async fn consume(
     shared: &Arc<Shared>,
     queue: &Arc<TopicQueue>,
@@ -93,6 +93,13 @@ pub(super) async fn consume(
     }
 }
 
+/// Sorts a batch by partition, unless it is so large that a front end may cut off its end.
+pub(super) fn sort_if_small(deliveries: &mut [Delivery], max_bytes: usize) {
+    if deliveries.iter().map(|one| one.record.size()).sum::<usize>() <= max_bytes / MOST_GROWTH {
+        deliveries.sort_by_key(|one| one.partition);
+    }
+}
+
 fn check(queue: &TopicQueue, partition: PartitionId) -> Result<(), Error> {
     queue.with(|state| {
         if state.deleted || state.cell(partition).is_some() {
@@ -121,43 +128,58 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads the assigned records up to the byte limit. Skips those that cannot be read.
+    /// Reads the assigned records up to the byte limit. A partition that fails stops no other; the first error is returned.
     async fn read_all(&mut self) -> Result<(), Error> {
         self.waiter.held.sort_unstable_by_key(place);
         let wanted = from_any_partition(&self.waiter.held);
-        let (mut rest, mut detached) = (wanted.as_slice(), 0);
+        let (mut rest, mut detached, mut outcome) = (wanted.as_slice(), 0, Ok(()));
         while let Some((partition, run)) = first_run(rest).filter(|_| self.has_room()) {
             // Otherwise a batch from many partitions would keep a frame of each in memory.
             self.read.iter_mut().skip(detached).for_each(|(_, record)| detach(record));
             detached = self.read.len();
             let find = |reopen| self.shared.log(self.queue, partition, reopen);
-            let reached = match with_open_log(find, |log| self.read_run(log, &run)).await? {
-                Ok(batch) => self.take_in(partition, &run, batch)?,
-                Err(Error::Expired { oldest, .. }) => {
-                    self.queue.with(|state| state.jump(partition, oldest, &self.shared.store));
-                    oldest.max(run.start.saturating_add(1))
-                }
-                Err(error) if error.is_unreadable_record() => {
-                    let next = run.start.saturating_add(1);
-                    self.pass_over(partition, run.start..next);
-                    next
-                }
-                // Only the next consume would show that such an error has passed, so it is not kept.
-                Err(error @ (Error::Io { .. } | Error::Closed)) => return Err(error),
-                Err(error) => {
-                    let failed = Some((run.start, error.to_string()));
-                    self.queue.with(|state| {
-                        if let Some(cell) = state.cell(partition) {
-                            cell.failed_read = failed;
-                        }
-                    });
-                    return Err(error);
-                }
-            };
+            let opened = with_open_log(find, |log| self.read_run(log, &run)).await;
+            let step = opened.and_then(|read| match read {
+                Ok(batch) => self.take_in(partition, &run, batch),
+                Err(error) => self.after_failure(partition, run.start, error),
+            });
+            let reached = step.as_ref().copied().unwrap_or(Offset::MAX);
+            outcome = outcome.and(step.map(drop));
             let done = rest.partition_point(|grant| grant.partition == partition && grant.offset < reached);
             rest = rest.get(done..).unwrap_or_default();
         }
-        Ok(())
+        outcome
+    }
+
+    /// Skips the record at `offset` if it is gone for good, and returns where the next read begins. Returns other errors.
+    fn after_failure(
+        &mut self,
+        partition: PartitionId,
+        offset: Offset,
+        error: Error,
+    ) -> Result<Offset, Error> {
+        let next = offset.saturating_add(1);
+        match error {
+            Error::Expired { oldest, .. } => {
+                self.queue.with(|state| state.jump(partition, oldest, &self.shared.store));
+                Ok(oldest.max(next))
+            }
+            _ if error.is_unreadable_record() => {
+                self.pass_over(partition, offset..next);
+                Ok(next)
+            }
+            // Only the next consume would show that such an error has passed, so it is not kept.
+            Error::Io { .. } | Error::Closed => Err(error),
+            _ => {
+                let failed = Some((offset, error.to_string()));
+                self.queue.with(|state| {
+                    if let Some(cell) = state.cell(partition) {
+                        cell.failed_read = failed;
+                    }
+                });
+                Err(error)
+            }
+        }
     }
 
     /// Returns true if another record may be read. The first one always may.
@@ -226,11 +248,8 @@ impl Reader<'_> {
 
     /// Starts the leases of the records that were read, and gives the others back.
     fn lease(&mut self) -> Vec<Delivery> {
-        let mut read = std::mem::take(&mut self.read);
-        // A large batch keeps its random order of partitions, because a front end may cut off its end.
-        if std::mem::take(&mut self.bytes) <= self.max_bytes / MOST_GROWTH {
-            read.sort_by_key(|(grant, _)| place(grant));
-        }
+        let read = std::mem::take(&mut self.read);
+        self.bytes = 0;
         let now = self.shared.now();
         let mut grants: Vec<Receipt> = read.iter().map(|(grant, _)| *grant).collect();
         grants.sort_by_key(place);
@@ -266,7 +285,7 @@ fn detach(record: &mut Record) {
     record.headers = record.headers.copied();
 }
 
-/// Rotates sorted leases so that a random partition comes first. Otherwise the byte limit would always cut off the same ones.
+/// Rotates sorted leases so that a random partition comes first. Otherwise a limit would always cut off the same ones.
 fn from_any_partition(sorted: &[Receipt]) -> Vec<Receipt> {
     let mut grants = sorted.to_vec();
     // Nonces are random.

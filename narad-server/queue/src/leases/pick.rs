@@ -39,9 +39,9 @@ impl State {
 
 impl Queues {
     /// Leases up to `most` messages of a partition that wait for a consumer, from the offset `from` on. This does not
-    /// count as a delivery, and no limit applies. Settle each of them. Messages stay if they cannot be read, if they
-    /// are for another group, if their time has not come, or if they have to wait for an earlier one of their key.
-    /// It stops early after 4 MiB, so only an empty result means that none is left.
+    /// count as a delivery, and the queue's limits do not apply. Settle each of them. Messages stay if they cannot be
+    /// read, if they are for another group, if their time has not come, or if they have to wait for an earlier one of
+    /// their key. It stops early after 4 MiB, so only an empty result means that none is left.
     ///
     /// # Errors
     /// `Storage` if the partition could not be opened or read; nothing is leased then. `Closed` after a close.

@@ -119,7 +119,9 @@ impl Queues {
             return Err(QueueError::Closed);
         }
         let Some(queue) = self.shared.topic(topic) else { return Ok(Vec::new()) };
-        consume::consume(&self.shared, &queue, request).await
+        let mut deliveries = consume::consume(&self.shared, &queue, request).await?;
+        consume::sort_if_small(&mut deliveries, request.max_bytes);
+        Ok(deliveries)
     }
 
     /// Acks, extends or releases one lease. An ack reaches the disk within the store's commit interval. After a crash

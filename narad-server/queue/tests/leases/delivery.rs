@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use narad_core::{
     identity::PartitionId,
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };
-use narad_queue::leases::{Consume, QueueError, Settle};
+use narad_queue::leases::{Consume, QueueError, Runs, Settle};
 
 use crate::support::{BOUND, Bed, pinned, text, texts, wait};
 
@@ -147,7 +147,7 @@ async fn a_batch_keeps_only_the_frames_of_its_last_read_in_memory() {
             .map(|one| [one.key.as_ptr(), one.payload.as_ptr(), one.headers.get("name").unwrap().as_ptr()]);
         ours.iter().any(|address| theirs.contains(address))
     });
-    assert_eq!(Vec::from_iter(shares_memory), [false, false, true]);
+    assert_eq!((batch.len(), shares_memory.filter(|&shares| shares).count()), (3, 1));
 }
 
 /// Returns a topic whose three partitions are open, and have 20 messages of 4 bytes each.
@@ -189,6 +189,37 @@ async fn a_limit_of_bytes_starves_no_partition() {
             }
         }
         assert_eq!(was_first, [true; 3]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn runs_of_keys_starve_no_partition() {
+    let (bed, mut was_served) = (backlog(true).await, [false; 3]);
+    for _ in 0..100 {
+        let request = Consume { max: 3, ..wait(BOUND) };
+        for delivery in bed.queues.consume_runs(&bed.topic, request, Runs::default()).await.unwrap() {
+            was_served[delivery.partition.0 as usize] = true;
+            bed.settle(&delivery, Settle::Undelivered).await.unwrap();
+        }
+    }
+    assert_eq!(was_served, [true; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_cannot_be_read_keeps_no_other_out_of_a_batch() {
+    let bed = backlog(false).await;
+    // The other two are served from the cache.
+    for partition in [0, 2] {
+        bed.log(partition).read_batch(0u32.into(), 20, usize::MAX).unwrap();
+    }
+    bed.log(1).uncache(0u32.into()..20u32.into());
+    bed.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("*.log").onwards());
+    for _ in 0..20 {
+        let leased = bed.consume(Consume { max: 100, ..wait(BOUND) }).await.unwrap();
+        assert_eq!(leased.len(), 40);
+        for delivery in &leased {
+            bed.settle(delivery, Settle::Undelivered).await.unwrap();
+        }
     }
 }
 
