@@ -8,7 +8,7 @@ use crate::{format::Offset, segment::Segment, sync::Mutex};
 
 /// How many segments keep their descriptor and their index without a time limit.
 const MOST_OPEN: usize = 2;
-/// How many segments keep their index. An index has up to a thousandth of its segment's size.
+/// How many segments keep their index. An index takes up to a thousandth of its segment's size.
 const MOST_INDEXED: usize = 64;
 /// How long after its last read a segment without a descriptor keeps its index.
 const INDEX_LIFE: Duration = Duration::from_secs(60);
@@ -22,6 +22,10 @@ impl HotSet {
     pub(super) fn touch(&self, segment: &Arc<Segment>, now: Duration) {
         {
             let mut hot = self.0.lock();
+            if let Some((_, read_at)) = hot.front_mut().filter(|(latest, _)| Arc::ptr_eq(latest, segment)) {
+                *read_at = now;
+                return;
+            }
             hot.retain(|(other, _)| !Arc::ptr_eq(other, segment));
             hot.push_front((Arc::clone(segment), now));
         }
