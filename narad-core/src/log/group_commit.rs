@@ -1,5 +1,5 @@
 //! Group commit: combines commits that arrive together. One caller leads, takes the batches queued by then, and all of
-//! them share the outcome. Batches that arrive meanwhile, or exceed [`CYCLE_BYTES`], form the next cycle.
+//! them share the outcome. Batches that arrive meanwhile, or no longer fit in [`CYCLE_BYTES`], form the next cycle.
 //!
 //! Knows nothing of disks: the caller passes in the work of a cycle.
 

@@ -179,7 +179,8 @@ pub trait SyncPolicy: Debug + Send + Sync + 'static {
         let _ = synced;
     }
 
-    /// Decides how long a commit waits for others to join it.
+    /// Decides how long a commit waits for others to join it. Commits are combined up to 8 MiB. Those that no longer
+    /// fit follow without sleeping again.
     fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
         CommitWait::usual(commit)
     }

@@ -119,7 +119,7 @@ impl FrameCache {
             let others = if is_within { state.note_miss((id, frame.base())) } else { None };
             others.map(|others| self.limit / 2 / (others + 1))
         };
-        // A frame that `insert` would refuse is always cached in part.
+        // A frame that `insert` would refuse is cached in part.
         let most = (frame.memory() > self.limit / 2).then_some(self.limit / 4);
         match share.into_iter().chain(most).min().filter(|&share| share < frame.len()) {
             Some(share) => {
