@@ -288,8 +288,9 @@ fn detach(record: &mut Record) {
 /// Rotates sorted leases so that a random partition comes first. Otherwise a limit would always cut off the same ones.
 fn from_any_partition(sorted: &[Receipt]) -> Vec<Receipt> {
     let mut grants = sorted.to_vec();
+    let firsts = sorted.chunk_by(|one, next| one.partition == next.partition).filter_map(<[_]>::first);
     // Nonces are random.
-    if let Some(first) = sorted.iter().min_by_key(|grant| grant.nonce) {
+    if let Some(first) = firsts.min_by_key(|grant| grant.nonce) {
         grants.rotate_left(sorted.partition_point(|grant| grant.partition < first.partition));
     }
     grants

@@ -150,14 +150,19 @@ async fn a_batch_keeps_only_the_frames_of_its_last_read_in_memory() {
     assert_eq!((batch.len(), shares_memory.filter(|&shares| shares).count()), (3, 1));
 }
 
+/// Opens a partition that has a message.
+async fn open(bed: &Bed, partition: u32) {
+    let first = bed.consume(pinned(partition, BOUND)).await.unwrap();
+    bed.settle(&first[0], Settle::Undelivered).await.unwrap();
+}
+
 /// Returns a topic whose three partitions are open, and have 20 messages of 4 bytes each.
 async fn backlog(ordered: bool) -> Bed {
     let mut bed = Bed::open(&SimDisk::new(seed()));
     bed.topic.ordered = ordered;
     for partition in 0..3 {
         bed.put(partition, &["aaaa"; 20]);
-        let first = bed.consume(pinned(partition, BOUND)).await.unwrap();
-        bed.settle(&first[0], Settle::Undelivered).await.unwrap();
+        open(&bed, partition).await;
     }
     bed
 }
@@ -190,6 +195,21 @@ async fn a_limit_of_bytes_starves_no_partition() {
         }
         assert_eq!(was_first, [true; 3]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_message_has_the_same_chance_as_a_backlog_that_fills_the_batch() {
+    let (bed, mut served) = (Bed::open(&SimDisk::new(seed())), 0);
+    bed.put(0, &["a"; 99]);
+    bed.put(1, &["b"]);
+    open(&bed, 0).await;
+    open(&bed, 1).await;
+    for _ in 0..200 {
+        let leased = bed.consume(Consume { max: 100, max_bytes: 1, ..wait(BOUND) }).await.unwrap();
+        served += usize::from(texts(&leased) == ["b"]);
+        bed.settle(&leased[0], Settle::Undelivered).await.unwrap();
+    }
+    assert!((40..160).contains(&served), "{served} of 200");
 }
 
 #[tokio::test(flavor = "multi_thread")]
