@@ -350,7 +350,8 @@ mod tests {
         let (commits, _outcomes) = queued(&[3, 4, 2, 9, 0, 1]);
         for cycle in [&[3, 4][..], &[2], &[9], &[0, 1], &[]] {
             assert_eq!(take(&commits), cycle);
-            assert_eq!(commits.queue.lock().has_rest, commits.waiting() > 0);
+            let queue = commits.queue.lock();
+            assert_eq!(queue.has_rest, !queue.waiting.is_empty());
         }
     }
 
