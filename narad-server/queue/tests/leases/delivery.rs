@@ -138,7 +138,8 @@ async fn a_batch_keeps_only_the_frames_of_its_last_read_in_memory() {
     }
     (0..3).for_each(|partition| bed.put_with_to(partition, "key", &[("name", "value")], "text"));
 
-    let batch = bed.consume(Consume { max: 3, ..wait(BOUND) }).await.unwrap();
+    // A batch near its limit of bytes stays in the order of its reads.
+    let batch = bed.consume(Consume { max: 3, max_bytes: 120, ..wait(BOUND) }).await.unwrap();
 
     let shares_memory = batch.iter().map(|delivery| {
         let cached = bed.log(delivery.partition.0).read(delivery.record.offset).unwrap();
@@ -147,7 +148,7 @@ async fn a_batch_keeps_only_the_frames_of_its_last_read_in_memory() {
             .map(|one| [one.key.as_ptr(), one.payload.as_ptr(), one.headers.get("name").unwrap().as_ptr()]);
         ours.iter().any(|address| theirs.contains(address))
     });
-    assert_eq!((batch.len(), shares_memory.filter(|&shares| shares).count()), (3, 1));
+    assert_eq!(Vec::from_iter(shares_memory), [false, false, true]);
 }
 
 /// Opens a partition that has a message.
