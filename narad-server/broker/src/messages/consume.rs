@@ -1,4 +1,4 @@
-//! Leases messages to consumers and settles the leases.
+//! Leases messages to consumers.
 
 use std::{
     pin::pin,
@@ -9,7 +9,7 @@ use std::{
 use narad_core::clock::Clock;
 use narad_meta::GroupStart;
 use narad_produce_log::spans::{self, Operation};
-use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
+use narad_queue::leases::{Consume, Delivery, Runs};
 use tracing::Instrument;
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    topics::{Outcome, TopicEntry, TopicLife, check_group_name},
+    topics::{Outcome, TopicEntry, TopicLife},
 };
 
 /// The shortest lease that a consumer can ask for.
@@ -127,32 +127,6 @@ impl Messages {
         Ok(deliveries)
     }
 
-    /// Acknowledges, renews or gives back one lease.
-    ///
-    /// # Errors
-    /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
-    pub(crate) async fn settle(
-        &self,
-        topic: &str,
-        group: Option<&str>,
-        receipt: Receipt,
-        how: Settle,
-    ) -> Result<(), BrokerError> {
-        let entry = self.topics.get(topic).await?;
-        if receipt.partition.0 >= entry.topic.settings.partitions {
-            return Err(BrokerError::LeaseGone);
-        }
-        let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        let settled = pin!(self.shards.settle(&entry.hosted, group, receipt, how)).instrument(span).await;
-        settled.map_err(lease_error)?;
-        match how {
-            Settle::Extend => _ = entry.life.extended.fetch_add(1, Ordering::Relaxed),
-            Settle::Release { .. } => _ = entry.life.released.fetch_add(1, Ordering::Relaxed),
-            Settle::Ack | Settle::Undelivered => {}
-        }
-        Ok(())
-    }
-
     /// Fails if the topic was deleted meanwhile. Ignores other failures of the lookup: the consume itself has
     /// succeeded.
     async fn still_there(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
@@ -160,15 +134,5 @@ impl Messages {
             Err(gone @ BrokerError::NoTopic(_)) => Err(gone),
             Ok(_) | Err(_) => Ok(()),
         }
-    }
-}
-
-/// Turns the error of a call about a lease into the caller's: a group that does not exist holds no leases.
-pub(super) fn lease_error(error: BrokerError) -> BrokerError {
-    match error {
-        BrokerError::NoGroup { group, .. } => {
-            check_group_name(&group).err().unwrap_or(BrokerError::LeaseGone)
-        }
-        other => other,
     }
 }

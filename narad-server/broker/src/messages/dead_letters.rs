@@ -11,7 +11,7 @@ use narad_queue::{
     leases::{DeadLetter, DeadLetters, Receipt},
 };
 
-use super::{Messages, consume::lease_error};
+use super::{Messages, settle::lease_error};
 use crate::{BrokerError, topics::TopicEntry};
 
 /// The headers with the original topic, partition and offset of a dead message.

@@ -12,6 +12,7 @@ mod queues;
 mod quotas;
 mod redrive;
 mod replay;
+mod settle;
 mod staging;
 mod state;
 

@@ -7,7 +7,7 @@ use narad_produce_log::spans::{self, Operation};
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
 use tracing::Instrument;
 
-use super::{LONGEST_LEASE, Messages, consume::lease_error};
+use super::{LONGEST_LEASE, Messages, settle::lease_error};
 use crate::{BrokerError, shard::PURGE, topics::TopicEntry};
 
 impl Messages {

@@ -21,6 +21,7 @@ mod queues;
 mod reads;
 mod reports;
 mod served;
+mod settle;
 mod shards;
 mod snapshots;
 mod status;
