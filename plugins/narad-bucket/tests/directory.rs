@@ -78,6 +78,32 @@ async fn sh_08_a_log_that_lost_its_directory_reads_as_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sh_08_readers_of_old_segments_send_few_requests() {
+    let (bucket, dir) = (SimBucket::new(7, Faults::default()), tempfile::tempdir().unwrap());
+    let disk = open(&bucket, dir.path()).await.unwrap();
+    let log = open_log_with(&disk, dir.path(), 4_000_000).await;
+    let payload = |offset: u32| offset.to_be_bytes().repeat(250);
+    for first in (0..12_500).step_by(25) {
+        log.commit_async((first..first + 25).map(|offset| (b"", payload(offset))).collect()).await.unwrap();
+    }
+    log.close_async().await.unwrap();
+    disk.close().await.unwrap();
+
+    // One reader, two in one segment, and three in a segment each.
+    for starts in [&[0u32][..], &[0, 1900], &[0, 4000, 8000]] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = open_log_with(&open(&bucket, dir.path()).await.unwrap(), dir.path(), 4_000_000).await;
+        let before = bucket.requests();
+        for offset in (0..1900).step_by(10).flat_map(|step| starts.iter().map(move |start| start + step)) {
+            let batch = log.read_batch_async(offset.into(), 10, 1 << 20).await.unwrap();
+            assert_eq!(batch.records[9].payload, payload(offset + 9));
+        }
+        let requests = bucket.requests() - before;
+        assert!(requests < 25 * starts.len(), "{starts:?}: {requests} requests");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sh_02_a_start_sends_few_requests_however_much_there_is() {
     let bucket = SimBucket::new(7, Faults::default());
     let dir = tempfile::tempdir().unwrap();

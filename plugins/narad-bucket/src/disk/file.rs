@@ -24,9 +24,10 @@ use super::{
     evict::{OpenGuard, is_full},
     extents::Extent,
     id_of,
+    piece::Span,
     state::{Effect, Shared},
     tree::FileState,
-    window::{Window, fill, wanted},
+    window::{fill, wanted},
 };
 
 #[derive(Debug)]
@@ -39,8 +40,6 @@ pub(super) struct OpenFile {
     wants_copy: AtomicBool,
     /// The length of the file when this handle last saw it in the tree.
     known_len: AtomicU64,
-    /// With the file's [`rewrites`](FileState::rewrites) when it was fetched.
-    window: Mutex<(Window, u64)>,
     /// Holds the lock of [`Disk::lock`](narad_core::disk::Disk::lock).
     pub(super) lock: Option<Box<dyn File>>,
 }
@@ -62,7 +61,6 @@ impl OpenFile {
             wants_copy: AtomicBool::new(copy.is_none() && !(is_large && mode == OpenMode::Read)),
             copy: Mutex::new(copy.map(Arc::new)),
             known_len: AtomicU64::new(len),
-            window: Mutex::default(),
             lock: None,
         }
     }
@@ -133,7 +131,7 @@ impl OpenFile {
                 Ok(Some(bytes)) => return Ok(bytes),
                 Err(error) => return Err(error),
             }
-            self.read_bucket(&range, len).await
+            self.read_bucket(&range).await
         };
         fill(buf, &following_moves(read).await?)
     }
@@ -172,40 +170,38 @@ impl OpenFile {
         Ok(Some(assemble(range, spans).bytes))
     }
 
-    /// Returns the first bytes of `range` from memory and the bucket. The file has `len` bytes.
-    async fn read_bucket(&self, range: &Range<u64>, len: u64) -> io::Result<Bytes> {
+    /// Returns the first bytes of `range` from memory and the bucket.
+    async fn read_bucket(&self, range: &Range<u64>) -> io::Result<Bytes> {
+        let OpenGuard { shared, file: number } = &self.opened;
         let plan = |file: &FileState| {
-            let mut window = self.window.lock();
-            if window.1 != file.rewrites {
-                *window = (Window::default(), file.rewrites);
+            let window = (range.start < file.len).then(|| shared.windows.at(*number, file, range))?;
+            Some((file.extents.within(&window.range), window))
+        };
+        match self.kept(plan).ok_or(io::ErrorKind::NotFound)? {
+            Some((extents, window)) => {
+                shared
+                    .windows
+                    .read(&window, range.start, self.fetch_part(window.range.clone(), extents))
+                    .await
             }
-            // Preallocated zeros stay out of the window, because an append replaces them.
-            let next = window.0.next(range, if range.start < file.len { file.len } else { len });
-            window
-                .0
-                .get(range)
-                .ok_or_else(|| (file.extents.within(&next), next.end <= file.len, next, file.rewrites))
-        };
-        let (extents, is_lasting, next, rewrites) = match self.kept(plan).ok_or(io::ErrorKind::NotFound)? {
-            Ok(bytes) => return Ok(bytes),
-            Err(missing) => missing,
-        };
-        let (shared, log) = (&self.opened.shared, Arc::clone(&self.opened.shared.log));
-        let fetched = if self.is_segment() {
-            shared.on_runtime(async move { log.read_extents(next, extents).await }).await?
-        } else {
-            // These bytes have no checksums of their own, so whole pieces are read and checked.
-            let mut spans = Vec::new();
-            for extent in &extents {
-                spans.push(extent.cut_from(&shared.source_of(extent).await?));
-            }
-            assemble(&next, spans)
-        };
-        let bytes = fetched.bytes.clone();
-        if is_lasting {
-            *self.window.lock() = (Window(fetched), rewrites);
+            // These are preallocated zeros.
+            None => Ok(assemble(range, []).bytes),
         }
-        Ok(bytes)
+    }
+
+    /// Returns the bytes in `range`, given the file's extents there.
+    async fn fetch_part(&self, range: Range<u64>, extents: Vec<Extent>) -> io::Result<Span> {
+        let shared = &self.opened.shared;
+        if self.is_segment() {
+            let log = Arc::clone(&shared.log);
+            return shared.on_runtime(async move { log.read_extents(range, extents).await }).await;
+        }
+        // These bytes have no checksums of their own, so whole pieces are read and checked.
+        let mut spans = Vec::new();
+        for extent in &extents {
+            spans.push(extent.cut_from(&shared.source_of(extent).await?));
+        }
+        Ok(assemble(&range, spans))
     }
 
     /// Applies a change to the local file with `apply`, and records the change that `describe` returns. If that is

@@ -8,13 +8,12 @@ use std::{
 
 use narad_core::disk::{DirEntry, Disk, File, FileKind, Metadata, OpenMode};
 use object_store::{ObjectStore, path::Path as ObjectPath};
-use parking_lot::Mutex;
 use tokio::{runtime::Handle, time::Instant};
 
 use super::{
     found::Found,
     tree::{FileState, Name, Tree},
-    window::{Window, fill, wanted},
+    window::{Windows, fill, wanted},
 };
 use crate::{Error, Options, SharedLog, names::Names, store, take_over};
 
@@ -141,7 +140,7 @@ impl Disk for BucketSnapshot {
         let Name::File(number) = self.find(path)?.1 else { return Err(io::ErrorKind::IsADirectory.into()) };
         let state = self.tree.file(number).ok_or(io::ErrorKind::NotFound)?.clone();
         let (log, runtime) = (Arc::clone(&self.log), self.runtime.clone());
-        Ok(Box::new(SnapshotFile { log, runtime, state, window: Mutex::default() }))
+        Ok(Box::new(SnapshotFile { log, runtime, state, windows: Windows::default() }))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -194,24 +193,23 @@ struct SnapshotFile {
     log: Arc<SharedLog>,
     runtime: Handle,
     state: FileState,
-    window: Mutex<Window>,
+    windows: Windows,
 }
 
 impl File for SnapshotFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let (wanted, mut window) = (wanted(buf, offset, self.state.len), self.window.lock());
-        if !wanted.is_empty() && window.get(&wanted).is_none() {
-            let next = window.next(&wanted, self.state.len);
-            let read =
-                self.runtime.block_on(self.log.read_extents(next.clone(), self.state.extents.within(&next)));
-            window.0 = read.map_err(|error| match error.kind() {
-                io::ErrorKind::StaleNetworkFileHandle => {
-                    io::Error::other("the bucket has changed since the snapshot was opened; open it again")
-                }
-                _ => error,
-            })?;
+        let wanted = wanted(buf, offset, self.state.len);
+        if wanted.is_empty() {
+            return Ok(0);
         }
-        fill(buf, &window.get(&wanted).unwrap_or_default())
+        let window = self.windows.at(0, &self.state, &wanted);
+        let fetch = self.log.read_extents(window.range.clone(), self.state.extents.within(&window.range));
+        match self.runtime.block_on(self.windows.read(&window, offset, fetch)) {
+            Err(error) if error.kind() == io::ErrorKind::StaleNetworkFileHandle => {
+                Err(io::Error::other("the bucket has changed since the snapshot was opened; open it again"))
+            }
+            read => fill(buf, &read?),
+        }
     }
 
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {

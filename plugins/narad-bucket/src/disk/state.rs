@@ -27,6 +27,7 @@ use super::{
     objects::Objects,
     tree::{CopyId, FileState, Name, Origin, Tree, sync_waits},
     upkeep::Upkeep,
+    window::Windows,
 };
 use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
@@ -41,7 +42,7 @@ const QUEUE_BYTES: usize = 64 << 20;
 /// Writes also block while the log has more than this many bytes, because memory has them too until a checkpoint.
 const HELD_BYTES: u64 = 384 << 20;
 
-/// Lock `names` first, then `writes`, then the lock of a file, then `state`. Never hold `state` during I/O.
+/// Lock `names` first, then `writes`, then the lock of a file, then `state`, then `windows`. Never hold `state` during I/O.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) local: Arc<dyn Disk>,
@@ -72,6 +73,7 @@ pub(super) struct Shared {
     pub(super) upkeep: Mutex<Upkeep>,
     pub(super) fetching: Mutex<HashMap<u64, Arc<tokio::sync::Mutex<()>>>>,
     pub(super) fetch_memory: Semaphore,
+    pub(super) windows: Windows,
     /// How often a local copy was found damaged.
     pub(super) repairs: AtomicU64,
     /// Keeps the directory locked.
@@ -196,6 +198,7 @@ impl Shared {
             upkeep: Mutex::new(Upkeep::new()),
             fetching: Mutex::default(),
             fetch_memory: Semaphore::new(FETCH_MIB as usize),
+            windows: Windows::default(),
             repairs: AtomicU64::new(0),
             state: Mutex::new(state),
             log,

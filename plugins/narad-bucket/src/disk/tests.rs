@@ -4,6 +4,7 @@ mod checkpoint;
 mod costs;
 mod histories;
 mod local_copies;
+mod reading_ahead;
 mod troubles;
 
 use std::{

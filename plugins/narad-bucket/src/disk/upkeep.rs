@@ -132,6 +132,7 @@ impl Shared {
     async fn keep_evicting(self: &Arc<Self>) {
         loop {
             sleep(LOOK).await;
+            self.windows.expire();
             let shared = Arc::clone(self);
             // This fails only when the runtime is shut down.
             _ = run_blocking(move || shared.evict(shared.options.keep_local_bytes)).await;
