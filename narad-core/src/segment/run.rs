@@ -33,8 +33,8 @@ pub(super) fn frame_at(
     let header = header.first_chunk().and_then(|bytes| FrameHeader::decode(bytes).ok());
     let Some(header) = header.filter(|header| pos + header.frame_len() <= len) else { return Ok(None) };
     let frame_len = usize::try_from(header.frame_len()).unwrap_or(usize::MAX);
-    let stored = window.get(len, pos, frame_len)?;
     window.expect(frame_len);
+    let stored = window.get(len, pos, frame_len)?;
     Ok(checked(header, stored))
 }
 

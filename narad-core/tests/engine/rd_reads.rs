@@ -406,6 +406,20 @@ fn rd_04_a_frame_that_is_too_large_for_the_cache_is_not_read_for_each_record() {
 }
 
 #[test]
+fn rd_04_a_consumer_reads_each_large_frame_of_an_old_segment_once() {
+    let parts = [0, 10].map(|base| Made::frames(&*none(), base, &[1; 10], 200_000));
+    let rig = Rig::with(parts.iter().map(|made| (made.frames[0].offsets.start, &made.bytes[..])));
+    let log = Log::open(&uncached(&rig), DIR.as_ref(), LogOptions::new("test", none())).unwrap();
+    rig.disk.take_calls();
+
+    (0..10).for_each(|at| assert_eq!(log.read(offset(at)).unwrap().payload, payload(at, 200_000)));
+
+    let reads = rig.disk.take_calls().into_iter().filter(|call| call.kind == CallKind::Read);
+    let bytes: u64 = reads.map(|call| call.bytes).sum();
+    assert!(bytes < 2_400_000, "{bytes}");
+}
+
+#[test]
 fn rd_04_the_last_64_segments_that_were_read_keep_their_index_for_a_minute() {
     let parts: Vec<_> = (0..66).map(|n| Made::frames(&*none(), 10 * n, &[1; 10], 20_000)).collect();
     let rig = Rig::with(parts.iter().map(|made| (made.frames[0].offsets.start, &made.bytes[..])));
