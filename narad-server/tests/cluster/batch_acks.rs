@@ -1,38 +1,53 @@
-//! An ack with several handles, at a node that does not own their partition.
-
-use std::time::Duration;
+//! An ack or a reject with several handles, at a node that does not own their partition.
 
 use axum::{
     body::{Body, to_bytes},
     http::Request,
 };
+use futures_util::future::join_all;
+use narad_core::identity::PartitionId;
 use narad_server::http::{App, Link, Peer, settings::Http};
+use serde::Serialize;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{PATIENCE, Point, SimCluster},
-    support::{calm, create, partition_at, produce, request, start},
+    support::{calm, contents, create, partition_at, produce, request, series, start, stored, until},
 };
 
-/// Returns a cluster, and the handles of two leases at its node `b`.
-async fn leased() -> (SimCluster, [String; 2]) {
+/// Returns a cluster, and the handle of a lease at each of `nodes`. The payloads are their indexes.
+async fn leased<const N: usize>(nodes: [&str; N]) -> (SimCluster, [String; N]) {
     let cluster = start(calm()).await;
     let session = cluster.session("a");
-    let at_b = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-    let lease = async || {
-        produce(&session, "m", Some(at_b)).await.unwrap();
-        session.consumer("t").unwrap().consume(request(PATIENCE)).await.unwrap()[0].receipt.to_string()
-    };
-    let handles = [lease().await, lease().await];
-    (cluster, handles)
+    // Messages of an ordered topic do not avoid a shard that is away.
+    create(&session, "dead", json!({"ordered": true})).await;
+    let topic = create(&session, "t", json!({"dead_letter": "dead"})).await;
+    let mut handles = Vec::new();
+    for (index, node) in nodes.into_iter().enumerate() {
+        produce(&session, index, Some(partition_at(&cluster, &topic, node))).await.unwrap();
+        let leased = session.consumer("t").unwrap().consume(request(PATIENCE)).await.unwrap();
+        handles.push(leased[0].receipt.to_string());
+    }
+    (cluster, handles.try_into().unwrap())
+}
+
+/// Returns the payloads in each partition of the dead-letter topic.
+async fn dead(cluster: &SimCluster) -> Vec<Vec<String>> {
+    stored(cluster).await;
+    let session = cluster.session("a");
+    join_all((0..3).map(|partition| contents(&session, "dead", PartitionId(partition)))).await
+}
+
+async fn has_made(cluster: &SimCluster, count: usize, call: &str) -> bool {
+    series(cluster, "a").await.contains(&format!("{{op=\"{call}\",outcome=\"ok\"}} {count}\n"))
 }
 
 /// Acks at the node `a`, and returns the status of each handle.
-async fn ack(cluster: &SimCluster, handles: &[&str]) -> Vec<Value> {
+async fn ack(cluster: &SimCluster, query: &str, handles: &[impl Serialize]) -> Vec<Value> {
     let routes = App::new(cluster.nodes["a"].broker.clone(), Http::default()).routes();
     let body = Body::from(json!({"receipt_handles": handles}).to_string());
-    let request = Request::post("/v1/topics/t/ack").header("host", "localhost").body(body).unwrap();
+    let request =
+        Request::post(format!("/v1/topics/t/ack?{query}")).header("host", "localhost").body(body).unwrap();
     let answer = routes.answer(request, Peer::default(), Link::default()).await.into_body();
     let answer: Value = serde_json::from_slice(&to_bytes(answer, usize::MAX).await.unwrap()).unwrap();
     let results = answer["results"].as_array().unwrap_or_else(|| panic!("{answer}"));
@@ -40,8 +55,8 @@ async fn ack(cluster: &SimCluster, handles: &[&str]) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_handle_whose_call_hangs_holds_no_later_one_back() {
-    let (cluster, [first, second]) = leased().await;
+async fn a_partition_whose_call_hangs_holds_no_other_back() {
+    let (cluster, [first, second]) = leased(["b", "c"]).await;
     let (hangs, answered) =
         (cluster.snares.set(Point::Before("settle")), cluster.snares.set(Point::After("settle")));
     let overtake = async {
@@ -50,22 +65,53 @@ async fn a_handle_whose_call_hangs_holds_no_later_one_back() {
     };
     let handles = ["no handle", &first, "0:99:1", &second, "nor this"];
 
-    let (statuses, ()) = tokio::join!(ack(&cluster, &handles), overtake);
+    let (statuses, ()) = tokio::join!(ack(&cluster, "", &handles), overtake);
 
     assert_eq!(statuses, [400, 204, 410, 204, 400]);
 }
 
 #[tokio::test]
-async fn of_a_repeated_handle_the_first_one_counts() {
-    let (cluster, [first, _]) = leased().await;
-    let hangs = cluster.snares.set(Point::Before("settle"));
-    let delay = async {
-        let _hangs = hangs.await;
-        sleep(Duration::from_millis(200)).await;
-    };
-    let handles = [&*first; 2];
+async fn the_handles_of_a_partition_share_a_call_and_of_a_repeated_one_the_first_counts() {
+    let (cluster, [first, second, third]) = leased(["b", "c", "b"]).await;
 
-    let (statuses, ()) = tokio::join!(ack(&cluster, &handles), delay);
+    let statuses = ack(&cluster, "", &[&first, &second, &first, "4:0:1", "5:0:1", "5:1:1", &third]).await;
 
-    assert_eq!(statuses, [204, 410]);
+    assert_eq!(statuses, [204, 204, 410, 410, 410, 410, 204]);
+    assert!(has_made(&cluster, 2, "settle").await);
+}
+
+#[tokio::test]
+async fn a_node_that_is_away_fails_only_its_handles() {
+    let (cluster, handles) = leased(["c", "b", "c"]).await;
+    cluster.nodes["c"].to_nodes.set_cut(true);
+
+    assert_eq!(ack(&cluster, "", &handles).await, [503, 204, 503]);
+}
+
+#[tokio::test]
+async fn ms_32_rejects_share_calls_and_keep_their_order() {
+    let (cluster, mut handles) = leased(["b", "c", "b", "b", "b", "b"]).await;
+    handles.reverse();
+
+    assert_eq!(ack(&cluster, "reject=true", &handles).await, [204; 6]);
+
+    assert!(has_made(&cluster, 3, "reject").await);
+    assert_eq!(dead(&cluster).await.concat().len(), 6);
+    assert!(dead(&cluster).await.iter().all(|payloads| payloads.iter().rev().is_sorted()));
+}
+
+#[tokio::test]
+async fn ms_32_rejects_are_copied_once_although_a_shard_of_the_dead_letter_topic_is_away() {
+    let (cluster, handles) = leased(["b"; 3]).await;
+    cluster.nodes["c"].to_nodes.set_cut(true);
+
+    let mut statuses = ack(&cluster, "reject=true", &handles).await;
+
+    statuses.sort_by_key(Value::as_u64);
+    assert_eq!(statuses, [204, 204, 503]);
+    cluster.nodes["c"].to_nodes.set_cut(false);
+    until("the last one has moved", async || dead(&cluster).await.concat().len() >= 3).await;
+    let mut all = dead(&cluster).await.concat();
+    all.sort();
+    assert_eq!(all, ["0", "1", "2"]);
 }

@@ -1,8 +1,13 @@
 //! Copies dead messages to their dead-letter topic.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::BTreeMap,
+    iter::zip,
+    sync::{Arc, Weak},
+};
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use narad_core::format::{Header, Headers, Record};
 use narad_meta::Topic;
 use narad_produce_log::{Staged, partitioner};
@@ -12,7 +17,7 @@ use narad_queue::{
 };
 
 use super::{Messages, settle::lease_error};
-use crate::{BrokerError, topics::TopicEntry};
+use crate::{BrokerError, shard::Outcomes, topics::TopicEntry};
 
 /// The headers with the original topic, partition and offset of a dead message.
 pub(super) const DEAD_TOPIC: &str = "narad-dead-topic";
@@ -38,55 +43,58 @@ pub(crate) struct Copies(pub(crate) Weak<Messages>);
 #[async_trait]
 impl DeadLetters for Copies {
     async fn copy(&self, letter: DeadLetter) -> bool {
-        let Some(messages) = self.0.upgrade() else { return false };
-        let (topic, partition, offset) =
-            (Arc::clone(&letter.topic.name), letter.partition, letter.record.offset);
-        match messages.copy_dead(letter).await {
-            Ok(()) => true,
-            Err(error) => {
-                tracing::warn!(%topic, %partition, %offset, %error, "the dead-letter topic does not take a message; trying again");
-                false
-            }
+        self.copy_each(vec![letter]).await == [true]
+    }
+
+    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
+        let mut copied = vec![false; letters.len()];
+        if let Some(messages) = self.0.upgrade()
+            && let Err(error) = messages.copy_dead(&letters, &mut copied).await
+            && let Some((letter, _)) = zip(&letters, &copied).find(|(_, is_copied)| !**is_copied)
+        {
+            let (topic, partition, offset) = (&letter.topic.name, letter.partition, letter.record.offset);
+            tracing::warn!(%topic, %partition, %offset, %error, "the dead-letter topic does not take a message; trying again");
         }
+        copied
     }
 }
 
 impl Messages {
-    async fn copy_dead(&self, letter: DeadLetter) -> Result<(), BrokerError> {
-        let DeadLetter { topic, group, partition, record, deliveries, reason } = letter;
-        let entry = self.topics.get(&topic.name).await?;
+    /// Copies messages of one topic, and marks those that are stored in `copied`.
+    async fn copy_dead(&self, letters: &[DeadLetter], copied: &mut [bool]) -> Result<(), BrokerError> {
+        let Some(first) = letters.first() else { return Ok(()) };
+        let entry = self.topics.get(&first.topic.name).await?;
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
-        let target = self.topics.get(&name).await?;
-        let (partition, offset) = (partition.to_string(), record.offset.to_string());
-        let deliveries = deliveries.to_string();
-        let mut dead = vec![
-            (DEAD_TOPIC, &*topic.name),
-            (DEAD_PARTITION, &partition),
-            (DEAD_OFFSET, &offset),
-            (DEAD_DELIVERIES, &deliveries),
-            (DEAD_REASON, &reason),
-        ];
-        if !group.is_default() {
-            dead.push((DEAD_GROUP, &group.name));
+        let target = &self.topics.get(&name).await?;
+        // Each shard fails alone. What the others have stored must not be copied again.
+        let mut parts: BTreeMap<u32, (Vec<Staged>, Vec<&mut bool>)> = BTreeMap::new();
+        for (letter, is_copied) in zip(letters, copied) {
+            let copy = stage_dead(target, letter.clone())?;
+            parts.entry(target.topic.shard_of(copy.partition)).or_default().extend([(copy, is_copied)]);
         }
-        let before = if has_first_death(&record.headers) { FIRST } else { DEAD };
-        let first = renamed(&record.headers, before, FIRST);
-        let dead = dead.into_iter().map(|(name, value)| (name, Some(value.as_bytes()))).chain(first.iter());
-        self.store_copies(&target, vec![restage(&target, record, dead)?]).await
+        let mut stores = Vec::new();
+        for (copies, copied) in parts.into_values() {
+            stores.push(async move {
+                self.store_copies(target, copies).await?;
+                copied.into_iter().for_each(|is_copied| *is_copied = true);
+                Ok(())
+            });
+        }
+        join_all(stores).await.into_iter().collect()
     }
 
-    /// Moves a leased message to the dead-letter topic at once.
+    /// Moves leased messages to the dead-letter topic at once. The outcome of one can be `LeaseGone`, or `Waiting` if it
+    /// is moved later.
     ///
     /// # Errors
-    /// `LeaseGone`; `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the lease stays; `Waiting` if the
-    /// message is moved later.
+    /// `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the leases stay.
     pub(crate) async fn reject(
         &self,
         topic: &str,
         group: Option<&str>,
-        receipt: Receipt,
+        receipts: &[Receipt],
         reason: Option<&str>,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<Outcomes, BrokerError> {
         let reason = reason.unwrap_or(REJECTED);
         if reason.len() > MAX_REASON {
             return Err(BrokerError::invalid(
@@ -102,11 +110,30 @@ impl Messages {
                 dead_letter: name,
             });
         }
-        if receipt.partition.0 >= entry.topic.settings.partitions {
-            return Err(BrokerError::LeaseGone);
-        }
-        self.shards.reject(&entry.hosted, group, receipt, reason).await.map_err(lease_error)
+        let outcomes = self.shards.reject(&entry.hosted, group, receipts, reason).await;
+        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect())
     }
+}
+
+/// Prepares the copy of a dead message, with the headers about its death.
+fn stage_dead(target: &TopicEntry, letter: DeadLetter) -> Result<Staged, BrokerError> {
+    let DeadLetter { topic, group, partition, record, deliveries, reason } = letter;
+    let (partition, offset) = (partition.to_string(), record.offset.to_string());
+    let deliveries = deliveries.to_string();
+    let mut dead = vec![
+        (DEAD_TOPIC, &*topic.name),
+        (DEAD_PARTITION, &partition),
+        (DEAD_OFFSET, &offset),
+        (DEAD_DELIVERIES, &deliveries),
+        (DEAD_REASON, &reason),
+    ];
+    if !group.is_default() {
+        dead.push((DEAD_GROUP, &group.name));
+    }
+    let before = if has_first_death(&record.headers) { FIRST } else { DEAD };
+    let first = renamed(&record.headers, before, FIRST);
+    let dead = dead.into_iter().map(|(name, value)| (name, Some(value.as_bytes()))).chain(first.iter());
+    restage(target, record, dead)
 }
 
 fn has_first_death(headers: &Headers) -> bool {

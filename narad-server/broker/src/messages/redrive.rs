@@ -204,7 +204,7 @@ impl Messages {
 
     async fn settle_all(&self, topic: &Hosted, leases: Vec<Receipt>, how: Settle) {
         // This fails if the topic was deleted meanwhile, or if its shard is away. The leases then run out.
-        _ = self.shards.settle_all(topic, None, leases, how).await;
+        _ = self.shards.settle_each(topic, None, &leases, how).await;
     }
 
     /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or

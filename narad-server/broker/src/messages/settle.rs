@@ -7,7 +7,11 @@ use narad_queue::leases::{Receipt, Settle};
 use tracing::Instrument;
 
 use super::Messages;
-use crate::{BrokerError, topics::check_group_name};
+use crate::{
+    BrokerError,
+    shard::Outcomes,
+    topics::{TopicLife, check_group_name},
+};
 
 impl Messages {
     /// Acknowledges, renews or gives back one lease.
@@ -22,18 +26,36 @@ impl Messages {
         how: Settle,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
-        if receipt.partition.0 >= entry.topic.settings.partitions {
-            return Err(BrokerError::LeaseGone);
-        }
         let span = spans::messaging(Operation::Settle, &entry.topic.name);
         let settled = pin!(self.shards.settle(&entry.hosted, group, receipt, how)).instrument(span).await;
         settled.map_err(lease_error)?;
-        match how {
-            Settle::Extend => _ = entry.life.extended.fetch_add(1, Ordering::Relaxed),
-            Settle::Release { .. } => _ = entry.life.released.fetch_add(1, Ordering::Relaxed),
-            Settle::Ack | Settle::Undelivered => {}
-        }
+        count(&entry.life, how, 1);
         Ok(())
+    }
+
+    /// Like [`settle`](Self::settle), for several leases.
+    pub(crate) async fn settle_each(
+        &self,
+        topic: &str,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        how: Settle,
+    ) -> Result<Outcomes, BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        let span = spans::messaging(Operation::Settle, &entry.topic.name);
+        span.record("messaging.batch.message_count", receipts.len());
+        let outcomes =
+            pin!(self.shards.settle_each(&entry.hosted, group, receipts, how)).instrument(span).await;
+        count(&entry.life, how, outcomes.iter().flatten().count() as u64);
+        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect())
+    }
+}
+
+fn count(life: &TopicLife, how: Settle, leases: u64) {
+    match how {
+        Settle::Extend => _ = life.extended.fetch_add(leases, Ordering::Relaxed),
+        Settle::Release { .. } => _ = life.released.fetch_add(leases, Ordering::Relaxed),
+        Settle::Ack | Settle::Undelivered => {}
     }
 }
 

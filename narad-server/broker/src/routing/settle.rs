@@ -1,8 +1,8 @@
-//! Settles and rejects leases at their shards.
+//! Settles and rejects leases at their shards. A call has the leases of one partition, so that it can follow a move.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, iter::zip, sync::Arc};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use narad_core::identity::PartitionId;
 use narad_queue::leases::{Receipt, Settle};
 use serde::{Deserialize, Serialize};
@@ -11,11 +11,15 @@ use super::{
     Shards,
     call::{At, Call, HAND_OVER, TopicRef},
     leases::Queue,
+    wire::Refusal,
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, ShardApi},
+    shard::{Hosted, Outcomes, ShardApi},
 };
+
+/// [`Outcomes`] on their way between nodes.
+type Answers = Vec<Result<(), Refusal>>;
 
 impl Shards {
     /// See [`ShardApi::settle`].
@@ -29,49 +33,102 @@ impl Shards {
         if self.is_direct(hosted) {
             return self.home.settle(hosted, group, receipt, how).await;
         }
-        self.settle_all(hosted, group, vec![receipt], how).await
+        self.settle_by_partition(hosted, group, &[receipt], how).await.into_iter().collect()
     }
 
-    /// Settles leases of one partition. Returns the last failure.
-    pub(crate) fn settle_all<'a>(
+    /// See [`ShardApi::settle_each`].
+    pub(crate) async fn settle_each(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        how: Settle,
+    ) -> Outcomes {
+        if self.is_direct(hosted) {
+            let settled = self.home.settle_each(hosted, group, receipts, how);
+            return settled.unwrap_or_else(|error| all_failed(error, receipts.len()));
+        }
+        self.settle_by_partition(hosted, group, receipts, how).await
+    }
+
+    /// Makes the calls side by side, so that their waits do not add up.
+    fn settle_by_partition<'a>(
         self: &'a Arc<Self>,
         hosted: &'a Hosted,
         group: Option<&'a str>,
-        receipts: Vec<Receipt>,
+        receipts: &'a [Receipt],
         how: Settle,
-    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+    ) -> BoxFuture<'a, Outcomes> {
         Box::pin(async move {
-            let Some(shard) = receipts.first().map(|first| hosted.topic.shard_of(first.partition)) else {
-                return Ok(());
-            };
-            self.call(shard, SettleAll { queue: Queue::of(hosted, group), receipts, how }, HAND_OVER).await
+            let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<Receipt>)> = BTreeMap::new();
+            for (index, &receipt) in receipts.iter().enumerate() {
+                parts.entry(receipt.partition).or_default().extend([(index, receipt)]);
+            }
+            let calls = parts.into_values().map(|(indexes, receipts)| async move {
+                let call = SettleAll { queue: Queue::of(hosted, group), receipts, how };
+                zip(self.call_for_leases(hosted, call, indexes.len()).await, indexes)
+            });
+            let mut outcomes: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+            outcomes.sort_unstable_by_key(|&(_, index)| index);
+            outcomes.into_iter().map(|(outcome, _)| outcome).collect()
         })
     }
 
-    /// See [`ShardApi::reject`].
+    /// See [`ShardApi::reject`]. Makes one call after the other, to keep the order.
     pub(crate) async fn reject(
         self: &Arc<Self>,
         hosted: &Hosted,
         group: Option<&str>,
-        receipt: Receipt,
+        receipts: &[Receipt],
         reason: &str,
-    ) -> Result<(), BrokerError> {
-        let call = Reject { queue: Queue::of(hosted, group), receipt, reason: reason.to_owned() };
-        self.call(hosted.topic.shard_of(receipt.partition), call, HAND_OVER).await
+    ) -> Outcomes {
+        let mut outcomes = Vec::new();
+        for run in Vec::from_iter(receipts.chunk_by(|one, next| one.partition == next.partition)) {
+            let call =
+                Reject { queue: Queue::of(hosted, group), receipts: run.to_vec(), reason: reason.to_owned() };
+            outcomes.extend(self.call_for_leases(hosted, call, run.len()).await);
+        }
+        outcomes
+    }
+
+    /// Runs a call for `count` leases.
+    async fn call_for_leases(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        call: impl Call<Answer = Answers>,
+        count: usize,
+    ) -> Outcomes {
+        let shard = match call.partition() {
+            Some((_, partition)) if partition.0 < hosted.topic.settings.partitions => {
+                hosted.topic.shard_of(partition)
+            }
+            _ => return all_failed(BrokerError::LeaseGone, count),
+        };
+        match self.call(shard, call, HAND_OVER).await {
+            Ok(answers) => converted(answers),
+            Err(error) => all_failed(error, count),
+        }
     }
 }
 
+/// Returns `error` for `count` leases. Only a single one keeps every variant, because errors cannot be cloned.
+fn all_failed(error: BrokerError, count: usize) -> Outcomes {
+    if count == 1 { vec![Err(error)] } else { converted(vec![Err(Refusal::from(error)); count]) }
+}
+
+fn converted<E>(outcomes: Vec<Result<(), impl Into<E>>>) -> Vec<Result<(), E>> {
+    outcomes.into_iter().map(|outcome| outcome.map_err(Into::into)).collect()
+}
+
 impl At {
-    /// Looks up the topic of a lease that is to be settled.
-    async fn topic_of_lease(
-        &self,
-        queue: &Queue,
-        partition: PartitionId,
-    ) -> Result<Arc<Hosted>, BrokerError> {
+    /// Looks up the topic of leases that are to be settled.
+    async fn topic_of_leases(&self, queue: &Queue, receipts: &[Receipt]) -> Result<Arc<Hosted>, BrokerError> {
         self.check_proof()?;
         let hosted = self.topic(&queue.topic).await?;
-        if self.shards.is_node() {
-            let resumed = self.shard().resume_leases(&hosted, queue.group.as_deref(), partition).await;
+        if self.shards.is_node()
+            && let Some(first) = receipts.first()
+        {
+            let resumed = self.shard().resume_leases(&hosted, queue.group.as_deref(), first.partition).await;
             resumed.map_err(|error| self.unless_behind(error))?;
         }
         Ok(hosted)
@@ -87,41 +144,39 @@ pub(super) struct SettleAll {
 
 impl Call for SettleAll {
     const NAME: &'static str = "settle";
-    type Answer = ();
+    type Answer = Answers;
 
     fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
         Some((&self.queue.topic, self.receipts.first()?.partition))
     }
 
-    async fn run(self, at: &At) -> Result<(), BrokerError> {
-        let mut outcome = Ok(());
-        for receipt in self.receipts {
-            let hosted = at.topic_of_lease(&self.queue, receipt.partition).await?;
-            outcome =
-                at.shard().settle(&hosted, self.queue.group.as_deref(), receipt, self.how).await.and(outcome);
-        }
-        outcome
+    async fn run(self, at: &At) -> Result<Answers, BrokerError> {
+        let hosted = at.topic_of_leases(&self.queue, &self.receipts).await?;
+        at.shard().settle_each(&hosted, self.queue.group.as_deref(), &self.receipts, self.how).map(converted)
     }
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Reject {
     queue: Queue,
-    receipt: Receipt,
+    receipts: Vec<Receipt>,
     reason: String,
 }
 
 impl Call for Reject {
     const NAME: &'static str = "reject";
     const CAN_REPEAT: bool = false;
-    type Answer = ();
+    type Answer = Answers;
 
     fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
-        Some((&self.queue.topic, self.receipt.partition))
+        Some((&self.queue.topic, self.receipts.first()?.partition))
     }
 
-    async fn run(self, at: &At) -> Result<(), BrokerError> {
-        let hosted = at.topic_of_lease(&self.queue, self.receipt.partition).await?;
-        at.shard().reject(&hosted, self.queue.group.as_deref(), self.receipt, &self.reason).await
+    async fn run(self, at: &At) -> Result<Answers, BrokerError> {
+        let hosted = at.topic_of_leases(&self.queue, &self.receipts).await?;
+        at.shard()
+            .reject(&hosted, self.queue.group.as_deref(), &self.receipts, &self.reason)
+            .await
+            .map(converted)
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Reply<T> {
 }
 
 /// A [`BrokerError`] on its way. It keeps its variant only if the calling broker looks at that.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Refusal {
     NoTopic(String),
     NoGroup { topic: String, group: String },
@@ -44,6 +44,7 @@ pub(super) enum Refusal {
     ReplicaAway,
     Unconfirmed,
     Missing(String),
+    Waiting(String),
     Away(String),
     Moved(u32),
     InDoubt(String),
@@ -63,6 +64,7 @@ impl From<BrokerError> for Refusal {
             BrokerError::ReplicaAway => Self::ReplicaAway,
             BrokerError::Unconfirmed => Self::Unconfirmed,
             BrokerError::Missing(topic) => Self::Missing(topic.to_string()),
+            BrokerError::Waiting(text) => Self::Waiting(text),
             BrokerError::Away(text) => Self::Away(text),
             BrokerError::Moved(shard) => Self::Moved(shard),
             BrokerError::InDoubt(text) => Self::InDoubt(text),
@@ -87,6 +89,7 @@ impl From<Refusal> for BrokerError {
             Refusal::ReplicaAway => Self::ReplicaAway,
             Refusal::Unconfirmed => Self::Unconfirmed,
             Refusal::Missing(topic) => Self::Missing(topic.into()),
+            Refusal::Waiting(text) => Self::Waiting(text),
             Refusal::Away(text) => Self::Away(text),
             Refusal::Moved(shard) => Self::Moved(shard),
             Refusal::InDoubt(text) => Self::InDoubt(text),

@@ -17,7 +17,7 @@ use narad_security::{
 use super::Session;
 use crate::{
     BrokerError,
-    shard::{ReadRun, Replayed, Run},
+    shard::{Outcomes, ReadRun, Replayed, Run},
     topics::ConsumerGroup,
 };
 
@@ -89,7 +89,17 @@ impl<'a> Consumer<'a> {
     /// `LeaseGone`; `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the lease stays; `Waiting` if the
     /// message is moved later; `Invalid` for a reason of more than 1 KiB.
     pub async fn reject(&self, receipt: Receipt, reason: Option<&str>) -> Result<(), BrokerError> {
-        self.session.parts.messages.reject(self.topic, self.group_name(), receipt, reason).await
+        self.reject_each(&[receipt], reason).await?.into_iter().collect()
+    }
+
+    /// Like [`reject`](Self::reject), for several leases. The copies and the outcomes keep their order.
+    #[doc(hidden)]
+    pub async fn reject_each(
+        &self,
+        receipts: &[Receipt],
+        reason: Option<&str>,
+    ) -> Result<Outcomes, BrokerError> {
+        self.session.parts.messages.reject(self.topic, self.group_name(), receipts, reason).await
     }
 
     /// Moves messages that wait in the default group of this dead-letter topic back to their original topics, or to the
@@ -176,6 +186,12 @@ impl<'a> Consumer<'a> {
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
     pub async fn settle(&self, receipt: Receipt, how: Settle) -> Result<(), BrokerError> {
         self.session.parts.messages.settle(self.topic, self.group_name(), receipt, how).await
+    }
+
+    /// Like [`settle`](Self::settle), for several leases. Returns an outcome for each, in their order.
+    #[doc(hidden)]
+    pub async fn settle_each(&self, receipts: &[Receipt], how: Settle) -> Result<Outcomes, BrokerError> {
+        self.session.parts.messages.settle_each(self.topic, self.group_name(), receipts, how).await
     }
 
     /// Reads one message without leasing it.

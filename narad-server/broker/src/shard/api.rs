@@ -22,8 +22,8 @@ use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
-    FirstRun, Gauges, Hosted, IdempotencyKey, Once, Parcel, PartitionGauges, PartitionReport, ReadRun,
-    Readiness, Replayed, Run, stats::Usage,
+    FirstRun, Gauges, Hosted, IdempotencyKey, Once, Outcomes, Parcel, PartitionGauges, PartitionReport,
+    ReadRun, Readiness, Replayed, Run, stats::Usage,
 };
 use crate::BrokerError;
 
@@ -183,14 +183,23 @@ pub(crate) trait ShardApi {
         how: Settle,
     ) -> Result<(), BrokerError>;
 
-    /// Moves a leased message to the dead-letter topic at once.
+    /// Like [`settle`](Self::settle), for several leases.
+    fn settle_each(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        how: Settle,
+    ) -> Result<Outcomes, BrokerError>;
+
+    /// Moves leased messages to the dead-letter topic at once, in their order.
     async fn reject(
         &self,
         hosted: &Hosted,
         group: Option<&str>,
-        receipt: Receipt,
+        receipts: &[Receipt],
         reason: &str,
-    ) -> Result<(), BrokerError>;
+    ) -> Result<Outcomes, BrokerError>;
 
     /// Takes up the leases that the last owner of the shard has left in a partition. Call it before one is settled.
     async fn resume_leases(

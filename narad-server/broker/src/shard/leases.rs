@@ -13,6 +13,9 @@ use crate::BrokerError;
 /// How long a purge waits for accepted messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(10);
 
+/// An outcome for each lease of a request, in their order.
+pub(crate) type Outcomes = Vec<Result<(), BrokerError>>;
+
 pub(super) async fn consume(
     shard: &Shard,
     hosted: &Hosted,
@@ -104,15 +107,29 @@ pub(super) async fn settle(
     Ok(shard.queues.settle(&queue, receipt, how).await?)
 }
 
+pub(super) fn settle_each(
+    shard: &Shard,
+    hosted: &Hosted,
+    group: Option<&str>,
+    receipts: &[Receipt],
+    how: Settle,
+) -> Result<Outcomes, BrokerError> {
+    let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    let mut outcomes = Vec::with_capacity(receipts.len());
+    shard.queues.settle_each(&queue, receipts, how, |outcome| outcomes.push(outcome.map_err(Into::into)))?;
+    Ok(outcomes)
+}
+
 pub(super) async fn reject(
     shard: &Shard,
     hosted: &Hosted,
     group: Option<&str>,
-    receipt: Receipt,
+    receipts: &[Receipt],
     reason: &str,
-) -> Result<(), BrokerError> {
+) -> Result<Outcomes, BrokerError> {
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    Ok(shard.queues.reject(&queue, receipt, reason.into()).await?)
+    let outcomes = shard.queues.reject_each(&queue, receipts, reason.into()).await?;
+    Ok(outcomes.into_iter().map(|outcome| Ok(outcome?)).collect())
 }
 
 pub(super) async fn resume(

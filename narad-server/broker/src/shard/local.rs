@@ -24,9 +24,9 @@ use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
-    FirstRun, Gauges, Hosted, IdempotencyKey, Once, Parcel, PartitionGauges, PartitionReport, ReadRun,
-    Readiness, Replayed, Role, Run, Shard, ShardApi, directories, durability, follow, health, idempotency,
-    leases, loss, once, reads,
+    FirstRun, Gauges, Hosted, IdempotencyKey, Once, Outcomes, Parcel, PartitionGauges, PartitionReport,
+    ReadRun, Readiness, Replayed, Role, Run, Shard, ShardApi, directories, durability, follow, health,
+    idempotency, leases, loss, once, reads,
     stats::{self, Usage},
     waiting, writes,
 };
@@ -205,14 +205,24 @@ impl ShardApi for Shard {
         leases::settle(self, hosted, group, receipt, how)
     }
 
+    fn settle_each(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        how: Settle,
+    ) -> Result<Outcomes, BrokerError> {
+        leases::settle_each(self, hosted, group, receipts, how)
+    }
+
     async fn reject(
         &self,
         hosted: &Hosted,
         group: Option<&str>,
-        receipt: Receipt,
+        receipts: &[Receipt],
         reason: &str,
-    ) -> Result<(), BrokerError> {
-        leases::reject(self, hosted, group, receipt, reason).await
+    ) -> Result<Outcomes, BrokerError> {
+        leases::reject(self, hosted, group, receipts, reason).await
     }
 
     async fn resume_leases(

@@ -53,6 +53,7 @@ pub(crate) use self::{
     api::ShardApi,
     hosted::Hosted,
     idempotency::FirstRun,
+    leases::Outcomes,
     metadata::Metadata,
     once::PURGE,
     open::{Common, Role},

@@ -144,10 +144,8 @@ fn give_back_if_it_breaks(
             if let Some((name, start)) = &group {
                 consumer = consumer.in_group(name, *start);
             }
-            for receipt in receipts {
-                // This fails if the lease was settled, or given back because the answer had no room for the message.
-                let _ = consumer.settle(receipt, Settle::Undelivered).await;
-            }
+            // This fails for a lease that was settled, or given back because the answer had no room for the message.
+            let _ = consumer.settle_each(&receipts, Settle::Undelivered).await;
         });
     });
 }
@@ -166,9 +164,10 @@ pub(super) fn wait(query: &Query, limit: Duration) -> Result<(Duration, Option<D
 async fn batch(consumer: &Consumer<'_>, topic: &str, deliveries: &[Delivery]) -> Result<Response, ApiError> {
     let List { mut body, taken } = message_json::list(deliveries.iter().map(|one| encode(topic, one)))?;
     body.push(b'}');
-    for delivery in deliveries.iter().skip(taken) {
-        // This fails only if the lease is already gone.
-        let _ = consumer.settle(delivery.receipt, Settle::Undelivered).await;
+    let rest: Vec<_> = deliveries.iter().skip(taken).map(|delivery| delivery.receipt).collect();
+    if !rest.is_empty() {
+        // This fails only for a lease that is already gone.
+        let _ = consumer.settle_each(&rest, Settle::Undelivered).await;
     }
     Ok(message_json::response(body))
 }

@@ -1,6 +1,6 @@
 //! `/ack`: acknowledges, renews, gives back or rejects one lease or up to a hundred.
 
-use std::{collections::HashSet, pin::pin, sync::LazyLock, time::Duration};
+use std::time::Duration;
 
 use axum::{
     Extension, Json,
@@ -8,10 +8,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use futures_util::{
-    FutureExt,
-    future::{join, join_all, poll_immediate},
-};
 use narad_broker::{Consumer, LONGEST_LEASE, Session};
 use narad_queue::leases::{Receipt, Settle};
 use schemars::JsonSchema;
@@ -34,7 +30,7 @@ pub(crate) struct AckBody {
 }
 
 /// The outcome for one handle of a batch.
-#[derive(Serialize, JsonSchema)]
+#[derive(Clone, Serialize, JsonSchema)]
 #[schemars(rename = "AckOutcome")]
 struct Outcome {
     status: u16,
@@ -74,7 +70,10 @@ pub(crate) async fn settle(
         (Some(_), Some(_)) => Err(ApiError::bad_request("receipt_handle: not together with receipt_handles")),
         (None, None) => Err(ApiError::bad_request("receipt_handle: missing")),
         (Some(handle), None) => {
-            one(&consumer, handle, verb).await?;
+            match verb {
+                Verb::Settle(how) => consumer.settle(receipt(handle)?, how).await?,
+                Verb::Reject(reason) => Box::pin(consumer.reject(receipt(handle)?, reason)).await?,
+            }
             Ok(StatusCode::NO_CONTENT.into_response())
         }
         (None, Some(handles)) => {
@@ -134,36 +133,27 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
     }))
 }
 
-/// Settles each handle. If one has to wait, such as for another node, the rest run beside it, so that the waits do not
-/// add up. Rejects and batches with a repeated handle keep their order.
 async fn many(consumer: &Consumer<'_>, handles: &[String], verb: Verb<'_>) -> Vec<Outcome> {
-    let may_overlap = LazyLock::new(|| {
-        matches!(verb, Verb::Settle(_)) && handles.iter().collect::<HashSet<_>>().len() == handles.len()
-    });
-    let (mut outcomes, mut rest) = (Vec::with_capacity(handles.len()), handles.iter());
-    while let Some(handle) = rest.next() {
-        let mut call = pin!(one(consumer, handle, verb).map(Outcome::of));
-        match poll_immediate(&mut call).await {
-            Some(outcome) => outcomes.push(outcome),
-            None if *may_overlap => {
-                let others = rest.by_ref().map(|handle| one(consumer, handle, verb).map(Outcome::of));
-                let (outcome, others) = join(call, join_all(others)).await;
-                outcomes.push(outcome);
-                outcomes.extend(others);
-            }
-            None => outcomes.push(call.await),
-        }
+    let parsed: Vec<_> = handles.iter().map(|handle| receipt(handle)).collect();
+    let receipts: Vec<Receipt> = parsed.iter().flatten().copied().collect();
+    let settled = match verb {
+        Verb::Settle(how) => consumer.settle_each(&receipts, how).await,
+        Verb::Reject(reason) => consumer.reject_each(&receipts, reason).await,
+    };
+    let mut outcomes = match settled {
+        Ok(each) => each.into_iter().map(|one| Outcome::of(one.map_err(Into::into))).collect(),
+        Err(error) => vec![Outcome::of(Err(error.into())); receipts.len()],
     }
-    outcomes
+    .into_iter();
+    let outcome = |parsed| match parsed {
+        Ok(_) => outcomes.next(),
+        Err(error) => Some(Outcome::of(Err(error))),
+    };
+    parsed.into_iter().filter_map(outcome).collect()
 }
 
-async fn one(consumer: &Consumer<'_>, handle: &str, verb: Verb<'_>) -> Result<(), ApiError> {
-    let receipt: Receipt = handle.parse().map_err(|_| {
+fn receipt(handle: &str) -> Result<Receipt, ApiError> {
+    handle.parse().map_err(|_| {
         ApiError::bad_request(format!("receipt_handle: \"{handle}\" is not partition:offset:nonce"))
-    })?;
-    match verb {
-        Verb::Settle(how) => consumer.settle(receipt, how).await?,
-        Verb::Reject(reason) => consumer.reject(receipt, reason).await?,
-    }
-    Ok(())
+    })
 }

@@ -280,7 +280,7 @@ impl Reader<'_> {
 }
 
 /// Copies a record out of its frame.
-fn detach(record: &mut Record) {
+pub(super) fn detach(record: &mut Record) {
     (record.key, record.payload) = (record.key.to_vec().into(), record.payload.to_vec().into());
     record.headers = record.headers.copied();
 }

@@ -4,10 +4,10 @@
 //! the same file does so when the limit changes. The broker implements [`DeadLetters::copy`] in
 //! `broker/src/messages/dead_letters.rs`.
 
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{fmt::Debug, slice, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream};
 use narad_core::{
     Error,
     format::{Offset, Record},
@@ -16,10 +16,12 @@ use narad_core::{
 };
 use narad_produce_log::partitions::with_open_log;
 
-use super::{Group, QueueError, Queues, Receipt, shared::Shared, topic::TopicQueue};
+use super::{Group, QueueError, Queues, Receipt, consume::detach, shared::Shared, topic::TopicQueue};
 
 /// How many messages of one queue are copied at a time.
 const BATCH: usize = 64;
+/// About this many bytes of rejected messages are copied at a time.
+const BATCH_BYTES: usize = 4 << 20;
 /// How long to wait before retrying a failed copy to the dead-letter topic.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -46,6 +48,12 @@ pub trait DeadLetters: Debug + Send + Sync + 'static {
     /// Copies a message to its dead-letter topic. Returns true once the copy is durable. Returns false if the topic
     /// cannot accept it now; the queue then retries.
     async fn copy(&self, letter: DeadLetter) -> bool;
+
+    /// Like [`copy`](Self::copy), for several messages of one topic. The copies and the outcomes keep their order.
+    #[doc(hidden)]
+    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
+        stream::iter(letters).then(|letter| self.copy(letter)).collect().await
+    }
 }
 
 /// A message that was taken from its queue to be copied.
@@ -57,6 +65,14 @@ pub(super) struct Dead {
     pub(super) reason: Arc<str>,
     /// The hash of its key, on an ordered topic.
     pub(super) key: Option<u64>,
+}
+
+/// The result of reading a dead message.
+enum Read {
+    Letter(DeadLetter),
+    /// It can never be read, so it is settled without a copy.
+    Lost,
+    Failed,
 }
 
 impl Queues {
@@ -124,7 +140,7 @@ impl Shared {
                 // The rest of a long run could outlast the deadline of a stop.
                 is_moved &= !*self.moves_stopped.borrow();
                 if is_moved {
-                    is_moved = self.move_one(queue, dead.clone()).await;
+                    is_moved = self.move_in_order(queue, slice::from_ref(dead)).await == [true];
                 } else {
                     queue.with(|state| state.moved(dead.partition, dead.offset, false, &self.store));
                 }
@@ -134,61 +150,93 @@ impl Shared {
         !join_all(moves.collect::<Vec<_>>()).await.contains(&false)
     }
 
-    /// Moves one message. Returns false if it remains in its queue.
-    async fn move_one(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Dead) -> bool {
+    /// Moves messages with few commits. Returns false for each one that remains in its queue.
+    async fn move_in_order(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: &[Dead]) -> Vec<bool> {
+        let (mut rest, mut outcomes) = (dead.iter(), Vec::new());
+        while rest.len() > 0 {
+            let (mut batch, mut letters, mut bytes) = (Vec::new(), Vec::new(), 0);
+            while bytes < BATCH_BYTES
+                && let Some(dead) = rest.next()
+            {
+                match self.read_dead(queue, dead.clone()).await {
+                    Read::Letter(letter) => {
+                        bytes += letter.record.size();
+                        letters.push(letter);
+                        batch.push((dead, None));
+                    }
+                    Read::Lost => batch.push((dead, Some(true))),
+                    Read::Failed => batch.push((dead, Some(false))),
+                }
+            }
+            let mut copied = match self.dead_letters.get() {
+                Some(dead_letters) => dead_letters.copy_each(letters).await.into_iter(),
+                None => Vec::new().into_iter(),
+            };
+            for (dead, outcome) in batch {
+                let is_moved = outcome.or_else(|| copied.next()) == Some(true);
+                queue.with(|state| state.moved(dead.partition, dead.offset, is_moved, &self.store));
+                outcomes.push(is_moved);
+            }
+            // The next messages of their keys are free now, or these must be tried again.
+            self.assign(queue);
+        }
+        outcomes
+    }
+
+    async fn read_dead(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Dead) -> Read {
         let Dead { partition, offset, deliveries, reason, .. } = dead;
         let find = |reopen| self.log(queue, partition, reopen);
-        let copied = match with_open_log(find, |log| log.read_async(offset)).await {
-            Ok(Ok(record)) => {
+        match with_open_log(find, |log| log.read_async(offset)).await {
+            Ok(Ok(mut record)) => {
+                // Otherwise a batch could keep a frame for each message in memory.
+                detach(&mut record);
                 let (topic, group) =
                     queue.with(|state| (Arc::clone(&state.topic.spec), state.topic.group.clone()));
-                let letter = DeadLetter { topic, group, partition, record, deliveries, reason };
-                match self.dead_letters.get() {
-                    Some(dead_letters) => dead_letters.copy(letter).await,
-                    None => false,
-                }
+                Read::Letter(DeadLetter { topic, group, partition, record, deliveries, reason })
             }
             Ok(Err(error)) if error.is_unreadable_record() => {
                 tracing::error!(topic = %queue.id.topic, %partition, %offset, %error, "a dead message cannot be read and is passed over");
-                true
+                Read::Lost
             }
             Ok(Err(Error::Expired { oldest, .. })) => {
                 // Retention came first, so the message counts as lost.
                 queue.with(|state| state.jump(partition, oldest, &self.store));
-                true
+                Read::Lost
             }
-            Ok(Err(_)) | Err(_) => false,
-        };
-        queue.with(|state| state.moved(partition, offset, copied, &self.store));
-        // The next message of its key is free now, or this one must be tried again.
-        self.assign(queue);
-        copied
+            Ok(Err(_)) | Err(_) => Read::Failed,
+        }
     }
 
-    /// Moves a leased message at once. The lease ends even if the move fails.
+    /// Moves leased messages at once. A lease ends even if its move fails.
     pub(super) async fn reject(
         self: &Arc<Self>,
         queue: &Arc<TopicQueue>,
-        receipt: Receipt,
-        reason: Arc<str>,
-    ) -> Result<(), QueueError> {
-        let Receipt { partition, offset, nonce } = receipt;
+        receipts: &[Receipt],
+        reason: &Arc<str>,
+    ) -> Vec<Result<(), QueueError>> {
         let now = self.now();
-        let deliveries = queue
-            .with(|state| {
-                state.change(partition, &self.store, |queue| queue.reject(offset, nonce, now, &reason))?.ok()
-            })
-            .ok_or(QueueError::Gone)?;
-        // The lease has ended, so another one may begin while the copy is made.
+        let end_lease = |&Receipt { partition, offset, nonce }: &Receipt| {
+            let deliveries = queue.with(|state| {
+                state.change(partition, &self.store, |queue| queue.reject(offset, nonce, now, reason))?.ok()
+            })?;
+            Some(Dead { partition, offset, deliveries, reason: Arc::clone(reason), key: None })
+        };
+        let ended: Vec<Option<Dead>> = receipts.iter().map(end_lease).collect();
+        // The leases have ended, so others may begin while the copies are made.
         self.assign(queue);
-        let dead = Dead { partition, offset, deliveries, reason, key: None };
+        let dead: Vec<Dead> = ended.iter().flatten().cloned().collect();
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
         let running = self.moves_stopped.subscribe();
         // Spawn a task, so that the move finishes even if the caller disconnects.
         let moved = tokio::spawn(async move {
             let _running = running;
-            shared.move_one(&queue, dead).await
+            shared.move_in_order(&queue, &dead).await
         });
-        if moved.await.unwrap_or(false) { Ok(()) } else { Err(QueueError::NotMoved) }
+        let mut moved = moved.await.unwrap_or_default().into_iter();
+        let outcome = |dead: Option<Dead>| {
+            dead.ok_or(QueueError::Gone)?;
+            if moved.next() == Some(true) { Ok(()) } else { Err(QueueError::NotMoved) }
+        };
+        ended.into_iter().map(outcome).collect()
     }
 }

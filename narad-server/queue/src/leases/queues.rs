@@ -130,13 +130,27 @@ impl Queues {
     /// # Errors
     /// `Gone` if the lease expired, was settled, or belongs to another topic.
     pub async fn settle(&self, topic: &QueueTopic, receipt: Receipt, how: Settle) -> Result<(), QueueError> {
+        let mut settled = Ok(());
+        self.settle_each(topic, &[receipt], how, |outcome| settled = outcome)?;
+        settled
+    }
+
+    /// Like [`settle`](Self::settle), for several leases. Calls `report` for each in order, while the queue is locked.
+    #[doc(hidden)]
+    pub fn settle_each(
+        &self,
+        topic: &QueueTopic,
+        receipts: &[Receipt],
+        how: Settle,
+        mut report: impl FnMut(Result<(), QueueError>),
+    ) -> Result<(), QueueError> {
         let shared = &self.shared;
         // Leases exist only in memory, so a queue that was not used since the start has none.
         let queue = shared.find(topic.id()).ok_or(QueueError::Gone)?;
-        let settled = queue.settle(receipt, how, shared);
+        queue.settle(receipts, how, shared, |outcome| report(outcome.map_err(|_| QueueError::Gone)));
         // Do this after an error too: other leases may have expired.
         shared.assign(&queue);
-        settled.map_err(|_| QueueError::Gone)
+        Ok(())
     }
 
     /// Moves a leased message to the dead-letter topic, with `reason`. Its lease ends. When this returns `Ok`, the copy
@@ -150,8 +164,19 @@ impl Queues {
         receipt: Receipt,
         reason: Arc<str>,
     ) -> Result<(), QueueError> {
+        self.reject_each(topic, &[receipt], reason).await?.into_iter().collect()
+    }
+
+    /// Like [`reject`](Self::reject), for several leases. The copies and the outcomes keep their order.
+    #[doc(hidden)]
+    pub async fn reject_each(
+        &self,
+        topic: &QueueTopic,
+        receipts: &[Receipt],
+        reason: Arc<str>,
+    ) -> Result<Vec<Result<(), QueueError>>, QueueError> {
         let queue = self.shared.find(topic.id()).ok_or(QueueError::Gone)?;
-        self.shared.reject(&queue, receipt, reason).await
+        Ok(self.shared.reject(&queue, receipts, &reason).await)
     }
 
     /// Opens the partitions of a queue that have dead letters, or messages that were delivered before. Call it at the

@@ -160,25 +160,38 @@ impl TopicQueue {
         is_short
     }
 
-    /// Applies a consumer's ack, extension or release. Call [`assign`](Self::assign) afterwards.
-    pub(super) fn settle(&self, receipt: Receipt, how: Settle, shared: &Shared) -> Result<(), LeaseGone> {
-        let Receipt { partition, offset, nonce } = receipt;
+    /// Acks, extends or releases leases, and reports each outcome. Call [`assign`](Self::assign) afterwards.
+    pub(super) fn settle(
+        &self,
+        receipts: &[Receipt],
+        how: Settle,
+        shared: &Shared,
+        mut report: impl FnMut(Result<(), LeaseGone>),
+    ) {
         let now = shared.now();
         self.with(|state| {
-            let outcome = state.change(partition, &shared.store, |queue| match how {
-                Settle::Ack => queue.ack(offset, nonce, now),
-                Settle::Extend => queue.renew(offset, nonce, now),
-                Settle::Release { after } => {
-                    let at = Due::Steady(shared.steady_after(after));
-                    queue.release(offset, nonce, now, (!after.is_zero()).then_some(at))
+            for run in receipts.chunk_by(|one, next| one.partition == next.partition) {
+                let mut settled_in = None;
+                for &Receipt { partition, offset, nonce } in run {
+                    let outcome = state.change(partition, &shared.store, |queue| match how {
+                        Settle::Ack => queue.ack(offset, nonce, now),
+                        Settle::Extend => queue.renew(offset, nonce, now),
+                        Settle::Release { after } => {
+                            let at = Due::Steady(shared.steady_after(after));
+                            queue.release(offset, nonce, now, (!after.is_zero()).then_some(at))
+                        }
+                        Settle::Undelivered => queue.undeliver(offset, nonce, now),
+                    });
+                    if outcome == Some(Ok(())) {
+                        settled_in = Some(partition);
+                    }
+                    report(outcome.unwrap_or(Err(LeaseGone)));
                 }
-                Settle::Undelivered => queue.undeliver(offset, nonce, now),
-            });
-            if how == Settle::Ack && outcome == Some(Ok(())) {
-                state.record(partition, &shared.store);
+                if let (Settle::Ack, Some(partition)) = (how, settled_in) {
+                    state.record(partition, &shared.store);
+                }
             }
-            outcome.ok_or(LeaseGone)?
-        })
+        });
     }
 
     /// Returns the state of a partition to store, or `None` if its position is enough.

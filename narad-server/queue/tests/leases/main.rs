@@ -1,6 +1,7 @@
 //! Tests of leases, acks and waiting consumers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod batches;
 mod clock;
 mod deadlines;
 mod delivery;
