@@ -67,9 +67,14 @@ pub(super) async fn consume(
             }
             shared.assign(queue);
         }
-        reader.waiter.wait(until).await;
+        // Even a wait of zero would last until the timer's next tick. That helps only while another consumer reads.
+        if !request.wait.is_zero() || queue.with(|state| !state.readers.is_empty()) {
+            reader.waiter.wait(until).await;
+        }
         reader.waiter.pick_up();
         if reader.waiter.held.is_empty() {
+            // A caller that asks in a loop must not block its thread.
+            tokio::task::yield_now().await;
             return Ok(Vec::new());
         }
         let assigned = reader.waiter.held.len();

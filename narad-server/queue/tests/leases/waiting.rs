@@ -18,7 +18,7 @@ use narad_queue::{
     leases::{QueueError, Settle},
 };
 
-use crate::support::{BOUND, Bed, HOUR, ID, pinned, text, texts, wait};
+use crate::support::{BOUND, Bed, HOUR, ID, pinned, poll, text, texts, wait};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn those_who_wait_are_served_in_the_order_in_which_they_came() {
@@ -235,4 +235,24 @@ async fn a_thousand_who_wait_on_an_idle_topic_cost_nothing() {
     };
     tokio::time::timeout(BOUND, served).await.unwrap();
     assert!(parked[0].is_finished() && parked.iter().filter(|task| task.is_finished()).count() == 1);
+}
+
+#[tokio::test]
+async fn a_consume_without_a_wait_only_yields_unless_another_one_reads_an_ordered_partition() {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    bed.topic.ordered = true;
+    assert_eq!(bed.now().await, None);
+    // No timer fires between the two polls.
+    let ends = || {
+        let mut consume = Box::pin(bed.consume(wait(Duration::ZERO)));
+        assert!(poll(&mut consume).is_none());
+        poll(&mut consume).is_some()
+    };
+    assert!(ends());
+
+    let mut reader = Box::pin(bed.consume(wait(HOUR)));
+    assert!(poll(&mut reader).is_none());
+    bed.put(0, &["first", "second"]);
+
+    assert!(!ends());
 }
