@@ -175,7 +175,8 @@ impl OpenFile {
         let OpenGuard { shared, file: number } = &self.opened;
         let plan = |file: &FileState| {
             let window = (range.start < file.len).then(|| shared.windows.at(*number, file, range))?;
-            Some((file.extents.within(&window.range), window))
+            let extents = if window.is_fetched() { Vec::new() } else { file.extents.within(&window.range) };
+            Some((extents, window))
         };
         match self.kept(plan).ok_or(io::ErrorKind::NotFound)? {
             Some((extents, window)) => {

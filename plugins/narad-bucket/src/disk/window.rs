@@ -15,6 +15,8 @@ const MIN_FETCH: u64 = 64 << 10;
 const MAX_FETCH: u64 = 4 << 20;
 /// The bytes of all windows together.
 const MEMORY: u64 = 64 << 20;
+/// How long after its last read a window makes new ones smaller. Later they may push it out.
+const IN_USE: Duration = Duration::from_secs(2);
 /// How long a window is kept after its last read.
 const LIFE: Duration = Duration::from_secs(30);
 
@@ -28,6 +30,10 @@ pub(super) struct Window {
 }
 
 impl Window {
+    pub(super) fn is_fetched(&self) -> bool {
+        self.content.initialized()
+    }
+
     /// Returns the bytes that count against [`MEMORY`]. The minimum limits the number of windows.
     fn size(&self) -> u64 {
         (self.range.end - self.range.start).max(MIN_FETCH)
@@ -53,10 +59,12 @@ impl Windows {
         if let Some(before) = &before {
             all.retain(|(one, _)| !ends_at(one, before.range.start));
         }
-        let mut held: u64 = all.iter().map(|(one, _)| one.size()).sum();
+        let in_use = all.iter().take_while(|(_, read_at)| read_at.elapsed() < IN_USE);
+        let room = MEMORY.saturating_sub(in_use.map(|(one, _)| one.size()).sum());
         // A sequential reader gets four times as much each time, but leaves room for the others.
-        let ahead = before.map_or(0, |before| before.size() * 4).min(MEMORY.saturating_sub(held) / 4);
+        let ahead = before.map_or(0, |before| before.size() * 4).min(room / 4);
         let len = (wanted.end - wanted.start).max(ahead).clamp(MIN_FETCH, MAX_FETCH);
+        let mut held: u64 = all.iter().map(|(one, _)| one.size()).sum();
         while let Some((oldest, _)) = all.pop_back_if(|_| held + len > MEMORY) {
             held -= oldest.size();
         }
@@ -113,8 +121,20 @@ mod tests {
         (most, ranges.iter().map(|range| range.end - range.start).collect())
     }
 
-    #[test]
-    fn sh_08_readers_share_the_memory_for_reading_ahead() {
+    #[tokio::test(start_paused = true)]
+    async fn sh_08_finished_files_do_not_make_later_windows_smaller() {
+        let (windows, file) = (Windows::default(), FileState { len: 1 << 30, ..FileState::default() });
+        for number in 0..40 {
+            let next =
+                |last: Range<u64>, _| windows.at(number, &file, &(last.end..last.end + 1)).range.clone();
+            let last = (0..10).fold(0..0, next);
+            assert_eq!(last.end - last.start, MAX_FETCH, "{number}");
+            tokio::time::advance(Duration::from_millis(500)).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn sh_08_readers_share_the_memory_for_reading_ahead() {
         assert_eq!(read_in_turns(1), (2 * MAX_FETCH, vec![MAX_FETCH]));
         let (most, sizes) = read_in_turns(60);
         assert!(most < MEMORY && sizes.iter().all(|&size| size > MIN_FETCH), "{most}, {sizes:?}");
