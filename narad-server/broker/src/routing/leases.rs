@@ -34,10 +34,6 @@ const FAILED_PAUSE: Duration = Duration::from_secs(1);
 /// A consume that has messages asks further shards for a quarter of their lease, but at least for this long.
 const LEAST_TO_FILL: Duration = Duration::from_millis(250);
 
-/// On a single broker, a consume waits at least until the timer's next tick, for a message that was just accepted.
-/// Across shards, these milliseconds would add up.
-const NEXT_TICK: Duration = Duration::from_nanos(1);
-
 /// The queue of one group of a topic.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Queue {
@@ -84,10 +80,9 @@ impl Shards {
         request: Consume,
         runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
-        let direct = Consume { wait: request.wait.max(NEXT_TICK), ..request };
         match (self.is_direct(hosted), runs.copied().filter(|_| hosted.topic.settings.ordered)) {
-            (true, None) => self.home.consume(hosted, group, direct).await,
-            (true, Some(runs)) => Box::pin(self.home.consume_runs(hosted, group, direct, runs)).await,
+            (true, None) => self.home.consume(hosted, group, request).await,
+            (true, Some(runs)) => Box::pin(self.home.consume_runs(hosted, group, request, runs)).await,
             (false, runs) => {
                 self.consume_across(hosted, Queue { runs, ..Queue::of(hosted, group) }, request).await
             }

@@ -13,7 +13,10 @@ use narad_produce_log::partitions::with_open_log;
 use tokio::time::Instant;
 
 use super::{
-    Consume, Delivery, QueueError, Receipt, opening::Opening, shared::Shared, topic::TopicQueue,
+    Consume, Delivery, QueueError, Receipt,
+    opening::Opening,
+    shared::Shared,
+    topic::{State, TopicQueue},
     waiter::Waiter,
 };
 
@@ -67,14 +70,11 @@ pub(super) async fn consume(
             }
             shared.assign(queue);
         }
-        // Even a wait of zero would last until the timer's next tick. That helps only while another consumer reads.
-        if !request.wait.is_zero() || queue.with(|state| !state.readers.is_empty()) {
+        if !request.wait.is_zero() || queue.with(|state| waits_a_tick(state)) {
             reader.waiter.wait(until).await;
         }
         reader.waiter.pick_up();
         if reader.waiter.held.is_empty() {
-            // A caller that asks in a loop must not block its thread.
-            tokio::task::yield_now().await;
             return Ok(Vec::new());
         }
         let assigned = reader.waiter.held.len();
@@ -96,6 +96,12 @@ pub(super) async fn consume(
             }
         }
     }
+}
+
+/// Returns true if a wait of zero lasts until the timer's next tick, so that a record can still arrive. Across shards these
+/// ticks would add up, so there it waits only for another consumer that is reading an ordered partition.
+fn waits_a_tick(state: &State) -> bool {
+    !state.topic.spec.here.contains(&false) || !state.readers.is_empty()
 }
 
 /// Sorts a batch by partition, unless it is so large that a front end may cut off its end.

@@ -238,21 +238,19 @@ async fn a_thousand_who_wait_on_an_idle_topic_cost_nothing() {
 }
 
 #[tokio::test]
-async fn a_consume_without_a_wait_only_yields_unless_another_one_reads_an_ordered_partition() {
-    let mut bed = Bed::open(&SimDisk::new(seed()));
-    bed.topic.ordered = true;
-    assert_eq!(bed.now().await, None);
-    // No timer fires between the two polls.
-    let ends = || {
-        let mut consume = Box::pin(bed.consume(wait(Duration::ZERO)));
-        assert!(poll(&mut consume).is_none());
-        poll(&mut consume).is_some()
-    };
-    assert!(ends());
+async fn a_consume_without_a_wait_takes_no_tick_at_one_of_several_shards_unless_another_one_reads() {
+    for is_spread in [false, true] {
+        let mut bed = Bed::open(&SimDisk::new(seed()));
+        bed.topic.ordered = true;
+        Arc::make_mut(&mut bed.topic.spec).here = [true, !is_spread].into();
+        assert_eq!(bed.now().await, None);
+        let ends_at_once = || poll(&mut Box::pin(bed.consume(wait(Duration::ZERO)))).is_some();
+        assert_eq!(ends_at_once(), is_spread);
 
-    let mut reader = Box::pin(bed.consume(wait(HOUR)));
-    assert!(poll(&mut reader).is_none());
-    bed.put(0, &["first", "second"]);
+        let mut reader = Box::pin(bed.consume(wait(HOUR)));
+        assert!(poll(&mut reader).is_none());
+        bed.put(0, &["first", "second"]);
 
-    assert!(!ends());
+        assert!(!ends_at_once());
+    }
 }
