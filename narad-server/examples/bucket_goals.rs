@@ -1,5 +1,5 @@
-//! Measures what a bucket costs a broker: the start after a crash, a takeover, and the bytes that it writes. The store is
-//! simulated, with the limits of a cloud, and listens on loopback.
+//! Measures what a bucket costs a broker: the start after a crash, a takeover, a backlog, and the bytes that it writes.
+//! The store is simulated, with the limits of a cloud, and listens on loopback.
 //!
 //! `cargo run --release -p narad-server --example bucket_goals -- JOB [SECONDS]`
 //!
@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `start`, `start-200` | the start on an empty directory at 50 ms a request, after SECONDS (600) of produces over one connection to 1 or 200 topics, and `kill -9` |
 //! | `standby` | the time from `kill -9` until a standby is ready, at 350 ms a request, after SECONDS (60) of such produces |
+//! | `old-segment` | the rate of one consumer of a segment that is only in the bucket, at 50 ms a request, for at most SECONDS (10) |
 //! | `bytes` | the bytes written to the bucket for each byte of payload, with 64 connections for SECONDS (60) |
 //! | `produce` | rate and latency with 1 and 64 connections, in nine rounds of SECONDS (3) |
 //!
@@ -25,7 +26,7 @@ use std::{
 };
 
 use reqwest::{Client, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 use simulated_s3::{SimulatedS3, URL};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -70,6 +71,24 @@ impl Broker {
         self
     }
 
+    /// Stops cleanly, which makes a last checkpoint.
+    async fn stop(mut self) {
+        Command::new("kill").arg(self.child.id().to_string()).status().unwrap();
+        while self.child.try_wait().unwrap().is_none() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Consumes and acks a batch of the first topic. Returns its size.
+    async fn consume(&self) -> usize {
+        let answer = self.client.get(format!("{}/v1/topics/t0/consume?max=100&wait=10s", self.url)).send();
+        let batch: Value = answer.await.unwrap().json().await.unwrap();
+        let handles =
+            Vec::from_iter(batch["messages"].as_array().unwrap().iter().map(|one| &one["receipt_handle"]));
+        self.post("topics/t0/ack", json!({"receipt_handles": handles}).to_string()).await;
+        handles.len()
+    }
+
     async fn post(&self, path: &str, body: String) {
         let answer = self.client.post(format!("{}/v1/{path}", self.url)).body(body).send().await.unwrap();
         assert!(answer.status().is_success(), "{path}: {}", answer.status());
@@ -87,8 +106,7 @@ impl Broker {
     async fn produce(&self, topics: usize, time: Duration) -> usize {
         let (begun, mut count) = (Instant::now(), 0);
         while begun.elapsed() < time {
-            let payload = (0..256).map(|_| char::from(rand::random_range(b'a'..=b'z'))).collect();
-            self.post(&format!("topics/t{}/produce", count % topics), payload).await;
+            self.post(&format!("topics/t{}/produce", count % topics), payload()).await;
             count += 1;
         }
         count
@@ -122,14 +140,19 @@ fn main() -> ExitCode {
         Some("start") => runtime().block_on(start(&program, 1, seconds(600))),
         Some("start-200") => runtime().block_on(start(&program, 200, seconds(600))),
         Some("standby") => runtime().block_on(standby(&program, seconds(60))),
+        Some("old-segment") => runtime().block_on(old_segment(&program, seconds(10))),
         Some("bytes") => runtime().block_on(bytes(&program, seconds(60))),
         Some("produce") => runtime().block_on(produce(&program, seconds(3))),
         _ => {
-            eprintln!("give a job: start, start-200, standby, bytes or produce");
+            eprintln!("give a job: start, start-200, standby, old-segment, bytes or produce");
             return ExitCode::FAILURE;
         }
     }
     ExitCode::SUCCESS
+}
+
+fn payload() -> String {
+    (0..256).map(|_| char::from(rand::random_range(b'a'..=b'z'))).collect()
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
@@ -161,17 +184,32 @@ async fn standby(program: &Path, load: Duration) {
     println!("the standby is ready {:.1?} after kill -9", begun.elapsed());
 }
 
+async fn old_segment(program: &Path, time: Duration) {
+    let store = SimulatedS3::start(FAST).await;
+    let broker = Broker::spawn(program, &store, "a").ready().await;
+    broker.post("topics", json!({"name": "t0", "partitions": 1}).to_string()).await;
+    // The first segment takes about 240,000 of these 300,000 messages.
+    let batch = json!({"messages": vec![json!({"payload": payload()}); 100]}).to_string();
+    for _ in 0..3000 {
+        broker.post("topics/t0/produce/batch", batch.clone()).await;
+    }
+    broker.stop().await;
+    store.set_latency(Duration::from_millis(50));
+    let broker = Broker::spawn(program, &store, "a").ready().await;
+    let (begun, before, mut count) = (Instant::now(), store.bucket.requests(), 0);
+    while count < 200_000 && begun.elapsed() < time {
+        count += broker.consume().await;
+    }
+    let (rate, requests) = (count as f64 / begun.elapsed().as_secs_f64(), store.bucket.requests() - before);
+    println!("{count} messages: {rate:.0} a second, {requests} requests");
+}
+
 async fn bytes(program: &Path, load: Duration) {
     let store = SimulatedS3::start(FAST).await;
     let broker = Broker::spawn(program, &store, "a").with_topics(1).await;
     let before = store.bucket.written_bytes();
     let figures = broker.bench(64, load).await;
-    // A clean stop makes the last checkpoint.
-    let mut broker = broker;
-    Command::new("kill").arg(broker.child.id().to_string()).status().unwrap();
-    while broker.child.try_wait().unwrap().is_none() {
-        sleep(Duration::from_millis(10)).await;
-    }
+    broker.stop().await;
     let messages = figures["messages"].as_f64().unwrap();
     let ratio = (store.bucket.written_bytes() - before) as f64 / (messages * 256.0);
     println!("{messages} messages: {ratio:.2} bytes written for each byte of payload");
