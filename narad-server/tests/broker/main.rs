@@ -11,6 +11,7 @@ mod secured;
 mod after_a_loss;
 mod append;
 mod backups;
+mod batches;
 mod builder;
 mod clean_stop;
 mod clock_steps;

@@ -1,4 +1,5 @@
-//! Settles and rejects leases at their shards. A call has the leases of one partition, so that it can follow a move.
+//! Settles and rejects leases at their shards. With several shards, a call has the leases of one partition, so that it
+//! can follow a move.
 
 use std::{collections::BTreeMap, iter::zip, sync::Arc};
 
@@ -83,7 +84,10 @@ impl Shards {
         reason: &str,
     ) -> Outcomes {
         let mut outcomes = Vec::new();
-        for run in Vec::from_iter(receipts.chunk_by(|one, next| one.partition == next.partition)) {
+        let is_one_call = self.is_direct(hosted) && receipts.iter().all(|one| exists(hosted, one.partition));
+        for run in
+            Vec::from_iter(receipts.chunk_by(|one, next| is_one_call || one.partition == next.partition))
+        {
             let call =
                 Reject { queue: Queue::of(hosted, group), receipts: run.to_vec(), reason: reason.to_owned() };
             outcomes.extend(self.call_for_leases(hosted, call, run.len()).await);
@@ -99,9 +103,7 @@ impl Shards {
         count: usize,
     ) -> Outcomes {
         let shard = match call.partition() {
-            Some((_, partition)) if partition.0 < hosted.topic.settings.partitions => {
-                hosted.topic.shard_of(partition)
-            }
+            Some((_, partition)) if exists(hosted, partition) => hosted.topic.shard_of(partition),
             _ => return all_failed(BrokerError::LeaseGone, count),
         };
         match self.call(shard, call, HAND_OVER).await {
@@ -109,6 +111,10 @@ impl Shards {
             Err(error) => all_failed(error, count),
         }
     }
+}
+
+fn exists(hosted: &Hosted, partition: PartitionId) -> bool {
+    partition.0 < hosted.topic.settings.partitions
 }
 
 /// Returns `error` for `count` leases. Only a single one keeps every variant, because errors cannot be cloned.

@@ -92,7 +92,7 @@ impl<'a> Consumer<'a> {
         self.reject_each(&[receipt], reason).await?.into_iter().collect()
     }
 
-    /// Like [`reject`](Self::reject), for several leases. The copies and the outcomes keep their order.
+    /// Like [`reject`](Self::reject), for several leases. Tries them in order, and returns each outcome.
     #[doc(hidden)]
     pub async fn reject_each(
         &self,

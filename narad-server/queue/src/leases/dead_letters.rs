@@ -49,7 +49,7 @@ pub trait DeadLetters: Debug + Send + Sync + 'static {
     /// cannot accept it now; the queue then retries.
     async fn copy(&self, letter: DeadLetter) -> bool;
 
-    /// Like [`copy`](Self::copy), for several messages of one topic. The copies and the outcomes keep their order.
+    /// Like [`copy`](Self::copy), for several messages of one topic. Tries them in order, and returns each outcome.
     #[doc(hidden)]
     async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
         stream::iter(letters).then(|letter| self.copy(letter)).collect().await

@@ -167,7 +167,7 @@ impl Queues {
         self.reject_each(topic, &[receipt], reason).await?.into_iter().collect()
     }
 
-    /// Like [`reject`](Self::reject), for several leases. The copies and the outcomes keep their order.
+    /// Like [`reject`](Self::reject), for several leases. Tries them in order, and returns each outcome.
     #[doc(hidden)]
     pub async fn reject_each(
         &self,

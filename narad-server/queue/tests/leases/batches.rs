@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use narad_core::testkit::{SimDisk, seed};
+use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, seed};
 use narad_queue::leases::{DeadLetter, DeadLetters, QueueError, Receipt, Settle};
 use parking_lot::Mutex;
 
@@ -44,13 +44,31 @@ impl DeadLetters for Batches {
     }
 }
 
-#[tokio::test]
-async fn ms_32_rejects_are_copied_in_batches_of_a_bounded_size_and_each_has_its_outcome() {
+async fn with_batches() -> (Bed, Arc<Batches>) {
     let (mut bed, batches) = (Bed::open(&SimDisk::new(seed())), Arc::new(Batches::default()));
     bed.topic.has_dead_letter = true;
     bed.queues.set_dead_letters(Arc::<Batches>::clone(&batches));
     // No retry adds a batch.
     bed.queues.stop_dead_letters(HOUR).await;
+    (bed, batches)
+}
+
+#[tokio::test]
+async fn ms_32_a_reject_that_cannot_be_read_does_not_get_the_outcome_of_the_next() {
+    let (bed, _) = with_batches().await;
+    let receipts = [lease(&bed, 0, "unread").await, lease(&bed, 1, "moved").await];
+    bed.log(0).uncache(0u32.into()..1u32.into());
+    bed.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("*.log").at(1));
+
+    let outcomes = bed.queues.reject_each(&bed.topic, &receipts, "why".into()).await.unwrap();
+
+    assert!(matches!(outcomes[..], [Err(QueueError::NotMoved), Ok(())]), "{outcomes:?}");
+    assert_eq!([bed.frontier(0), bed.frontier(1)], [None, Some(0)]);
+}
+
+#[tokio::test]
+async fn ms_32_rejects_are_copied_in_batches_of_a_bounded_size_and_each_has_its_outcome() {
+    let (bed, batches) = with_batches().await;
     let large = "x".repeat(2 << 20);
     let leases = [lease(&bed, 0, &large).await, lease(&bed, 0, &large).await, lease(&bed, 0, &large).await];
 
