@@ -21,6 +21,11 @@ use super::{
 const READS: usize = 16;
 /// The MiB that all fetches together may hold in memory. Each request counts as 2 MiB more.
 pub(super) const FETCH_MIB: u32 = 128;
+/// A fetch of fewer bytes spends most of its time waiting.
+const SMALL_FETCH: u64 = 1 << 20;
+/// A copy pays after this many small fetches, and after at least one for each `BYTES_PER_WAIT` of the file.
+const LEAST_FETCHES: u64 = 16;
+const BYTES_PER_WAIT: u64 = 4 << 20;
 /// The end of the name of a copy while it is fetched.
 const UNFINISHED: &str = ".fetched";
 
@@ -145,6 +150,24 @@ impl Shared {
         if !is_repaired {
             self.drop_copy(file, id);
         }
+    }
+
+    /// Counts the fetch of a part of a file. Returns true if a local copy is cheaper than more of them, and may stay.
+    pub(super) fn count_fetch(&self, file: u64, part: &Range<u64>) -> bool {
+        // Retention and searches by time read the beginning of a segment again and again.
+        if part.start < SMALL_FETCH || part.end - part.start >= SMALL_FETCH {
+            return false;
+        }
+        let counted = self.state.lock().tree.file_mut(file).map(|file| {
+            file.small_fetches += 1;
+            (file.small_fetches, file.len)
+        });
+        // The count must double before the next try, so that copies do not keep pushing each other out.
+        counted.is_some_and(|(count, len)| {
+            count >= LEAST_FETCHES.max(len / BYTES_PER_WAIT)
+                && count.is_power_of_two()
+                && self.could_keep(len)
+        })
     }
 
     /// Makes a local copy of a file, unless there is one. If the disk does not take it, the file does without.

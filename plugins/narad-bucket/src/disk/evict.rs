@@ -50,13 +50,24 @@ impl Shared {
     /// they could have.
     pub(super) fn evict(&self, limit: u64) {
         let (mut bytes, candidates) = self.candidates();
-        let available = self.local.available_bytes(&self.dir).unwrap_or(u64::MAX);
-        let limit = limit.min(bytes.saturating_add(available) / 4 * 3);
+        let limit = limit.min(self.share_of_disk(bytes));
         for Candidate { file, id, len, .. } in candidates.into_iter().filter(|copy| copy.is_spare) {
             if bytes > limit && self.drop_copy(file, id) {
                 bytes -= len;
             }
         }
+    }
+
+    /// Returns how many bytes the copies may take on this disk, if they take `bytes` now.
+    fn share_of_disk(&self, bytes: u64) -> u64 {
+        bytes.saturating_add(self.local.available_bytes(&self.dir).unwrap_or(u64::MAX)) / 4 * 3
+    }
+
+    /// Returns true if a new copy of `len` bytes fits the limits once the spare ones are gone.
+    pub(super) fn could_keep(&self, len: u64) -> bool {
+        let (bytes, candidates) = self.candidates();
+        let spare: u64 = candidates.iter().filter(|copy| copy.is_spare).map(|copy| copy.len).sum();
+        bytes - spare + len <= self.options.keep_local_bytes.min(self.share_of_disk(bytes))
     }
 
     /// Removes spare copies until the disk has room for a new one of `len` bytes.

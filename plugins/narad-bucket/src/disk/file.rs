@@ -45,7 +45,7 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    /// Opens a file of the tree. An old segment is read in parts. Other files are fetched.
+    /// Opens a file of the tree. An old segment is read in parts at first. Other files are fetched.
     pub(super) fn open(shared: &Arc<Shared>, file: u64, mode: OpenMode) -> io::Result<Self> {
         let opened = shared.mark_open(file);
         let copy = shared.open_copy(file, mode)?;
@@ -178,16 +178,22 @@ impl OpenFile {
             let extents = if window.is_fetched() { Vec::new() } else { file.extents.within(&window.range) };
             Some((extents, window))
         };
-        match self.kept(plan).ok_or(io::ErrorKind::NotFound)? {
-            Some((extents, window)) => {
-                shared
-                    .windows
-                    .read(&window, range.start, self.fetch_part(window.range.clone(), extents))
-                    .await
-            }
+        let Some((extents, window)) = self.kept(plan).ok_or(io::ErrorKind::NotFound)? else {
             // These are preallocated zeros.
-            None => Ok(assemble(range, []).bytes),
+            return Ok(assemble(range, []).bytes);
+        };
+        let mut wants_copy = false;
+        let fetch = async {
+            let part = self.fetch_part(window.range.clone(), extents).await?;
+            wants_copy = self.mode == OpenMode::Read && shared.count_fetch(*number, &window.range);
+            Ok(part)
+        };
+        let bytes = shared.windows.read(&window, range.start, fetch).await?;
+        if wants_copy {
+            // Reads work without the copy too.
+            _ = shared.fetch(*number).await;
         }
+        Ok(bytes)
     }
 
     /// Returns the bytes in `range`, given the file's extents there.

@@ -53,6 +53,8 @@ pub(super) struct FileState {
     pub(super) changed: u64,
     /// The number of changes that were no appends.
     pub(super) rewrites: u64,
+    /// How often a small part was fetched, because there was no local copy.
+    pub(super) small_fetches: u64,
     /// The number of open handles.
     pub(super) open_handles: usize,
     /// Orders files by when they were last opened.

@@ -75,3 +75,36 @@ async fn sh_08_what_was_read_ahead_is_kept_only_while_it_is_read() {
         assert_eq!(byte_at(&owned, 0).await.is_ok(), is_kept);
     }
 }
+
+/// Reads a byte a hundred times, each with a request. Returns the reads that made a local copy, which is then evicted.
+async fn reads_that_copy(owned: &BucketDisk, offset: u64) -> Vec<u32> {
+    let mut copies = Vec::new();
+    for read in 1..=100 {
+        assert_eq!(byte_at(owned, offset).await.unwrap(), 1);
+        copies.extend(owned.shared.copy_of(owned.shared.find("0.log").unwrap()).map(|_| read));
+        owned.shared.evict(0);
+        sleep(Duration::from_secs(30)).await;
+        owned.shared.windows.expire();
+    }
+    copies
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_08_many_small_reads_make_a_local_copy_but_ever_more_rarely() {
+    let (_bucket, owned) = owner_of(&[1_500_000]).await;
+
+    assert!(reads_that_copy(&owned, 0).await.is_empty(), "the beginning does not count");
+    let file = owned.shared.find("0.log").unwrap();
+    assert!(!(0..16).any(|_| owned.shared.count_fetch(file, &(1 << 20..2 << 20))), "nor do large parts");
+    assert_eq!(reads_that_copy(&owned, 1_200_000).await, [16, 32, 64]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_08_small_reads_make_no_copy_that_is_too_large_to_keep() {
+    let (bucket, _) = owner_of(&[1_500_000]).await;
+    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
+    let options = Options { keep_local_bytes: 1_400_000, ..Options::default() };
+    let shared = Shared::take_over(local, Arc::new(bucket), &"a".into(), options).await.unwrap();
+
+    assert!(reads_that_copy(&BucketDisk { shared, tasks: Vec::new() }, 1_200_000).await.is_empty());
+}
