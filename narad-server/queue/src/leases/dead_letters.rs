@@ -4,10 +4,10 @@
 //! the same file does so when the limit changes. The broker implements [`DeadLetters::copy`] in
 //! `broker/src/messages/dead_letters.rs`.
 
-use std::{fmt::Debug, slice, sync::Arc, time::Duration};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, future::join_all, stream};
+use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::{Offset, Record},
@@ -20,7 +20,7 @@ use super::{Group, QueueError, Queues, Receipt, consume::detach, shared::Shared,
 
 /// How many messages of one queue are copied at a time.
 const BATCH: usize = 64;
-/// About this many bytes of rejected messages are copied at a time.
+/// About this many bytes of messages share a commit.
 const BATCH_BYTES: usize = 4 << 20;
 /// How long to wait before retrying a failed copy to the dead-letter topic.
 const RETRY: Duration = Duration::from_secs(1);
@@ -49,10 +49,15 @@ pub trait DeadLetters: Debug + Send + Sync + 'static {
     /// cannot accept it now; the queue then retries.
     async fn copy(&self, letter: DeadLetter) -> bool;
 
-    /// Like [`copy`](Self::copy), for several messages of one topic. Tries them in order, and returns each outcome.
+    /// Like [`copy`](Self::copy), for several messages of one topic. Returns each outcome. No message overtakes one
+    /// of its key.
     #[doc(hidden)]
     async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
-        stream::iter(letters).then(|letter| self.copy(letter)).collect().await
+        let mut copied = Vec::new();
+        for letter in letters {
+            copied.push(copied.last() != Some(&false) && self.copy(letter).await);
+        }
+        copied
     }
 }
 
@@ -135,52 +140,49 @@ impl Shared {
         // A run of one key can die at once. It must keep its order.
         let lines = dead.chunk_by(|one, next| one.key.is_some() && one.key == next.key);
         let moves = lines.map(|line| async move {
-            let mut is_moved = true;
-            for dead in line {
-                // The rest of a long run could outlast the deadline of a stop.
-                is_moved &= !*self.moves_stopped.borrow();
-                if is_moved {
-                    is_moved = self.move_in_order(queue, slice::from_ref(dead)).await == [true];
-                } else {
-                    queue.with(|state| state.moved(dead.partition, dead.offset, false, &self.store));
-                }
+            let mut moved = Vec::new();
+            // The rest of a long run could outlast the deadline of a stop.
+            while moved.len() < line.len() && !moved.contains(&false) && !*self.moves_stopped.borrow() {
+                self.move_next(queue, line, &mut moved).await;
             }
-            is_moved
+            for dead in line.iter().skip(moved.len()) {
+                queue.with(|state| state.moved(dead.partition, dead.offset, false, &self.store));
+                moved.push(false);
+            }
+            moved
         });
-        !join_all(moves.collect::<Vec<_>>()).await.contains(&false)
+        !join_all(moves.collect::<Vec<_>>()).await.concat().contains(&false)
     }
 
-    /// Moves messages with few commits. Returns false for each one that remains in its queue.
-    async fn move_in_order(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: &[Dead]) -> Vec<bool> {
-        let (mut rest, mut outcomes) = (dead.iter(), Vec::new());
-        while rest.len() > 0 {
-            let (mut batch, mut letters, mut bytes) = (Vec::new(), Vec::new(), 0);
-            while bytes < BATCH_BYTES
-                && let Some(dead) = rest.next()
-            {
-                match self.read_dead(queue, dead.clone()).await {
-                    Read::Letter(letter) => {
-                        bytes += letter.record.size();
-                        letters.push(letter);
-                        batch.push((dead, None));
-                    }
-                    Read::Lost => batch.push((dead, Some(true))),
-                    Read::Failed => batch.push((dead, Some(false))),
+    /// Moves a batch of the messages that have no outcome yet, and adds theirs to `moved`. A failed read ends the batch.
+    async fn move_next(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: &[Dead], moved: &mut Vec<bool>) {
+        let (mut batch, mut letters, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for dead in dead.iter().skip(moved.len()) {
+            let outcome = match self.read_dead(queue, dead.clone()).await {
+                Read::Letter(letter) => {
+                    bytes += letter.record.size();
+                    letters.push(letter);
+                    None
                 }
-            }
-            let mut copied = match self.dead_letters.get() {
-                Some(dead_letters) => dead_letters.copy_each(letters).await.into_iter(),
-                None => Vec::new().into_iter(),
+                Read::Lost => Some(true),
+                Read::Failed => Some(false),
             };
-            for (dead, outcome) in batch {
-                let is_moved = outcome.or_else(|| copied.next()) == Some(true);
-                queue.with(|state| state.moved(dead.partition, dead.offset, is_moved, &self.store));
-                outcomes.push(is_moved);
+            batch.push((dead, outcome));
+            if bytes >= BATCH_BYTES || outcome == Some(false) {
+                break;
             }
-            // The next messages of their keys are free now, or these must be tried again.
-            self.assign(queue);
         }
-        outcomes
+        let mut copied = match self.dead_letters.get() {
+            Some(dead_letters) => dead_letters.copy_each(letters).await.into_iter(),
+            None => Vec::new().into_iter(),
+        };
+        for (dead, outcome) in batch {
+            let is_moved = outcome.or_else(|| copied.next()) == Some(true);
+            queue.with(|state| state.moved(dead.partition, dead.offset, is_moved, &self.store));
+            moved.push(is_moved);
+        }
+        // The next messages of their keys are free now, or these must be tried again.
+        self.assign(queue);
     }
 
     async fn read_dead(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Dead) -> Read {
@@ -229,8 +231,11 @@ impl Shared {
         let running = self.moves_stopped.subscribe();
         // Spawn a task, so that the move finishes even if the caller disconnects.
         let moved = tokio::spawn(async move {
-            let _running = running;
-            shared.move_in_order(&queue, &dead).await
+            let (_running, mut moved) = (running, Vec::new());
+            while moved.len() < dead.len() {
+                shared.move_next(&queue, &dead, &mut moved).await;
+            }
+            moved
         });
         let mut moved = moved.await.unwrap_or_default().into_iter();
         let outcome = |dead: Option<Dead>| {

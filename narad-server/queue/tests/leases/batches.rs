@@ -1,13 +1,13 @@
 //! Settling and rejecting several leases at once.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, seed};
-use narad_queue::leases::{DeadLetter, DeadLetters, QueueError, Receipt, Settle};
+use narad_queue::leases::{Consume, DeadLetter, DeadLetters, QueueError, Receipt, Runs, Settle};
 use parking_lot::Mutex;
 
-use crate::support::{Bed, HOUR};
+use crate::support::{Bed, HOUR, wait};
 
 async fn lease(bed: &Bed, partition: u32, text: &str) -> Receipt {
     bed.put(partition, &[text]);
@@ -44,18 +44,17 @@ impl DeadLetters for Batches {
     }
 }
 
-async fn with_batches() -> (Bed, Arc<Batches>) {
+fn with_batches() -> (Bed, Arc<Batches>) {
     let (mut bed, batches) = (Bed::open(&SimDisk::new(seed())), Arc::new(Batches::default()));
     bed.topic.has_dead_letter = true;
     bed.queues.set_dead_letters(Arc::<Batches>::clone(&batches));
-    // No retry adds a batch.
-    bed.queues.stop_dead_letters(HOUR).await;
     (bed, batches)
 }
 
 #[tokio::test]
 async fn ms_32_a_reject_that_cannot_be_read_does_not_get_the_outcome_of_the_next() {
-    let (bed, _) = with_batches().await;
+    let (bed, _) = with_batches();
+    bed.queues.stop_dead_letters(HOUR).await;
     let receipts = [lease(&bed, 0, "unread").await, lease(&bed, 1, "moved").await];
     bed.log(0).uncache(0u32.into()..1u32.into());
     bed.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("*.log").at(1));
@@ -68,7 +67,9 @@ async fn ms_32_a_reject_that_cannot_be_read_does_not_get_the_outcome_of_the_next
 
 #[tokio::test]
 async fn ms_32_rejects_are_copied_in_batches_of_a_bounded_size_and_each_has_its_outcome() {
-    let (bed, batches) = with_batches().await;
+    let (bed, batches) = with_batches();
+    // No retry adds a batch.
+    bed.queues.stop_dead_letters(HOUR).await;
     let large = "x".repeat(2 << 20);
     let leases = [lease(&bed, 0, &large).await, lease(&bed, 0, &large).await, lease(&bed, 0, &large).await];
 
@@ -81,4 +82,60 @@ async fn ms_32_rejects_are_copied_in_batches_of_a_bounded_size_and_each_has_its_
     );
     assert_eq!(*batches.0.lock(), [vec![2, 1], vec![0]]);
     assert_eq!(bed.frontier(0), Some(0), "the refused message is not settled");
+}
+
+/// Lets three messages of one key die at once, after `harm`. Returns when their moves have ended or failed.
+async fn die_in_a_run(mut bed: Bed, text: &str, harm: impl FnOnce(&Bed)) {
+    (bed.topic.ordered, bed.topic.has_dead_letter, bed.topic.max_deliveries) = (true, true, 1);
+    (0..3).for_each(|_| bed.put_with("k", &[], text));
+    let request = Consume { max: 3, max_bytes: 8 << 20, ..wait(HOUR) };
+    let run = bed.queues.consume_runs(&bed.topic, request, Runs::default()).await.unwrap();
+    let receipts = [0, 1, 2].map(|index| run[index].receipt);
+    harm(&bed);
+    bed.queues.settle_each(&bed.topic, &receipts, Settle::Release { after: Duration::ZERO }, drop).unwrap();
+    bed.queues.dead_moved(bed.topic.spec.incarnation).await;
+    bed.queues.stop_dead_letters(HOUR).await;
+}
+
+#[tokio::test]
+async fn the_dead_letters_of_a_key_share_a_batch_and_none_follows_a_refused_batch() {
+    let (bed, batches) = with_batches();
+
+    die_in_a_run(bed, &"x".repeat(2 << 20), |_| {}).await;
+
+    assert_eq!(*batches.0.lock(), [[0, 1]]);
+}
+
+#[tokio::test]
+async fn no_dead_letter_overtakes_one_of_its_key_that_cannot_be_read() {
+    let (bed, batches) = with_batches();
+    let harm = |bed: &Bed| {
+        bed.log(0).uncache(0u32.into()..3u32.into());
+        bed.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("*.log").at(1));
+    };
+
+    die_in_a_run(bed, "x", harm).await;
+
+    assert_eq!(*batches.0.lock(), [[0u64; 0]]);
+}
+
+/// Like [`Batches`], for one message at a time.
+#[derive(Debug, Default)]
+struct Singly(Batches);
+
+#[async_trait]
+impl DeadLetters for Singly {
+    async fn copy(&self, letter: DeadLetter) -> bool {
+        self.0.copy_each(vec![letter]).await[0]
+    }
+}
+
+#[tokio::test]
+async fn single_copies_end_at_the_first_refusal() {
+    let (bed, singly) = (Bed::open(&SimDisk::new(seed())), Arc::new(Singly::default()));
+    bed.queues.set_dead_letters(Arc::<Singly>::clone(&singly));
+
+    die_in_a_run(bed, "x", |_| {}).await;
+
+    assert_eq!(*singly.0.0.lock(), [[0], [1]]);
 }

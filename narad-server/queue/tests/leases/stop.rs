@@ -41,12 +41,12 @@ async fn after_a_stop_only_a_reject_begins_a_move() {
 }
 
 #[tokio::test]
-async fn a_stop_waits_for_one_message_of_a_key_and_leaves_the_others() {
+async fn a_stop_waits_for_one_batch_of_a_key_and_leaves_the_others() {
     let (mut bed, dead) = bed_with_dead_letters();
     bed.topic.ordered = true;
-    bed.put_with("k", &[], "first");
+    bed.put_with("k", &[], &"x".repeat(4 << 20));
     bed.put_with("k", &[], "second");
-    let request = Consume { max: 2, ..wait(HOUR) };
+    let request = Consume { max: 2, max_bytes: 8 << 20, ..wait(HOUR) };
     let run = bed.queues.consume_runs(&bed.topic, request, Runs::default()).await.unwrap();
     assert_eq!(run.len(), 2);
     for delivery in &run {
