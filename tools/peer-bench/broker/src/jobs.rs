@@ -11,6 +11,8 @@ pub struct Load {
     pub batch: usize,
     pub keys: bool,
     pub consumers: usize,
+    /// Each producer consumes and acks a message before it sends the next, in place of `consumers`.
+    pub lockstep: bool,
     /// Each partition has a consumer of its own, in place of `consumers`.
     pub pinned: bool,
     /// Each partition begins with a message that is not due before the job ends.
@@ -64,12 +66,17 @@ const fn producers(producers: usize) -> Load {
         batch: 1,
         keys: false,
         consumers: 0,
+        lockstep: false,
         pinned: false,
         backlog: 0,
         delayed: false,
         consume_max: 1,
         paced: false,
     }
+}
+
+const fn lockstep(clients: usize) -> Load {
+    Load { lockstep: true, ..producers(clients) }
 }
 
 const KEYS: Load = Load { keys: true, ..producers(64) };
@@ -132,6 +139,14 @@ pub const JOBS: &[Job] = &[
         "flow-batch",
         "64 single producers, 2 consumers with batches of up to 100",
         FLOW_IN_BATCHES,
+    ),
+    against_redis("lockstep-4", "4 connections each produce, consume and ack in turn", lockstep(4)),
+    against_redis("lockstep-16", "16 connections each produce, consume and ack in turn", lockstep(16)),
+    against_redis("lockstep-64", "64 connections each produce, consume and ack in turn", lockstep(64)),
+    against_redis(
+        "lockstep-keys",
+        "64 connections each produce, consume and ack in turn, with keys",
+        Load { keys: true, ..lockstep(64) },
     ),
     Job {
         figures: DELAY,

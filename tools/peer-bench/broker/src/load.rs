@@ -67,7 +67,7 @@ impl Clients {
     /// Returns the time until the last answer.
     pub async fn saturate(self: &Rc<Self>, server: &Server, duration: Duration) -> Result<Duration> {
         let (mut producers, mut consumers) = (JoinSet::new(), JoinSet::new());
-        let Load { partitions, consume_max, pinned, .. } = self.load;
+        let Load { partitions, consume_max, pinned, lockstep, .. } = self.load;
         for number in 0..if pinned { partitions } else { self.load.consumers } {
             let consume = server.protocol.consume(number, consume_max, pinned);
             consumers.spawn_local(Rc::clone(self).consume(server.connect().await?, consume));
@@ -76,9 +76,13 @@ impl Clients {
         for _ in 0..self.load.producers {
             connections.push(server.connect().await?);
         }
+        if lockstep {
+            self.consume_all(server).await?;
+        }
         let began = Instant::now();
-        for connection in connections {
-            producers.spawn_local(Rc::clone(self).produce(connection, began + duration));
+        for (number, connection) in connections.into_iter().enumerate() {
+            let consume = lockstep.then(|| server.protocol.consume(number, 1, false));
+            producers.spawn_local(Rc::clone(self).produce(connection, consume, began + duration));
         }
         while let Some(ended) = producers.join_next().await {
             ended??;
@@ -128,10 +132,7 @@ impl Clients {
     pub async fn pace(&self, server: &Server, duration: Duration) -> Result<Vec<Duration>> {
         let (mut producer, mut consumer) = (server.connect().await?, server.connect().await?);
         let consume = server.protocol.consume(0, 1, false);
-        // The messages that opened the partitions.
-        while self.acked.get() < self.accepted.get() {
-            self.consume_once(&mut consumer, &consume).await?;
-        }
+        self.consume_all(server).await?;
         let (until, mut delays) = (Instant::now() + duration, Vec::new());
         while Instant::now() < until {
             consumer.send(&consume).await?;
@@ -156,7 +157,7 @@ impl Clients {
     /// Returns an error unless consumers, if there are any, have acked as many messages as were accepted.
     pub fn check_acks(&self) -> Result<()> {
         let (accepted, acked) = (self.accepted.get(), self.acked.get());
-        if (self.load.consumers > 0 || self.load.pinned) && acked != accepted {
+        if (self.load.consumers > 0 || self.load.pinned || self.load.lockstep) && acked != accepted {
             return Err(format!("{accepted} messages were accepted, and {acked} acked").into());
         }
         Ok(())
@@ -172,10 +173,27 @@ impl Clients {
         self.last_answer.set(Instant::now());
     }
 
-    async fn produce(self: Rc<Self>, mut connection: Connection, until: Instant) -> Result<()> {
+    async fn produce(
+        self: Rc<Self>,
+        mut connection: Connection,
+        consume: Option<Request>,
+        until: Instant,
+    ) -> Result<()> {
         while self.last_answer.get() < until {
             connection.ask(self.next_produce()?).await?;
             self.add(&self.accepted, self.load.batch);
+            if let Some(consume) = &consume {
+                while !self.consume_once(&mut connection, consume).await? {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Consumes the messages that opened the partitions.
+    async fn consume_all(&self, server: &Server) -> Result<()> {
+        let (mut connection, consume) = (server.connect().await?, server.protocol.consume(0, 1, false));
+        while self.acked.get() < self.accepted.get() {
+            self.consume_once(&mut connection, &consume).await?;
         }
         Ok(())
     }
@@ -187,12 +205,12 @@ impl Clients {
         }
     }
 
-    async fn consume_once(&self, connection: &mut Connection, consume: &Request) -> Result<()> {
+    /// Returns false if there was no message.
+    async fn consume_once(&self, connection: &mut Connection, consume: &Request) -> Result<bool> {
         connection.send(consume).await?;
-        if let Some((ack, count)) = connection.delivery(consume).await? {
-            connection.ack(&ack, count).await?;
-            self.add(&self.acked, count);
-        }
-        Ok(())
+        let Some((ack, count)) = connection.delivery(consume).await? else { return Ok(false) };
+        connection.ack(&ack, count).await?;
+        self.add(&self.acked, count);
+        Ok(true)
     }
 }
