@@ -12,6 +12,7 @@ mod linked;
 mod manifest;
 mod report;
 mod restore;
+mod side_by_side;
 mod target;
 mod topic_record;
 mod write;
@@ -21,6 +22,7 @@ pub use self::{
     manifest::{FileRecord, Manifest},
     report::{BackupReport, BackupState},
     restore::{Restored, restore},
+    side_by_side::copy_side_by_side,
     target::{BackupDir, is_full_path, is_inside, without_password},
     topic_record::TopicRecord,
     write::{Part, Progress, clean_up, finish, write, write_part},

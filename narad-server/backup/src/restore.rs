@@ -8,7 +8,7 @@ use std::{
 use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, named};
 use sha2::{Digest, Sha256};
 
-use crate::{BackupDir, DATA, FileRecord, Manifest, hex};
+use crate::{BackupDir, DATA, FileRecord, Manifest, copy_side_by_side, hex};
 
 /// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
@@ -42,8 +42,13 @@ pub fn restore(
     for dir in &dirs {
         disk.create_dir_all_durable(dir).map_err(named(dir))?;
     }
-    for file in manifest.files.iter().filter(|file| wants(file.path.as_ref())) {
-        copy(backup, file, disk, &to.join(&file.path)).map_err(named(file.path.as_ref()))?;
+    let files: Vec<_> = manifest.files.iter().filter(|file| wants(file.path.as_ref())).collect();
+    copy_side_by_side(
+        &files,
+        |file| file.len,
+        |file| copy(backup, file, disk, &to.join(&file.path)).map_err(named(file.path.as_ref())),
+    )?;
+    for file in files {
         restored.files += 1;
         restored.bytes += file.len;
         restored.unchecked += u64::from(file.sha256.is_none());

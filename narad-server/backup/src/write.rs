@@ -11,7 +11,7 @@ use narad_core::disk::{Disk, File, FileExt, FileKind, OpenMode, Snapshot, Snapsh
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, hex};
+use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, copy_side_by_side, hex};
 
 /// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
@@ -99,9 +99,8 @@ pub fn write_part(
         Writer { snapshot: &snapshot, disk, can_link: *can_link, data: &data, place, reserve, progress };
     // Files that can change come first, because the broker keeps their old content until they are read.
     let (sealed, changing): (Vec<_>, Vec<_>) = snapshot.files().iter().partition(|file| file.is_sealed());
-    for file in changing.into_iter().chain(sealed) {
-        part.files.push(writer.file(file).map_err(named(file.path()))?);
-    }
+    part.files = writer.files(&changing)?;
+    part.files.extend(writer.files(&sealed)?);
     drop(snapshot);
     if *can_link {
         // Sync only now: while the snapshot exists, the broker keeps old content for it, and each sync takes
@@ -157,6 +156,15 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    fn files(&self, files: &[&SnapshotFile]) -> io::Result<Vec<FileRecord>> {
+        let write = |file: &&SnapshotFile| self.file(file).map_err(named(file.path()));
+        // On the broker's disk, several copies would delay its commits, and could take its reserve.
+        if self.can_link || self.reserve > 0 {
+            return files.iter().map(write).collect();
+        }
+        copy_side_by_side(files, |file| file.len(), write)
+    }
+
     fn file(&self, file: &SnapshotFile) -> io::Result<FileRecord> {
         let (path, len) = (text(&self.place.join(file.path()))?, file.len());
         let to = self.data.join(&path);

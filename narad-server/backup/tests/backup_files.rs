@@ -5,6 +5,8 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering::Relaxed},
+    thread,
+    time::{Duration, Instant},
 };
 
 use narad_backup::{BackupDir, Manifest, Progress, Restored, damaged_segments, restore, write};
@@ -14,7 +16,7 @@ use narad_core::{
     identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{Failure, Fault, ManualClock, SimDisk, Survival, Verbatim},
+    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival, Verbatim},
 };
 
 const DATA: &str = "/data";
@@ -129,6 +131,33 @@ fn a_backup_with_a_manifest_is_complete_wherever_the_power_goes() {
         }
     }
     assert!(complete >= 3, "without a fault it is complete");
+}
+
+/// Runs `work`, and returns true if it gets to the syncs of two segments while none of them ends.
+fn overlaps(disk: &SimDisk, work: impl FnOnce() + Send) -> bool {
+    let (gate, began) = (Gate::new(), Instant::now());
+    disk.clear_faults();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*0001.log"));
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*0002.log"));
+    thread::scope(|scope| {
+        scope.spawn(work);
+        while gate.arrived() < 2 && began.elapsed() < Duration::from_secs(30) {
+            thread::yield_now();
+        }
+        let arrived = gate.arrived();
+        gate.open();
+        arrived == 2
+    })
+}
+
+#[test]
+fn a_small_file_does_not_wait_for_the_one_before_it() {
+    let (source, (disk, target)) = (Source::new(), target(1));
+
+    assert!(overlaps(&disk, || _ = source.back_up(&target, 0).unwrap()));
+    assert!(overlaps(&disk, || _ = put_back(&target, "/restored").unwrap()));
+
+    source.is_restored(&disk, "/restored");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
+use narad_broker::backup::copy_side_by_side;
 use narad_bucket::{BucketSnapshot, check_conditions, last_owner, shards::prefix_of};
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, OsDisk};
@@ -215,19 +216,29 @@ impl Download {
 
     /// Copies the contents of a directory and syncs them.
     fn content(&mut self, from: &Path, to: &Path) -> Result<(), CliError> {
-        for entry in self.bucket.list(from).map_err(cannot_read(from))? {
-            let (from, to) = (from.join(&entry.name), to.join(&entry.name));
-            if entry.kind == FileKind::Directory {
-                OsDisk.create_dir(&to).map_err(cannot_write(&to))?;
-                self.content(&from, &to)?;
-            } else {
-                self.file(&from, &to)?;
+        let (mut dirs, mut files, mut unlisted) =
+            (Vec::new(), Vec::new(), vec![(from.to_owned(), to.to_owned())]);
+        while let Some((from, to)) = unlisted.pop() {
+            for entry in self.bucket.list(&from).map_err(cannot_read(&from))? {
+                let (from, to) = (from.join(&entry.name), to.join(&entry.name));
+                if entry.kind == FileKind::Directory {
+                    OsDisk.create_dir(&to).map_err(cannot_write(&to))?;
+                    unlisted.push((from, to));
+                } else {
+                    let len = self.bucket.metadata(&from).map_err(cannot_read(&from))?.len;
+                    files.push((from, to, len));
+                }
             }
+            dirs.push(to);
         }
-        OsDisk.sync_dir(to).map_err(cannot_write(to))
+        let sizes = copy_side_by_side(&files, |&(.., len)| len, |(from, to, _)| self.file(from, to))?;
+        self.files += sizes.len() as u64;
+        self.bytes += sizes.iter().sum::<u64>();
+        dirs.iter().rev().try_for_each(|dir| OsDisk.sync_dir(dir).map_err(cannot_write(dir)))
     }
 
-    fn file(&mut self, from: &Path, to: &Path) -> Result<(), CliError> {
+    /// Returns the size of the file.
+    fn file(&self, from: &Path, to: &Path) -> Result<u64, CliError> {
         let (read_error, write_error) = (cannot_read(from), cannot_write(to));
         let source = self.bucket.open(from, OpenMode::Read).map_err(&read_error)?;
         let target = OsDisk.open(to, OpenMode::CreateNew).map_err(&write_error)?;
@@ -239,8 +250,6 @@ impl Download {
             at += read as u64;
         }
         target.sync_data().map_err(&write_error)?;
-        self.files += 1;
-        self.bytes += at;
-        Ok(())
+        Ok(at)
     }
 }

@@ -1,6 +1,7 @@
 //! Stores backups in an object store, each file as plain objects.
 
 use std::{
+    collections::HashSet,
     fmt, io,
     path::{Component, Path},
     sync::Arc,
@@ -135,11 +136,8 @@ impl Disk for BackupFolder {
                 Ok(Box::new(NewFile { folder: self.clone(), path, content: Mutex::default() }))
             }
             OpenMode::Read => {
-                let exists = || store::exists(&*self.store, &path);
-                if !self.run(store::repeat(exists, deadline()))? {
-                    return Err(io::ErrorKind::NotFound.into());
-                }
-                Ok(Box::new(StoredFile { folder: self.clone(), path, window: Mutex::default() }))
+                let first = self.read_part(&path, 0)?.ok_or(io::ErrorKind::NotFound)?;
+                Ok(Box::new(StoredFile { folder: self.clone(), path, window: Mutex::new(Some((0, first))) }))
             }
             OpenMode::ReadWrite => unsupported(),
         }
@@ -157,12 +155,12 @@ impl Disk for BackupFolder {
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let folder = self.object(path)?;
         let depth = folder.parts().count();
-        let mut entries: Vec<DirEntry> = Vec::new();
+        let (mut entries, mut seen) = (Vec::new(), HashSet::new());
         for object in self.run(store::list(&*self.store, &folder, None, PATIENCE))?.keys() {
             let mut below = object.parts().skip(depth);
             let Some(name) = below.next() else { continue };
             let kind = if below.next().is_some() { FileKind::Directory } else { FileKind::File };
-            if entries.iter().all(|entry| entry.name != name.as_ref()) {
+            if seen.insert(name.as_ref().to_owned()) {
                 entries.push(DirEntry { name: name.as_ref().into(), kind });
             }
         }
