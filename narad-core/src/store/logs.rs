@@ -156,8 +156,11 @@ impl Inner {
         let failures = Mutex::new(Vec::new());
         side_by_side(specs, parallelism, |spec, idle| {
             let failed = |partition: PartitionId, error: Error| {
-                tracing::error!(topic = %spec.name, %partition, %error, "could not open a partition");
-                self.count_error("open");
+                // Nothing is wrong with the partitions of a store that was closed meanwhile.
+                if !matches!(error, Error::Closed) {
+                    tracing::error!(topic = %spec.name, %partition, %error, "could not open a partition");
+                    self.count_error("open");
+                }
                 failures.lock().push(OpenFailure { topic: spec.name.clone(), partition, error });
             };
             let mut left: Vec<_> = spec.partitions_here().collect();

@@ -14,6 +14,7 @@ use narad_core::{
     format::{Batch, Offset},
     identity::Incarnation,
     log::Log,
+    store::{Store, StoreOptions},
     testkit::{CallKind, Failure, Fault, Gate, seed},
 };
 
@@ -88,6 +89,20 @@ fn st_03_all_partitions_are_opened_and_those_that_fail_are_named() {
     let named: Vec<_> = failures.iter().map(|failure| (&*failure.topic, failure.partition)).collect();
     assert_eq!(named, [("b", p(1))]);
     assert!(store.stats(&specs[2], p(2)).unwrap().open);
+}
+
+#[test]
+fn st_03_a_partition_that_a_close_keeps_from_opening_counts_as_no_error() {
+    let bench = Bench::new(1);
+    let (runtime, specs) = (bench.runtime(), [topic("a", 1)]);
+    let store = Store::open(&runtime, std::path::Path::new("/data"), StoreOptions::default()).unwrap();
+    bench.disk.plant_other("/data/topics/a/p00001");
+    assert_eq!(store.open_all(&specs, None).len(), 1);
+    store.close().unwrap();
+
+    assert_eq!(store.open_all(&specs, None).len(), 3);
+
+    assert_eq!(runtime.metrics().error_count("storage", "open"), 1);
 }
 
 #[test]
