@@ -27,6 +27,11 @@ impl Arrivals {
         }
     }
 
+    /// Returns its time by the monotonic clock.
+    pub(super) fn last(&self) -> Option<Duration> {
+        self.at
+    }
+
     /// Returns the number of its messages if more are likely to come, and otherwise 0. While `others` commits run, any
     /// number counts.
     pub(super) fn crowd(&self, others: bool) -> usize {

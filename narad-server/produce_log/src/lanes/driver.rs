@@ -4,9 +4,8 @@
 //! next working one. A message is in one lane and in at most one commit at any time. So none is committed twice, unless
 //! a failed commit turns out to be on disk after a crash.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use narad_core::plugin::{CommitWait, NextCommit};
 use tokio::{
     sync::{Notify, OwnedRwLockWriteGuard, RwLock},
     time::{Instant, timeout, timeout_at},
@@ -38,9 +37,8 @@ impl Lanes {
             match self.plan(&route) {
                 None => return,
                 Some(Plan::Own { crowd }) => {
-                    let wait = crowd.map_or(Duration::ZERO, |crowd| self.wait_for_more(crowd));
-                    if !wait.is_zero() && timeout(wait, woken).await.is_err() {
-                        self.take_time(&route).await;
+                    if let Some(crowd) = crowd {
+                        self.gather(&route, crowd, woken).await;
                     }
                     let _turn = self.turn(&route).write_owned().await;
                     self.commit_next(&route, &route).await;
@@ -72,16 +70,6 @@ impl Lanes {
                 None => Plan::Wait(failure.probe_at),
             },
         })
-    }
-
-    /// Asks the sync policy how long to gather messages.
-    fn wait_for_more(&self, crowd: usize) -> Duration {
-        let commit = NextCommit::copy(self.runtime.clock().monotonic(), crowd);
-        match &self.options.sync {
-            Some(policy) => CommitWait::ask(&**policy, &commit).time,
-            None if CommitWait::usual(&commit).time.is_zero() => Duration::ZERO,
-            None => self.options.linger,
-        }
     }
 
     fn turn(&self, route: &Route) -> Arc<RwLock<()>> {

@@ -11,6 +11,7 @@ mod direct;
 mod driver;
 mod entry;
 mod failing;
+mod gather;
 mod lane;
 mod leisure;
 mod reload;

@@ -1,8 +1,11 @@
 //! The lanes of all partitions, and what they share: the memory, the backlog and the checkpoint.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use foldhash::HashMap;
@@ -62,6 +65,8 @@ pub(super) struct State {
     pub(super) held: Held,
     pub(super) failing: Failing,
     pub(super) arrivals: Arrivals,
+    /// Until this time of the monotonic clock, lanes do not wait for a crowd.
+    pub(super) eager_until: Duration,
     /// The requests of the produce log's running commit that have entered, each with its first offset.
     pub(super) answers: Vec<(Request, Offset)>,
     /// `None` once the lanes have stopped.

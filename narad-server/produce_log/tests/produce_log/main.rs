@@ -9,6 +9,7 @@ mod crash;
 mod direct;
 mod encryption;
 mod failures;
+mod gathering;
 mod lanes;
 mod leisure;
 mod partitions;

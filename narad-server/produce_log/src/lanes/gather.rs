@@ -1,0 +1,51 @@
+//! Lets a lane wait for more messages before its commit, while that pays.
+//!
+//! Producers that wait for their consumers, as with requests and replies, send nothing more while a lane waits. So after
+//! a wait that ends in silence, the lanes commit at once for a while.
+
+use std::time::Duration;
+
+use narad_core::plugin::{CommitWait, NextCommit};
+use tokio::{sync::futures::Notified, time::timeout};
+
+use super::Lanes;
+use crate::log::destination::Route;
+
+/// For so long after a wait in vain, the sync policy is told that there is no crowd.
+const EAGER: Duration = Duration::from_millis(50);
+/// A wait was in vain if no message came in this last part of it.
+const SILENT_PART: f64 = 0.4;
+
+impl Lanes {
+    /// Waits as long as the sync policy says, and then for the topic's leisure. `woken` ends the former and skips the latter.
+    pub(super) async fn gather(&self, route: &Route, crowd: usize, woken: Notified<'_>) {
+        let now = self.runtime.clock().monotonic();
+        let is_eager = crowd > 1 && now < self.state.lock().eager_until;
+        let wait = self.wait_for_more(&NextCommit::copy(now, if is_eager { 0 } else { crowd }));
+        let has_waited = !wait.is_zero() && timeout(wait, woken).await.is_err();
+        if has_waited {
+            self.note_silence(wait.mul_f64(SILENT_PART));
+        }
+        if has_waited || is_eager && wait.is_zero() {
+            self.take_time(route).await;
+        }
+    }
+
+    /// Asks the sync policy how long to gather messages.
+    fn wait_for_more(&self, commit: &NextCommit) -> Duration {
+        match &self.options.sync {
+            Some(policy) => CommitWait::ask(&**policy, commit).time,
+            None if CommitWait::usual(commit).time.is_zero() => Duration::ZERO,
+            None => self.options.linger,
+        }
+    }
+
+    /// Makes the lanes eager if no message has come for `silence`, and none is on its way through a slow disk.
+    fn note_silence(&self, silence: Duration) {
+        let (now, is_idle) = (self.runtime.clock().monotonic(), self.produce_log.committing_for().is_none());
+        let mut state = self.state.lock();
+        if is_idle && state.arrivals.last() < now.checked_sub(silence) {
+            state.eager_until = now + EAGER;
+        }
+    }
+}
