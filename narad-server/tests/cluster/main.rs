@@ -17,6 +17,7 @@ mod listener;
 mod local_commands;
 mod local_faults;
 mod local_topics;
+mod many_leases;
 mod metadata;
 mod move_aborts;
 mod move_faults;

@@ -93,7 +93,8 @@ fn is_segment(path: &str) -> bool {
 pub(super) fn sync_waits(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let is_position = name == "hwm" || name == "checkpoint" || name == "consumer.ahead";
-    !is_position && !name.ends_with(".offset")
+    let is_details = name == "consumer.details-0" || name == "consumer.details-1";
+    !is_position && !is_details && !name.ends_with(".offset")
 }
 
 /// Where a change comes from.
