@@ -18,7 +18,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::OwnedSemaphorePermit,
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
@@ -55,8 +55,6 @@ struct Inner {
     health: Arc<Health>,
     lanes: Arc<Lanes>,
     direct: Direct,
-    /// One permit for each byte that may wait for an fsync.
-    pending: Arc<Semaphore>,
     closed: AtomicBool,
     checkpoints: Arc<CheckpointTask>,
     checkpoint_task: Mutex<Option<JoinHandle<()>>>,
@@ -109,7 +107,6 @@ impl ProduceLog {
         let inner = Inner {
             runtime: runtime.clone(),
             produce_log,
-            pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             options,
             health: Arc::default(),
             direct: Direct::new(Arc::clone(&lanes)),
@@ -243,7 +240,7 @@ impl ProduceLog {
         // Producers that wait for room must see the close.
         inner.lanes.announce();
         // Holding all permits means that no producer is in flight.
-        if timeout_at(until, inner.pending.acquire_many(inner.options.pending_bytes)).await.is_err() {
+        if timeout_at(until, inner.lanes.pending.acquire_many(inner.options.pending_bytes)).await.is_err() {
             tracing::warn!("closing the produce log under running producers");
         }
         if timeout_at(until, inner.lanes.drained()).await.is_err() {
@@ -317,7 +314,7 @@ impl Inner {
     /// Returns true if the producer that holds `room` is the only one, and every message is in its partition.
     fn is_idle_but_for(&self, room: &OwnedSemaphorePermit) -> bool {
         // Under load, the first test fails, and it takes no lock.
-        self.pending.available_permits() + room.num_permits() >= self.options.pending_bytes as usize
+        self.lanes.pending.available_permits() + room.num_permits() >= self.options.pending_bytes as usize
             && self.lanes.backlog() == 0
             && self.may_skip()
             && self.produce_log.committing_for().is_none()
@@ -331,13 +328,13 @@ impl Inner {
     /// Takes room for `bytes` bytes. Waits for it at most `produce_wait`.
     async fn room_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProduceLogError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.options.pending_bytes);
-        if let Ok(room) = Arc::clone(&self.pending).try_acquire_many_owned(permits)
+        if let Ok(room) = Arc::clone(&self.lanes.pending).try_acquire_many_owned(permits)
             && self.takes_more()?
         {
             return Ok(room);
         }
         let wait = async {
-            let room = Arc::clone(&self.pending).acquire_many_owned(permits).await;
+            let room = Arc::clone(&self.lanes.pending).acquire_many_owned(permits).await;
             let room = room.map_err(|_| ProduceLogError::Closed)?;
             loop {
                 let changed = self.lanes.changed();

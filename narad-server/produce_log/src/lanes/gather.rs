@@ -40,10 +40,10 @@ impl Lanes {
         }
     }
 
-    /// Makes the lanes eager if no message has come for `silence`, and none is on its way through a slow disk.
+    /// Makes the lanes eager if no message has come for `silence`, and none waits for the disk or the sync policy.
     fn note_silence(&self, silence: Duration) {
-        let (now, is_idle) = (self.runtime.clock().monotonic(), self.produce_log.committing_for().is_none());
-        let mut state = self.state.lock();
+        let is_idle = self.pending.available_permits() >= self.options.pending_bytes as usize;
+        let (now, mut state) = (self.runtime.clock().monotonic(), self.state.lock());
         if is_idle && state.arrivals.last() < now.checked_sub(silence) {
             state.eager_until = now + EAGER;
         }

@@ -42,6 +42,8 @@ pub(crate) struct Lanes {
     pub(super) commit_notes: Option<Arc<CommitNotes>>,
     /// One permit for each commit that a driver may run.
     pub(super) slots: Semaphore,
+    /// One permit for each byte that may wait for an fsync.
+    pub(crate) pending: Arc<Semaphore>,
     pub(super) state: Mutex<State>,
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
@@ -122,6 +124,7 @@ impl Lanes {
         };
         let lanes = Arc::new(Self {
             slots: Semaphore::new(options.parallel_commits.min(Semaphore::MAX_PERMITS)),
+            pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             runtime,
             produce_log,
             partitions,

@@ -75,7 +75,7 @@ impl Rig {
         self.policy.crowds.lock().pop().unwrap()
     }
 
-    /// On a busy machine, the commit of the produce log may still be ending when the lane looks.
+    /// On a busy machine, the produce may still lack its answer when the lane looks.
     async fn until_it_stops_gathering(&self) {
         for _ in 0..100 {
             if self.batch().await == 0 {
@@ -117,7 +117,7 @@ async fn a_topic_that_is_not_read_keeps_its_leisure() {
 }
 
 #[tokio::test]
-async fn a_slow_fsync_is_no_silence() {
+async fn a_produce_that_waits_is_no_silence() {
     let (rig, gate) = (Rig::new(1000, 500).await, Gate::new());
     rig.produce_log.produce(vec![message(0, "x"); 8]).await.unwrap();
     until("the wait", || rig.policy.crowds.lock().len() == 1).await;
