@@ -87,6 +87,32 @@ fn cs_07_large_details_are_written_at_most_once_a_second_for_each_mebibyte() {
     assert_eq!(store.consumer_details(&topic("orders", 1), p(0)).unwrap(), encoded(400_001));
 }
 
+#[test]
+fn cs_07_large_details_of_many_partitions_share_a_limit_that_spares_small_ones() {
+    let bench = Bench::new(1);
+    let (store, specs) = (bench.open(), Vec::from_iter((2..62).map(|id| topic(&format!("t{id}"), id))));
+    // 60 times 100 KB: 0.1 s for each alone, and 1.4 s for all.
+    let record_all = |round: usize| {
+        for spec in &specs {
+            store.record_details(spec, p(0), Arc::new(Count((16_600 + round).into())));
+        }
+        record(&store, &Arc::default(), round);
+    };
+    let all_have = |round: usize| {
+        specs.iter().all(|spec| store.consumer_details(spec, p(0)).unwrap() == encoded(16_600 + round))
+    };
+    record_all(1);
+    bench.ticks(&store, 1);
+
+    record_all(2);
+    bench.ticks(&store, 10);
+    assert!(all_have(1));
+    assert_eq!(store.consumer_details(&topic("orders", 1), p(0)).unwrap(), encoded(2));
+    bench.ticks(&store, 10);
+
+    assert!(all_have(2));
+}
+
 /// Cuts the power at every file operation.
 #[test]
 fn cs_07_no_crash_loses_details_that_were_synced() {

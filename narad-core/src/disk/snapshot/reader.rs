@@ -10,7 +10,7 @@ use std::{
 use super::state::{FileState, SnapshotState};
 use crate::disk::{File, read_throttle::Beside};
 
-/// Bytes read at a time during commits. A commit waits for at most one such read.
+/// Bytes read at a time during commits. A commit waits for at most one such read of each reader.
 const STEP: usize = 256 << 10;
 
 /// A point-in-time view of all files in a directory. The live files can change while the snapshot is read.

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::{
     Step, TICK, TopicPositions, TrackedPosition,
+    details::Allowance,
     topic::{Change, Recorded},
 };
 use crate::{
@@ -25,7 +26,7 @@ use crate::{
 pub(in crate::store) struct Committer {
     trailing: Mutex<Vec<(Arc<TopicPositions>, Arc<TrackedPosition>)>>,
     /// Held for a whole pass, so that a close cannot miss consumers that another pass has taken off the list.
-    turn: Mutex<()>,
+    turn: Mutex<Allowance>,
     phases: AtomicU32,
 }
 
@@ -56,14 +57,15 @@ impl Committer {
         now: Duration,
         exact: bool,
     ) -> (Option<Duration>, Result<()>) {
-        let _turn = self.turn.lock();
+        let mut allowance = self.turn.lock();
         let work = std::mem::take(&mut *self.trailing.lock());
         let most_held = store.options.held_position_files.max(1);
         let (mut still, mut due, mut outcome) = (Vec::new(), None::<Duration>, Ok(()));
         let mut held = work.iter().map(|(_, tracked)| tracked.held_files()).sum::<usize>();
         for (topic, tracked) in work {
             let held_before = tracked.held_files();
-            let (next, mut result) = tracked.step(Step { store, directory: &topic.directory, now, exact });
+            let step = Step { store, directory: &topic.directory, allowance: &allowance, now, exact };
+            let (next, mut result) = tracked.step(step);
             held = held + tracked.held_files() - held_before;
             if held > most_held && result.is_ok() {
                 // The next write opens the files again.
@@ -86,6 +88,7 @@ impl Committer {
             due = Some(due.map_or(next, |due| due.min(next)));
             still.push((topic, tracked));
         }
+        allowance.end_pass(now);
         self.trailing.lock().extend(still);
         (due, outcome)
     }

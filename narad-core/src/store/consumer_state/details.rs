@@ -4,7 +4,7 @@
 //! One file is the anchor, which is known to be durable. The other is the window, which is overwritten. The anchor is
 //! never written to, so the newest durable details survive every crash.
 
-use std::{fmt::Debug, path::PathBuf, sync::Arc, time::Duration};
+use std::{cell::Cell, fmt::Debug, path::PathBuf, sync::Arc, time::Duration};
 
 use super::{Files, Step, TICK, TrackedPosition, topic::Change};
 use crate::{
@@ -21,6 +21,28 @@ use crate::{
 
 /// Larger details are written less often: at most this many bytes per second.
 const BYTES_PER_SECOND: u64 = 1 << 20;
+/// The same for all partitions together. A bucket gets each write, ahead of later messages.
+const STORE_BYTES_PER_SECOND: u64 = 4 << 20;
+/// Details up to this size cost no more than a position, and never wait for those of other partitions.
+const SMALL: u64 = 4096;
+
+/// Limits the large details of all partitions. A pass writes all of them or none, so that none starves.
+#[derive(Debug, Default)]
+pub(super) struct Allowance {
+    due: Duration,
+    /// The bytes of the running pass.
+    written: Cell<u64>,
+}
+
+impl Allowance {
+    pub(super) fn end_pass(&mut self, now: Duration) {
+        self.due = self.due.max(now.saturating_add(time_for(self.written.take(), STORE_BYTES_PER_SECOND)));
+    }
+}
+
+fn time_for(bytes: u64, per_second: u64) -> Duration {
+    Duration::from_millis(bytes.saturating_mul(1000) / per_second)
+}
 
 /// Encodes consumer state beyond a [`ConsumerPosition`](super::ConsumerPosition), such as delivery counts.
 pub trait ConsumerDetails: Debug + Send + Sync + 'static {
@@ -32,7 +54,8 @@ pub trait ConsumerDetails: Debug + Send + Sync + 'static {
 impl Store {
     /// Notes that the details of a partition's consumers have changed. The store gets them from `details` at write
     /// time. It writes them as promptly as a position ([`record_position`](Self::record_position)), but at most 1 MiB
-    /// per second. They are exact on disk after [`close`](Self::close). A crash before that leaves earlier details.
+    /// per second, and 4 MiB per second for all partitions with more than 4 KiB.
+    /// They are exact on disk after [`close`](Self::close). A crash before that leaves earlier details.
     pub fn record_details(
         &self,
         spec: &TopicSpec,
@@ -129,7 +152,8 @@ impl TrackedPosition {
         details: Option<&dyn ConsumerDetails>,
     ) -> Result<bool> {
         let Some(details) = details else { return Ok(true) };
-        if files.details_due.is_some_and(|due| due > step.now && !step.exact) {
+        let due = files.details_due.max(files.has_large_details.then_some(step.allowance.due));
+        if due > Some(step.now) && !step.exact {
             return Ok(false);
         }
         let content = details.encode();
@@ -155,8 +179,11 @@ impl TrackedPosition {
         files.details = Some(open);
         let interval = step.store.options.consumer_commit_interval;
         files.sync_due.get_or_insert(self.next_sync(step.now, interval));
-        let pause = Duration::from_millis(len.saturating_mul(1000) / BYTES_PER_SECOND).max(TICK);
-        files.details_due = Some(step.now.saturating_add(pause));
+        files.details_due = Some(step.now.saturating_add(time_for(len, BYTES_PER_SECOND).max(TICK)));
+        files.has_large_details = len > SMALL;
+        if files.has_large_details {
+            step.allowance.written.update(|written| written.saturating_add(len));
+        }
         Ok(true)
     }
 }

@@ -4,7 +4,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::{ConsumerDetails, ahead::AheadFile, details::DetailsFiles};
+use super::{
+    ConsumerDetails,
+    ahead::AheadFile,
+    details::{Allowance, DetailsFiles},
+};
 use crate::{
     Error, Result,
     disk::{File, FileExt},
@@ -74,6 +78,8 @@ pub(super) struct Files {
     pub(super) details: Option<DetailsFiles>,
     /// The earliest time to write details again.
     pub(super) details_due: Option<Duration>,
+    /// True if the last details counted against the [`Allowance`].
+    pub(super) has_large_details: bool,
     pub(super) sync_due: Option<Duration>,
     level_due: Option<Duration>,
     /// When to retry a failed step.
@@ -87,6 +93,7 @@ pub(super) struct Files {
 pub(super) struct Step<'a> {
     pub(super) store: &'a Inner,
     pub(super) directory: &'a Directory,
+    pub(super) allowance: &'a Allowance,
     pub(super) now: Duration,
     /// True to write and sync everything now, and to wait for the topic's guard.
     pub(super) exact: bool,
