@@ -2,8 +2,9 @@
 
 use std::{
     collections::HashSet,
+    convert::Infallible,
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
@@ -223,21 +224,30 @@ impl Writer<'_> {
 
 /// Removes what an unfinished backup has written, as far as possible. The directory itself stays.
 pub fn clean_up(BackupDir { disk, dir, .. }: &BackupDir) {
-    fn remove(disk: &dyn Disk, dir: &Path) {
-        for entry in disk.list(dir).unwrap_or_default() {
-            let path = dir.join(entry.name);
-            if entry.kind == FileKind::Directory {
-                remove(disk, &path);
-            } else {
-                _ = disk.remove_file(&path);
-            }
-        }
-        _ = disk.remove_dir(dir);
-    }
     // Remove the manifest first, so that a crash never leaves a manifest whose files are missing.
     _ = disk.remove_file(&dir.join(MANIFEST));
     _ = disk.sync_dir(dir);
-    remove(&**disk, &dir.join(DATA));
+    remove_all(&**disk, &[dir.join(DATA)]);
+}
+
+/// Removes directories with their content, one level at a time. In an object store, each call is a request.
+fn remove_all(disk: &dyn Disk, dirs: &[PathBuf]) {
+    fn for_each<T: Send>(paths: &[PathBuf], call: impl Fn(&Path) -> T + Sync) -> Vec<T> {
+        let Ok(results) = copy_side_by_side(paths, |_| 0, |path| Ok::<_, Infallible>(call(path)));
+        results
+    }
+    let (mut below, mut files) = (Vec::new(), Vec::new());
+    for (dir, entries) in dirs.iter().zip(for_each(dirs, |dir| disk.list(dir).unwrap_or_default())) {
+        for entry in entries {
+            let paths = if entry.kind == FileKind::Directory { &mut below } else { &mut files };
+            paths.push(dir.join(entry.name));
+        }
+    }
+    for_each(&files, |file| _ = disk.remove_file(file));
+    if !below.is_empty() {
+        remove_all(disk, &below);
+    }
+    for_each(dirs, |dir| _ = disk.remove_dir(dir));
 }
 
 fn write_all(file: &dyn File, bytes: &[u8], at: u64) -> io::Result<()> {

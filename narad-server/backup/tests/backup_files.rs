@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use narad_backup::{BackupDir, Manifest, Progress, Restored, damaged_segments, restore, write};
+use narad_backup::{BackupDir, Manifest, Progress, Restored, clean_up, damaged_segments, restore, write};
 use narad_core::{
     disk::DiskExt,
     format::Batch,
@@ -133,12 +133,12 @@ fn a_backup_with_a_manifest_is_complete_wherever_the_power_goes() {
     assert!(complete >= 3, "without a fault it is complete");
 }
 
-/// Runs `work`, and returns true if it gets to the syncs of two segments while none of them ends.
-fn overlaps(disk: &SimDisk, work: impl FnOnce() + Send) -> bool {
+/// Runs `work`, and returns true if it gets to this call for two segments while neither call ends.
+fn overlaps(disk: &SimDisk, call: CallKind, work: impl FnOnce() + Send) -> bool {
     let (gate, began) = (Gate::new(), Instant::now());
     disk.clear_faults();
-    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*0001.log"));
-    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*0002.log"));
+    disk.inject(Fault::hold(call, &gate).named("*0001.log"));
+    disk.inject(Fault::hold(call, &gate).named("*0002.log"));
     thread::scope(|scope| {
         scope.spawn(work);
         while gate.arrived() < 2 && began.elapsed() < Duration::from_secs(30) {
@@ -154,9 +154,11 @@ fn overlaps(disk: &SimDisk, work: impl FnOnce() + Send) -> bool {
 fn a_small_file_does_not_wait_for_the_one_before_it() {
     let (source, (disk, target)) = (Source::new(), target(1));
 
-    assert!(overlaps(&disk, || _ = source.back_up(&target, 0).unwrap()));
-    assert!(overlaps(&disk, || _ = put_back(&target, "/restored").unwrap()));
+    assert!(overlaps(&disk, CallKind::SyncData, || _ = source.back_up(&target, 0).unwrap()));
+    assert!(overlaps(&disk, CallKind::SyncData, || _ = put_back(&target, "/restored").unwrap()));
+    assert!(overlaps(&disk, CallKind::Remove, || clean_up(&target)));
 
+    assert!(target.disk.list(&target.dir).unwrap().is_empty());
     source.is_restored(&disk, "/restored");
 }
 
