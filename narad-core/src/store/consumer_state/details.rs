@@ -21,7 +21,7 @@ use crate::{
 
 /// Larger details are written less often: at most this many bytes per second.
 const BYTES_PER_SECOND: u64 = 1 << 20;
-/// The same for all partitions together. A bucket gets each write, ahead of later messages.
+/// Most bytes of large details per second for all partitions together. A bucket gets each write, ahead of later messages.
 const STORE_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Details up to this size cost no more than a position, and never wait for those of other partitions.
 const SMALL: u64 = 4096;
