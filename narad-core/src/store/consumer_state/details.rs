@@ -26,7 +26,7 @@ const STORE_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Details up to this size cost no more than a position, and never wait for those of other partitions.
 const SMALL: u64 = 4096;
 
-/// Limits the large details of all partitions. A pass writes all of them or none, so that none starves.
+/// Limits the large details of all partitions. It changes only between passes, so no partition is always last.
 #[derive(Debug, Default)]
 pub(super) struct Allowance {
     due: Duration,

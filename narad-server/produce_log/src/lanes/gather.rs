@@ -17,7 +17,7 @@ const EAGER: Duration = Duration::from_millis(50);
 const SILENT_PART: f64 = 0.4;
 
 impl Lanes {
-    /// Waits as long as the sync policy says, and then for the topic's leisure. `woken` ends the former and skips the latter.
+    /// Waits as long as the sync policy says, and then for the topic's leisure. If `woken` comes first, it waits no longer.
     pub(super) async fn gather(&self, route: &Route, crowd: usize, woken: Notified<'_>) {
         let now = self.runtime.clock().monotonic();
         let is_eager = crowd > 1 && now < self.state.lock().eager_until;
