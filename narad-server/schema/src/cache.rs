@@ -22,7 +22,7 @@ struct Kept {
 
 #[derive(Debug)]
 struct Ready {
-    version: u32,
+    version: u64,
     checker: Arc<Checker>,
     used: u64,
 }
@@ -38,6 +38,12 @@ impl Kept {
 impl Checkers {
     /// Returns this version of a topic's schema, if it is cached.
     pub fn get(&self, id: u64, version: u32) -> Option<Arc<Checker>> {
+        self.get_at(id, version.into())
+    }
+
+    /// Like [`get`](Self::get), for a version of the whole topic.
+    #[doc(hidden)]
+    pub fn get_at(&self, id: u64, version: u64) -> Option<Arc<Checker>> {
         let mut kept = self.0.lock();
         kept.uses += 1;
         let used = kept.uses;
@@ -48,6 +54,12 @@ impl Checkers {
 
     /// Caches a version of a topic's schema, replacing an older one. Evicts other schemas if necessary.
     pub fn put(&self, id: u64, version: u32, checker: &Arc<Checker>) {
+        self.put_at(id, version.into(), checker);
+    }
+
+    /// Like [`put`](Self::put), for a version of the whole topic.
+    #[doc(hidden)]
+    pub fn put_at(&self, id: u64, version: u64, checker: &Arc<Checker>) {
         let mut kept = self.0.lock();
         if kept.by_topic.get(&id).is_some_and(|ready| ready.version > version) {
             return;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use narad_core::disk::Disk;
-use narad_server::broker::{ErrorKind, NewTopic, NewUser, cluster::Order};
+use narad_server::broker::{ErrorKind, NewTopic, NewUser, TopicEdit, cluster::Order};
 use serde_json::json;
 
 use crate::support::{
@@ -49,10 +49,7 @@ async fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused()
         );
         let route = async |node, topic, to: &str| {
             let settings = serde_json::from_value(json!({"dead_letter": to})).unwrap();
-            cluster
-                .session(node)
-                .update_topic(topic, narad_server::broker::TopicEdit { settings, ..Default::default() })
-                .await
+            cluster.session(node).update_topic(topic, TopicEdit { settings, ..Default::default() }).await
         };
         let (there, back) = tokio::join!(route("b", &topics.0, &other), route("c", &topics.1, &one));
         assert!(there.is_ok() != back.is_ok(), "{there:?} {back:?}");
@@ -125,4 +122,22 @@ async fn cl_09_each_node_that_answers_says_what_it_misses() {
     let statuses = cluster.session("b").node_statuses().await.unwrap();
     assert!(!statuses.contains_key("a"));
     assert!(statuses["c"].degraded.iter().any(|trouble| trouble.starts_with("metadata: ")), "{statuses:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_20_a_schema_that_follows_a_removed_one_holds_at_every_node() {
+    let cluster = start(calm()).await;
+    let admin = cluster.session("a");
+    let topic = create(&admin, "t", json!({})).await;
+    for (kind, right, wrong) in [("integer", "1", "true"), ("boolean", "true", "1")] {
+        admin.remove_schema(&topic).await.unwrap();
+        let edit = TopicEdit { schema: Some(json!({"type": kind}).to_string()), ..TopicEdit::default() };
+        assert_eq!(admin.update_topic(&topic, edit).await.unwrap().schema_version, 1);
+
+        for node in NODES {
+            produce(&cluster.session(node), right, None).await.unwrap();
+            let refusal = produce(&cluster.session(node), wrong, None).await.unwrap_err();
+            assert!(refusal.to_string().contains(kind), "at {node}: {refusal}");
+        }
+    }
 }

@@ -196,8 +196,6 @@ impl Topics {
             let schema = Some(SchemaChange::removal(entry.topic.schema_version));
             let changed = self.apply(entry, TopicChange { schema, ..TopicChange::default() }).await;
             if !matches!(changed, Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))) {
-                // Even a change that failed may have taken effect.
-                self.schemas.removed(changed.as_ref().unwrap_or(topic));
                 return changed;
             }
         }

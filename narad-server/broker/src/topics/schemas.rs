@@ -3,10 +3,7 @@
 //! Long work runs on the runtime's workers. All work on schemas together gets at most half of them. Compiled schemas
 //! are kept in bounded memory.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use narad_core::{identity::Incarnation, runtime::Runtime};
@@ -27,13 +24,11 @@ pub(crate) struct Schemas {
     runtime: Runtime,
     meta: Metadata,
     checkers: Checkers,
-    /// How often a schema was removed since the start.
-    removals: AtomicU64,
 }
 
 impl Schemas {
     pub(super) fn new(runtime: Runtime, meta: Metadata) -> Self {
-        Self { runtime, meta, checkers: Checkers::default(), removals: AtomicU64::new(0) }
+        Self { runtime, meta, checkers: Checkers::default() }
     }
 
     /// Parses and checks a schema, if there is one.
@@ -81,12 +76,6 @@ impl Schemas {
         }
         let schema = Some(SchemaChange { after, text: Arc::clone(new.text()) });
         Ok(TopicChange { schema, ..change })
-    }
-
-    /// Notes that `topic` and its children may have lost their schema. The next one has the same version numbers.
-    pub(super) fn removed(&self, topic: &Topic) {
-        self.removals.fetch_add(1, Ordering::SeqCst);
-        topic.children.iter().map(|child| child.id).chain([topic.id]).for_each(|id| self.forget(id));
     }
 
     /// Drops the compiled schema of a topic.
@@ -150,18 +139,14 @@ impl Schemas {
         if version == 0 {
             return Ok(None);
         }
-        if let Some(checker) = self.checkers.get(id, version) {
+        // The schema's own number would not do: after a removal, which any node can make, the numbers begin again.
+        if let Some(checker) = self.checkers.get_at(id, topic.version) {
             return Ok(Some(checker));
         }
-        let removals = self.removals.load(Ordering::SeqCst);
         let Some(schema) = Box::pin(self.schema(topic, version)).await? else { return Ok(None) };
         let checker = self.runtime.run_blocking(GROUP, move || schema.checker()).await;
         let checker = Arc::new(checker.map_err(|error| BrokerError::invalid("schema", error.to_string()))?);
-        self.checkers.put(id, version, &checker);
-        if self.removals.load(Ordering::SeqCst) != removals {
-            // This may be the removed schema, which must not pass for a later one with its number.
-            self.checkers.forget(id);
-        }
+        self.checkers.put_at(id, topic.version, &checker);
         Ok(Some(checker))
     }
 }
