@@ -9,6 +9,7 @@ mod compat;
 mod cost;
 mod nesting;
 mod payload;
+mod reserved;
 mod schema;
 mod walk;
 
@@ -17,5 +18,6 @@ pub use self::{
     cache::Checkers,
     compat::Incompatible,
     payload::{Checker, Refusal},
+    reserved::check_field_names,
     schema::{MAX_DEPTH, MAX_SCHEMA_BYTES, Schema, SchemaError},
 };

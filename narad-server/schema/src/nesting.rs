@@ -3,6 +3,8 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::check_field_names;
+
 /// Returns the maximum nesting depth of objects and arrays in `json`. For invalid JSON, the result is at least the
 /// depth of its valid prefix.
 pub(super) fn depth(json: &[u8]) -> usize {
@@ -33,13 +35,14 @@ pub(super) fn depth(json: &[u8]) -> usize {
 /// Parses `json`. Returns the value and how deep it nests.
 ///
 /// # Errors
-/// It nests deeper than `limit`, or is not JSON.
+/// It nests deeper than `limit`, has a reserved field name, or is not JSON.
 pub(super) fn parse(json: &[u8], limit: usize) -> Result<(Value, usize), String> {
     if let [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] = json {
         return Err(
             "it is not JSON: it begins with a byte order mark (BOM); send UTF-8 without one".to_owned()
         );
     }
+    check_field_names(json)?;
     let depth = depth(json);
     if depth > limit {
         return Err(format!("it nests {depth} levels deep; at most {limit} are taken"));

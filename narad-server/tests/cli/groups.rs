@@ -80,3 +80,17 @@ async fn the_command_peeks_for_a_group_removes_it_and_says_what_it_changed() {
     assert!(narad(&broker, "topic schema t --remove").await.text().starts_with("removed the schema of t"));
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_header_with_the_name_that_the_json_parser_reserves_is_shown() {
+    let broker = Narad::start().await;
+    narad(&broker, "topic add t --partitions 1").await;
+    let headers = r#""headers":{"$serde_json::private::RawValue":"x"}"#;
+    let batch = format!(r#"{{"messages":[{{"payload":1,{headers}}}]}}"#);
+    broker.post("/v1/topics/t/produce/batch", batch).await.is(202);
+
+    let line = narad(&broker, "--json sub t --max 1").await.text();
+
+    assert!(line.contains(headers), "{line}");
+    broker.stop().await;
+}

@@ -55,6 +55,7 @@ async fn a_bad_attribute_changes_nothing() {
         ("FifoQueue", "true".to_owned(), "InvalidAttributeName"),
         ("QueueArn", arn("q"), "InvalidAttributeName"),
         ("Policy", r#"{"Statement":[{"Effect":"Deny"}]}"#.to_owned(), "UnsupportedOperation"),
+        ("Policy", r#"{"$serde_json::private::RawValue":"{}"}"#.to_owned(), "InvalidAttributeValue"),
         ("Policy", json!({ "Id": "x".repeat(70_000) }).to_string(), "InvalidParameterValue"),
         ("RedrivePolicy", redrive("none", 1), "InvalidParameterValue"),
         ("RedrivePolicy", redrive("closed", 1), "InvalidParameterValue"),

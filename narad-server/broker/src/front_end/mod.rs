@@ -44,6 +44,8 @@ pub use address::{Address, AddressError};
 pub use contract::FrontEnd;
 pub use error::ListenError;
 pub use listener::Listener;
+#[doc(hidden)]
+pub use narad_schema::check_field_names;
 pub use section::{Section, SectionError};
 pub use socket::Socket;
 pub use stop::{Stop, Stopper};

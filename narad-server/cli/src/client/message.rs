@@ -5,7 +5,7 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Serialize};
-use serde_json::{Number, Value, value::RawValue};
+use serde_json::{Map, Number, Value, value::RawValue};
 
 /// The type of a payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub(crate) struct Message {
     /// The commit time in Unix seconds.
     pub(crate) timestamp: Number,
     /// The headers as the server states them; `None` if there are none.
-    pub(crate) headers: Option<Value>,
+    pub(crate) headers: Option<Map<String, Value>>,
     /// The receipt that settles the lease; `None` on replay.
     pub(crate) receipt: Option<String>,
     /// How often the message was delivered; `None` on replay.
@@ -60,7 +60,7 @@ struct Wire<'a> {
     payload_encoding: Option<String>,
     payload_type: Option<PayloadType>,
     timestamp: Number,
-    headers: Option<Value>,
+    headers: Option<Map<String, Value>>,
     receipt_handle: Option<String>,
     deliveries: Option<u32>,
 }
@@ -172,7 +172,7 @@ impl Serialize for Message {
             payload_type: PayloadType,
             timestamp: &'a Number,
             #[serde(skip_serializing_if = "Option::is_none")]
-            headers: Option<&'a Value>,
+            headers: Option<&'a Map<String, Value>>,
             #[serde(skip_serializing_if = "Option::is_none")]
             receipt_handle: Option<&'a str>,
             #[serde(skip_serializing_if = "Option::is_none")]

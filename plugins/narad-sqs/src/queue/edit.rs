@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use narad_broker::{GivenSettings, TableChange, UpTo};
+use narad_broker::{GivenSettings, TableChange, UpTo, front_end::check_field_names};
 use serde_json::{Value, json};
 
 use super::{
@@ -60,6 +60,10 @@ impl Edit {
     ) -> Result<Self> {
         let mut edit = Self { is_fifo, ..Self::default() };
         for (attribute, text) in given {
+            check_field_names(text.as_bytes()).map_err(|why| {
+                BAD_ATTRIBUTE_VALUE
+                    .says(format!("Invalid value for the parameter {attribute}. Reason: {why}."))
+            })?;
             let value = match &*attribute {
                 "RedrivePolicy" if !["", "{}"].contains(&text.trim()) => {
                     let (redrive, answer) = Redrive::parse(&text)?;
