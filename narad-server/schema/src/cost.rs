@@ -11,7 +11,7 @@ use jsonschema::Draft;
 use serde_json::Value;
 
 use super::{
-    MAX_DEPTH, MAX_PATTERN_BYTES, MAX_PATTERNS, SchemaError,
+    MAX_DEPTH, MAX_PATTERNS, SchemaError,
     walk::{Target, parts, resolve},
 };
 
@@ -79,9 +79,10 @@ impl Cost {
         MAX_MET_BY_ALL / met.max(1)
     }
 
-    /// Returns roughly how much memory the compiled schema takes, if its text has `text` bytes.
-    pub(super) fn bytes(&self, text: usize) -> usize {
-        2 * text + self.parts * BYTES_OF_PART + self.patterns * MAX_PATTERN_BYTES
+    /// Returns roughly how much memory the compiled schema takes, if its text has `text` bytes and each regular
+    /// expression takes `pattern`.
+    pub(super) fn bytes(&self, text: usize, pattern: usize) -> usize {
+        2 * text + self.parts * BYTES_OF_PART + self.patterns * pattern
     }
 }
 

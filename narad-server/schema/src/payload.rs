@@ -3,13 +3,17 @@
 use jsonschema::Validator;
 use serde_json::Value;
 
-use super::{Schema, SchemaError, cost::Cost, nesting::parse, quoted};
+use super::{
+    MAX_PATTERN_BYTES, Schema, SchemaError, cost::Cost, nesting::parse, quoted, schema::compile_within,
+};
 
 /// The largest payload that may be checked on the async thread, in bytes.
 const SMALL: usize = 16 << 10;
 /// The maximum work on the async thread: the payload's size in bytes times the visits per value. That takes tens of
 /// microseconds, less than handing the payload to another thread.
 const QUICK: u64 = 256 << 10;
+/// Enough for most regular expressions, in bytes.
+const USUAL_PATTERN_BYTES: usize = 32 << 10;
 
 /// A schema that is ready to check payloads.
 #[derive(Debug)]
@@ -30,7 +34,12 @@ impl Schema {
     /// # Errors
     /// Never for a schema that this version of the program has accepted.
     pub fn checker(&self) -> Result<Checker, SchemaError> {
-        Ok(Checker { validator: self.compiled()?, cost: self.cost, bytes: self.cost.bytes(self.text.len()) })
+        // The library does not say how large a regular expression is, so each counts with its limit.
+        let within = |limit| {
+            let validator = compile_within(&self.value, self.draft, limit)?;
+            Ok(Checker { validator, cost: self.cost, bytes: self.cost.bytes(self.text.len(), limit) })
+        };
+        within(USUAL_PATTERN_BYTES).or_else(|_| within(MAX_PATTERN_BYTES))
     }
 }
 
@@ -138,6 +147,15 @@ mod tests {
         }
         let plain = checker(r#"{"items":{"type":"integer"}}"#);
         assert_eq!(plain.check(many.as_bytes()), Ok(()));
+    }
+
+    #[test]
+    fn only_a_large_expression_counts_with_the_largest_size() {
+        let usual = checker(r#"{"pattern":"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"}"#);
+        let large = checker(r#"{"pattern":"^[^@]{1,64}@"}"#);
+
+        assert!(usual.bytes() < 40 << 10 && large.bytes() > 256 << 10);
+        assert!(large.check(br#""a@""#).is_ok() && large.check(br#""@""#).is_err());
     }
 
     #[test]

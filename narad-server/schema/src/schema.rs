@@ -100,7 +100,12 @@ fn draft_of(value: &Value) -> Result<Draft, SchemaError> {
 }
 
 pub(crate) fn compile(value: &Value, draft: Draft) -> Result<Validator, SchemaError> {
-    let expressions = PatternOptions::regex().size_limit(MAX_PATTERN_BYTES).dfa_size_limit(MAX_PATTERN_BYTES);
+    compile_within(value, draft, MAX_PATTERN_BYTES)
+}
+
+/// Like `compile`, with a limit in bytes for each regular expression, and for its cache.
+pub(crate) fn compile_within(value: &Value, draft: Draft, limit: usize) -> Result<Validator, SchemaError> {
+    let expressions = PatternOptions::regex().size_limit(limit).dfa_size_limit(limit);
     let built =
         jsonschema::options().offline().with_draft(draft).with_pattern_options(expressions).build(value);
     built.map_err(|error| {
@@ -109,7 +114,7 @@ pub(crate) fn compile(value: &Value, draft: Draft) -> Result<Validator, SchemaEr
         let reason = match error.kind() {
             ValidationErrorKind::Format { format } if format == "regex" => format!(
                 "{reason} that is taken here: it must be well formed, have no look-around or backreference, and \
-                 compile to at most {MAX_PATTERN_BYTES} bytes. A counted repetition such as [^@]{{1,255}} exceeds \
+                 compile to at most {limit} bytes. A counted repetition such as [^@]{{1,255}} exceeds \
                  this limit; use + and maxLength"
             ),
             _ => reason,
