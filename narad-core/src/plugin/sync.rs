@@ -62,7 +62,7 @@ pub struct NextCommit {
     /// The time of the monotonic clock. All logs of a runtime have the same clock.
     pub now: Duration,
     /// How many shared the commit before, if it was just now. Otherwise 0. For a copy, it is also 0 for a moment after
-    /// a wait in which the producers fell silent.
+    /// a wait in which the producers fell silent, and if the crowd is that of other topics.
     pub crowd: usize,
     /// True if a broker gathers messages for their partition. They are durable in its produce log, so only consumers
     /// wait. The partition's log asks again before it syncs.

@@ -2,29 +2,55 @@
 
 use std::{ops::Range, time::Duration};
 
-use narad_core::{clock::Clock, format::Offset};
+use foldhash::HashMap;
+use narad_core::{clock::Clock, format::Offset, identity::Incarnation};
 
 /// Commits of the produce log with so many messages, so soon after each other, are a crowd.
 const MANY: usize = 8;
 const SOON: Duration = Duration::from_millis(5);
 
-/// The last commit of the produce log.
+/// The last commit of the produce log, and the topics of the recent ones.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     offsets: Range<Offset>,
     /// By the monotonic clock.
     at: Option<Duration>,
-    /// True if it came soon after the one before.
-    follows: bool,
+    /// The time of the commit before it.
+    before: Option<Duration>,
+    topics: HashMap<Incarnation, Latest>,
+}
+
+/// The latest messages of a topic.
+#[derive(Debug, Default)]
+struct Latest {
+    /// If the commits pass this time without the topic, it has paused.
+    busy_until: Option<Duration>,
+    ends_pause: bool,
 }
 
 impl Arrivals {
     /// Notes a commit. It is given again, in part, for each of its requests.
     pub(super) fn note(&mut self, offsets: Range<Offset>, clock: &dyn Clock) {
         if offsets.end != self.offsets.end {
-            let now = clock.monotonic();
-            *self = Self { offsets, at: Some(now), follows: self.at.is_some_and(|at| now <= at + SOON) };
+            (self.offsets, self.before) = (offsets, self.at.replace(clock.monotonic()));
         }
+    }
+
+    /// Notes that the last commit has messages of a topic.
+    pub(super) fn note_topic(&mut self, id: Incarnation) {
+        let latest = self.topics.entry(id).or_default();
+        *latest =
+            Latest { busy_until: self.at.map(|at| at + SOON), ends_pause: latest.busy_until < self.before };
+    }
+
+    /// Returns true if the latest messages of a topic came alone, so that any crowd is that of other topics.
+    pub(super) fn is_quiet(&self, id: Incarnation) -> bool {
+        self.topics.get(&id).is_some_and(|latest| latest.ends_pause)
+    }
+
+    /// Frees the memory for the topics that have paused.
+    pub(super) fn forget_paused(&mut self) {
+        self.topics.retain(|_, latest| latest.busy_until >= self.before);
     }
 
     /// Returns its time by the monotonic clock.
@@ -36,7 +62,8 @@ impl Arrivals {
     /// number counts.
     pub(super) fn crowd(&self, others: bool) -> usize {
         let count = usize::try_from(self.offsets.end.since(self.offsets.start)).unwrap_or(usize::MAX);
-        if others || (self.follows && count >= MANY) { count } else { 0 }
+        let follows = self.at <= self.before.map(|before| before + SOON);
+        if others || (follows && count >= MANY) { count } else { 0 }
     }
 }
 
@@ -60,5 +87,23 @@ mod tests {
         clock.advance(SOON * 2);
         arrivals.note(at(115)..at(215), &clock);
         assert_eq!(arrivals.crowd(false), 0, "it comes alone again");
+    }
+
+    #[test]
+    fn a_topic_is_quiet_after_commits_without_it_and_not_after_a_slow_one() {
+        let (mut arrivals, clock) = (Arrivals::default(), ManualClock::new());
+        let mut commit = |after_ms, topic| {
+            let (start, id) = (arrivals.offsets.end, Incarnation::new(topic));
+            clock.advance(Duration::from_millis(after_ms));
+            arrivals.note(start..start.saturating_add(1), &clock);
+            arrivals.note_topic(id);
+            arrivals.forget_paused();
+            (arrivals.is_quiet(id), arrivals.topics.len())
+        };
+
+        assert_eq!([commit(0, 1), commit(100, 1)], [(false, 1); 2]);
+        assert_eq!([commit(1, 2), commit(5, 1), commit(1, 2)], [(true, 2), (false, 2), (false, 2)]);
+        assert_eq!([commit(6, 1), commit(1, 2)], [(false, 2), (true, 2)]);
+        assert_eq!([commit(6, 1), commit(1, 1)], [(false, 2), (false, 1)]);
     }
 }

@@ -58,6 +58,7 @@ impl Entry {
     fn enter(&self, state: &mut State, messages: &[Staged]) {
         for run in messages.chunk_by(Staged::goes_with) {
             let Some(route) = run.first().map(Route::of) else { continue };
+            state.arrivals.note_topic(route.id);
             let first = state.entered;
             let places = (0..).map(|n| first.saturating_add(n)).zip(run);
             let messages =

@@ -1,7 +1,7 @@
 //! Lets a lane wait for more messages before its commit, while that pays.
 //!
 //! Producers that wait for their consumers, as with requests and replies, send nothing more while a lane waits. So after
-//! a wait that ends in silence, the lanes commit at once for a while.
+//! a wait that ends in silence, the lanes commit at once for a while. So does a quiet topic beside a busy one.
 
 use std::time::Duration;
 
@@ -20,7 +20,10 @@ impl Lanes {
     /// Waits as long as the sync policy says, and then for the topic's leisure. If `woken` comes first, it waits no longer.
     pub(super) async fn gather(&self, route: &Route, crowd: usize, woken: Notified<'_>) {
         let now = self.runtime.clock().monotonic();
-        let is_eager = crowd > 1 && now < self.state.lock().eager_until;
+        let is_eager = crowd > 1 && {
+            let state = self.state.lock();
+            now < state.eager_until || state.arrivals.is_quiet(route.id)
+        };
         let wait = self.wait_for_more(&NextCommit::copy(now, if is_eager { 0 } else { crowd }));
         let has_waited = !wait.is_zero() && timeout(wait, woken).await.is_err();
         if has_waited {

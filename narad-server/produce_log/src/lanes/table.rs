@@ -144,9 +144,11 @@ impl Lanes {
         self.backlog.load(Ordering::Acquire)
     }
 
-    /// Returns the first message of the produce log that is not in its partition. Also forgets the unused lanes.
+    /// Returns the first message of the produce log that is not in its partition. Also forgets the unused lanes and
+    /// the topics that have paused.
     pub(crate) fn checkpoint(&self) -> Offset {
         let mut state = self.state.lock();
+        state.arrivals.forget_paused();
         state.lanes.retain(|_, lane| !lane.is_unused());
         state.lanes.values().filter_map(Lane::oldest).min().unwrap_or(state.entered)
     }

@@ -1,8 +1,9 @@
-//! Lanes stop gathering for a while if the producers fall silent meanwhile.
+//! Lanes do not gather for a quiet topic, nor for a while after the producers have fallen silent.
 
 use std::{sync::Arc, time::Duration};
 
 use narad_core::{
+    identity::Incarnation,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     runtime::{Runtime, RuntimeOptions},
     testkit::{CallKind, Fault, Gate, ManualClock, SimDisk, seed},
@@ -130,4 +131,19 @@ async fn a_produce_that_waits_is_no_silence() {
     slow.await.unwrap().unwrap();
     rig.produce_log.clear_of(ID).await;
     assert_eq!(rig.batch().await, 8);
+}
+
+#[tokio::test]
+async fn a_quiet_topic_does_not_wait_for_the_crowd_of_another() {
+    let (rig, id) = (Rig::new(5, 1).await, Incarnation::new(2));
+    assert_eq!(rig.batch().await, 8);
+    let mut other = message(0, "x");
+    other.id = id;
+
+    for _ in 0..2 {
+        rig.produce_log.produce(vec![other.clone(); 8]).await.unwrap();
+        rig.produce_log.clear_of(id).await;
+    }
+
+    assert_eq!(*rig.policy.crowds.lock(), [0, 8]);
 }
