@@ -233,3 +233,21 @@ async fn a_sum_is_unknown_while_a_partition_is_missing_and_an_accepted_loss_is_n
     }
     bed.broker.close(PATIENCE).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_groups_reads_no_files_for_each_one() {
+    let names = Vec::from_iter((0..100).map(|number| format!("g{number:02}")));
+    let bed = Bed::with_groups(&["first"]).await;
+    let consumer = bed.session.consumer("t").unwrap();
+    for name in &names {
+        consumer.create_group(name, GroupStart::Earliest).await.unwrap();
+    }
+    bed.disk.take_calls();
+
+    let groups = consumer.groups().await.unwrap();
+
+    let calls = bed.disk.calls();
+    assert!(calls.len() < names.len(), "{} calls, such as {:?}", calls.len(), calls.last());
+    assert_eq!(Vec::from_iter(groups.iter().map(|group| group.lag)), [Some(5); 101]);
+    bed.broker.close(PATIENCE).await.unwrap();
+}

@@ -175,7 +175,9 @@ pub(super) async fn partitions(
     };
     let _reading = reading(shard, hosted).await;
     let (store, spec) = (shard.store.clone(), Arc::clone(spec));
-    let look = move || wanted.into_iter().map(|partition| report(&store, &spec, partition)).collect();
+    let is_default = group.is_none();
+    let look =
+        move || wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect();
     let mut reports: Vec<PartitionReport> = shard.runtime.run_blocking(&hosted.topic.name, look).await;
     if let Some(group) = group {
         leases::load_positions(shard, hosted).await?;
@@ -215,13 +217,14 @@ async fn available_bytes(shard: &Shard) -> Option<u64> {
     timeout(PATIENCE, look).await.ok()?.ok()
 }
 
-fn report(store: &Store, spec: &TopicSpec, partition: PartitionId) -> PartitionReport {
+/// `with_frontier` adds that of the default group, which reads files while that group is not used.
+fn report(store: &Store, spec: &TopicSpec, partition: PartitionId, with_frontier: bool) -> PartitionReport {
     let looked = store.stats(spec, partition).and_then(|mut stats| {
         if stats.high_watermark.is_none() {
             // Without its end, the partition would look empty.
             stats = store.log(spec, partition)?.stats().into();
         }
-        let frontier = store.stated_frontier(spec, partition)?;
+        let frontier = if with_frontier { store.stated_frontier(spec, partition)? } else { None };
         Ok((stats, frontier))
     });
     match looked {
