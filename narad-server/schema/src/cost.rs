@@ -43,6 +43,8 @@ struct Load {
     met: u64,
     /// By how much `met` grows with each further level.
     factor: u64,
+    /// The part of `met` that each further byte of a document can cause again.
+    per_byte: u64,
 }
 
 impl Cost {
@@ -70,6 +72,11 @@ impl Cost {
     /// Returns how many subschemas and list entries may be visited for one value.
     pub(super) fn met(&self) -> u64 {
         self.load.met
+    }
+
+    /// Returns the part of [`met`](Self::met) that each further byte of a document can cause again.
+    pub(super) fn per_byte(&self) -> u64 {
+        self.load.per_byte
     }
 
     /// Returns how many values a document with `levels` levels may have.
@@ -246,6 +253,7 @@ impl<'a> Graph<'a> {
             );
             return Err(SchemaError::new(reason));
         }
+        let per_byte = self.per_byte(&met).min(in_place);
         let (mut depth, mut met) = (0, 1u64);
         while depth < MAX_DEPTH && met.saturating_mul(factor) <= MAX_MET_BY_RECURSION {
             depth += 1;
@@ -254,7 +262,30 @@ impl<'a> Graph<'a> {
         if depth < MIN_DEPTH {
             return Err(SchemaError::new("it refers to itself in too many ways at once"));
         }
-        Ok((depth, Load { met: in_place, factor }))
+        Ok((depth, Load { met: in_place, factor, per_byte }))
+    }
+
+    /// Returns the visits that one byte of a document can cause, or `u64::MAX` with recursion. A byte lies in only one
+    /// property, and the lists of that property are visited once. Only what a rule selects repeats with all its `met`.
+    fn per_byte(&self, met: &[u64]) -> u64 {
+        let mut visits = vec![u64::MAX; self.edges.len()];
+        self.peel(
+            |_| true,
+            |at| {
+                let (mut sum, mut largest) = (1u64, 0);
+                for (target, to) in self.edges(at) {
+                    match target {
+                        Target::Itself => sum = sum.saturating_add(weight(&visits, to)),
+                        Target::Names | Target::Items => sum = sum.saturating_add(weight(met, to)),
+                        Target::Name(_) | Target::Item(_) => largest = weight(&visits, to).max(largest),
+                    }
+                }
+                if let Some(visits) = visits.get_mut(at) {
+                    *visits = sum.saturating_add(largest);
+                }
+            },
+        );
+        weight(&visits, 0)
     }
 }
 

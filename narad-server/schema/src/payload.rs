@@ -12,6 +12,8 @@ const SMALL: usize = 16 << 10;
 /// The maximum work on the async thread: the payload's size in bytes times the visits per value. That takes tens of
 /// microseconds, less than handing the payload to another thread.
 const QUICK: u64 = 256 << 10;
+/// A visit that a payload causes only once counts as one for so many bytes.
+const VISIT_BYTES: usize = 64;
 /// Enough for most regular expressions, in bytes.
 const USUAL_PATTERN_BYTES: usize = 32 << 10;
 
@@ -46,7 +48,15 @@ impl Schema {
 impl Checker {
     /// Returns true if checking a payload of `bytes` is faster than handing it to another thread.
     pub fn is_quick(&self, bytes: usize) -> bool {
-        bytes <= SMALL && (bytes as u64).saturating_mul(self.cost.met()) <= QUICK
+        self.are_quick(bytes, bytes)
+    }
+
+    /// Like [`is_quick`](Self::is_quick), for `count` payloads with `bytes` in all. Few payloads may be larger.
+    #[doc(hidden)]
+    pub fn are_quick(&self, count: usize, bytes: usize) -> bool {
+        let once = count.saturating_mul(VISIT_BYTES).min(bytes);
+        bytes <= SMALL
+            && once as u64 * self.cost.met() + (bytes - once) as u64 * self.cost.per_byte() <= QUICK
     }
 
     /// Returns roughly how much memory this takes, in bytes.
@@ -91,6 +101,8 @@ fn count(value: &Value) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn checker(schema: &str) -> Checker {
@@ -162,5 +174,23 @@ mod tests {
     fn what_is_checked_at_once_is_small() {
         let small = checker(r#"{"type":"object","properties":{"a":{"type":"string"}}}"#);
         assert!(small.is_quick(1024) && !small.is_quick(1 << 20));
+    }
+
+    #[test]
+    fn only_work_that_grows_with_a_payload_limits_its_size() {
+        let (list, length) = (json!({"enum": Vec::from_iter(0..2000)}), json!({"maxLength": 5}));
+        let fields = Value::from_iter((0..200).map(|name| (name.to_string(), length.clone())));
+        for (schema, is_quick) in [
+            (json!({"properties": {"a": list}}), true),
+            (json!({"properties": fields}), true),
+            (json!({"properties": {"a": {"items": list}}}), false),
+            (json!({"additionalProperties": list}), false),
+            (json!({"properties": {"a": list, "b": {"$ref": "#"}}}), false),
+            (json!({"allOf": vec![length; 200]}), false),
+        ] {
+            let checker = checker(&schema.to_string());
+            assert_eq!(checker.are_quick(1, 4000), is_quick, "{:.60}", schema.to_string());
+            assert!(checker.are_quick(1, 100) && !checker.are_quick(100, 4000));
+        }
     }
 }

@@ -120,7 +120,7 @@ impl Schemas {
     ) -> Result<Option<(usize, BrokerError)>, BrokerError> {
         let Some(checker) = self.checker(&entry.topic).await? else { return Ok(None) };
         let payloads = staged.iter().map(|message| &message.payload);
-        let refused = if checker.is_quick(payloads.clone().map(Bytes::len).sum()) {
+        let refused = if checker.are_quick(staged.len(), payloads.clone().map(Bytes::len).sum()) {
             first_refused(&checker, payloads)
         } else {
             let payloads: Vec<Bytes> = payloads.cloned().collect();
