@@ -40,6 +40,7 @@ pub(super) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
     }
     for hosted in shard.catalog.entries() {
         let id = hosted.topic.id;
+        drop_outdated_wish(&shard, &hosted, versions.get(&id).copied()).await?;
         let followed = hosted.state.followed.try_lock().map(|followed| followed.version);
         let known: BTreeSet<u64> = shard.groups.of(id).iter().map(|group| group.record.id).collect();
         if followed.is_ok_and(|followed| versions.get(&id) == Some(&followed))
@@ -50,6 +51,20 @@ pub(super) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
         // In a task of its own: a topic whose files hang must not hold up the others.
         tokio::spawn(keep_trying(Arc::downgrade(&shard), hosted));
     }
+    Ok(())
+}
+
+/// Stops making room for a refused request if the topic, now at `version`, or its owner has changed since. The quota may
+/// be lifted. If it is not, the next refusal asks again.
+async fn drop_outdated_wish(shard: &Shard, hosted: &Hosted, version: Option<u64>) -> Result<(), MetaError> {
+    if hosted.state.wanted_bytes.lock().is_none() {
+        return Ok(());
+    }
+    let of_owner = match &hosted.topic.owner {
+        Some(name) => shard.meta.user(name).await?.map(|owner| owner.version),
+        None => None,
+    };
+    hosted.state.wanted_bytes.lock().take_if(|&mut (_, refused_at)| Some(refused_at) < version.max(of_owner));
     Ok(())
 }
 

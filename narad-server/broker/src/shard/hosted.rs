@@ -59,8 +59,8 @@ pub(super) struct TopicState {
     /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
     /// the other produce log.
     pub(super) turns: Arc<tokio::sync::RwLock<()>>,
-    /// How many bytes retention should make room for.
-    pub(super) wanted_bytes: Mutex<Option<u64>>,
+    /// How many bytes retention should make room for, and the version of the metadata when a quota refused them.
+    pub(super) wanted_bytes: Mutex<Option<(u64, u64)>>,
     /// Set once the logs were compared with the notes of idempotent requests.
     pub(super) reach_checked: tokio::sync::OnceCell<()>,
 }

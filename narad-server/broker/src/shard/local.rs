@@ -137,7 +137,8 @@ impl ShardApi for Shard {
     }
 
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64> {
-        std::mem::replace(&mut *hosted.state.wanted_bytes.lock(), bytes)
+        let wanted = bytes.map(|bytes| (bytes, *self.meta.version().borrow()));
+        std::mem::replace(&mut *hosted.state.wanted_bytes.lock(), wanted).map(|(bytes, _)| bytes)
     }
 
     fn consume(

@@ -101,7 +101,7 @@ impl Followers for Needs {
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {
         let entry = self.catalog.upgrade()?.cached(topic, incarnation)?;
-        let refused = (*entry.state.wanted_bytes.lock())?;
+        let (refused, _) = (*entry.state.wanted_bytes.lock())?;
         Some(refused.div_ceil(entry.topic.settings.partitions.max(1).into()))
     }
 

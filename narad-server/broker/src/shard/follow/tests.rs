@@ -13,7 +13,9 @@ use narad_security::Caller;
 use serde_json::{from_value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::{Broker, Consume, Message, NewTopic, NewUser, Session, Topic, settings::BrokerSettings};
+use crate::{
+    Broker, Consume, Message, NewTopic, NewUser, Session, Topic, settings::BrokerSettings, shard::ShardApi,
+};
 
 /// Longer than anything takes unless it is stuck.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -132,4 +134,33 @@ async fn the_storage_limit_of_a_user_comes_and_goes() {
 
     broker.0.shards.meta.delete_user(&name).await.unwrap();
     until(async || limit().is_none()).await;
+}
+
+/// Creates the user `ann`, and returns her session.
+async fn ann(broker: &Broker, limits: serde_json::Value) -> Session {
+    let (grants, limits) = from_value(json!([[{"action": "admin"}], limits])).unwrap();
+    let new = NewUser { name: "ann".to_owned(), password: "p".into(), grants, limits };
+    broker.session(Caller::anybody()).create_user(new).await.unwrap();
+    broker.session(broker.authenticate("ann", &"p".into()).await.unwrap().unwrap())
+}
+
+#[tokio::test]
+async fn retention_makes_no_room_for_a_quota_that_may_be_lifted() {
+    let (broker, session) = start().await;
+    let topic = create(&ann(&broker, json!({"max_bytes": 10})).await, "orders").await;
+    let shard = &broker.0.shards.home;
+    let hosted = shard.topic("orders").await.unwrap().unwrap();
+    let refuse_again = async || {
+        super::everything(Arc::clone(shard)).await.unwrap();
+        shard.want_room(&hosted, Some(7))
+    };
+    refuse_again().await;
+
+    session.set_limits("ann", from_value(json!({"max_bytes": 0})).unwrap()).await.unwrap();
+    assert_eq!(refuse_again().await, None);
+    let settings: crate::GivenSettings = from_value(json!({"max_bytes": 1000})).unwrap();
+    shard.meta.update_topic("orders", topic.id, settings.into()).await.unwrap();
+    assert_eq!(refuse_again().await, None);
+    create(&session, "other").await;
+    assert_eq!(refuse_again().await, Some(7));
 }
