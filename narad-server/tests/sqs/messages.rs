@@ -260,3 +260,23 @@ async fn the_trace_of_a_send_reaches_the_consumer() {
     let parent = message["MessageAttributes"]["traceparent"]["StringValue"].as_str().unwrap();
     assert!(parent.contains(trace_id), "{parent}");
 }
+
+#[tokio::test]
+async fn a_retention_period_that_is_raised_during_a_long_poll_counts() {
+    let bed = Bed::start().await;
+    bed.create("q", json!({ "MessageRetentionPeriod": "60", "VisibilityTimeout": "600" })).await;
+    bed.send("q", "old").await;
+    let leased = bed.receive("q").await;
+    bed.pass(55);
+    let raise = async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        let attributes = json!({ "Attributes": { "MessageRetentionPeriod": "86400" } });
+        bed.at("q", "SetQueueAttributes", attributes).await.unwrap();
+        bed.pass(10);
+        bed.hide("q", &leased[0], 0).await.unwrap();
+    };
+
+    let (received, ()) = tokio::join!(bed.receive_with("q", json!({ "WaitTimeSeconds": 20 })), raise);
+
+    assert_eq!(bodies(&received), ["old"]);
+}
