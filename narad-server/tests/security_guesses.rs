@@ -116,3 +116,22 @@ async fn without_the_metadata_a_user_is_neither_let_in_nor_refused() {
     bed.meta.close().await;
     assert!(matches!(bed.knows("right").await, Err(AuthError::Meta(_))));
 }
+
+#[tokio::test]
+async fn a_password_that_another_node_has_set_gets_in_despite_old_guesses_and_old_clients() {
+    let bed = bed().await;
+    assert!(bed.knows("right").await.unwrap());
+    for _ in 0..5 {
+        assert!(!bed.knows("wrong").await.unwrap());
+    }
+    bed.meta.update_user(NAME, UserChange::default()).await.unwrap();
+    assert!(matches!(bed.knows("wrong").await, Err(AuthError::Throttled { .. })));
+
+    let password = Some(bed.authenticator.hash("new".into()).await.unwrap());
+    bed.meta.update_user(NAME, UserChange { password, ..UserChange::default() }).await.unwrap();
+
+    for _ in 0..6 {
+        assert!(!bed.knows("right").await.unwrap());
+    }
+    assert!(bed.knows("new").await.unwrap());
+}

@@ -238,7 +238,9 @@ impl Authenticator {
         let now = self.0.clock.monotonic();
         let Some(mut known) = self.0.known.get_mut(name) else { return Ok(None) };
         if !is_right {
-            if known.throttle.wrong(now) {
+            // Clients that still send the former password must not lock out those with the new one.
+            let is_former = known.verified.as_ref().is_some_and(|verified| verified.digest == digest);
+            if !is_former && known.throttle.wrong(now) {
                 tracing::warn!(user = %name, "so many wrong passwords that further ones have to wait");
             }
             return Ok(None);
@@ -268,6 +270,9 @@ impl Authenticator {
         let make = || Known::new(user.clone(), version);
         let mut known = self.0.known.entry(Arc::clone(&user.name)).or_insert_with(make);
         if known.user.version < user.version {
+            if known.user.password != user.password {
+                known.throttle = Throttle::default();
+            }
             known.user = Arc::new(user);
         }
         known.current_at = known.current_at.max(version);
