@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use narad_core::disk::Disk;
-use narad_server::broker::{ErrorKind, NewTopic, NewUser, TopicEdit, cluster::Order};
+use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, cluster::Order};
 use serde_json::json;
 
 use crate::support::{
@@ -140,4 +140,20 @@ async fn cl_20_a_schema_that_follows_a_removed_one_holds_at_every_node() {
             assert!(refusal.to_string().contains(kind), "at {node}: {refusal}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_20_nodes_that_create_tokens_together_keep_to_the_limit() {
+    let cluster = start(calm()).await;
+    let (grants, limits) = Default::default();
+    let ann = NewUser { name: "ann".to_owned(), password: "secret".into(), grants, limits };
+    cluster.session("a").create_user(ann).await.unwrap();
+    let add = async |node| cluster.session(node).create_token("ann", NewToken::default()).await;
+    for _ in 0..99 {
+        add("a").await.unwrap();
+    }
+
+    let outcomes = futures_util::future::join_all(NODES.map(add)).await;
+
+    assert_eq!(outcomes.iter().flatten().count(), 1);
 }

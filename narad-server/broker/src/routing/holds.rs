@@ -79,7 +79,7 @@ impl Shards {
         Hold { id, lock, process: self.at_home.tenure.id }
     }
 
-    /// Keeps other nodes from creating topics and from changing the routes between them.
+    /// Keeps other nodes from creating topics and tokens, and from changing the routes between topics.
     pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
         if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
     }

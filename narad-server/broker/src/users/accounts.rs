@@ -62,6 +62,7 @@ impl Users {
         let mut root = self.record(user_name(ROOT)?, password).await?;
         root.root = true;
         self.meta.create_user(root).await?;
+        self.catch_up().await?;
         tracing::info!(user = ROOT, users = users.len() + 1, "security is on; the first user was made");
         Ok(generated)
     }
@@ -160,7 +161,7 @@ impl Users {
     }
 
     /// Removes the file with the generated password, which is not valid any more.
-    async fn forget_generated_password(&self) {
+    pub(super) async fn forget_generated_password(&self) {
         let file = self.password_file.clone();
         let path = file.path();
         if let Ok(Err(error)) = blocking(move || file.remove()).await {

@@ -1,6 +1,6 @@
 //! Changes the limits of users, and keeps their quotas in step with the metadata.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use narad_meta::{GivenUserLimits, MetaError, User, UserChange};
 
@@ -23,14 +23,22 @@ impl Users {
         self.shards.change(change).await
     }
 
-    /// Gives the quotas the limits that the metadata have now, and forgets deleted users.
+    /// Gives the quotas the limits that the metadata have now, and forgets deleted users and root's former password.
     pub(super) async fn catch_up(&self) -> Result<(), MetaError> {
         let mut followed = self.followed.lock().await;
         let users = self.meta.users().await?;
-        users.iter().for_each(|user| self.quotas.set_limits(&user.name, &user.limits));
-        let names: HashSet<Arc<str>> = users.into_iter().map(|user| user.name).collect();
-        followed.difference(&names).for_each(|deleted| self.quotas.forget(deleted));
-        *followed = names;
+        let users: HashMap<_, _> = users.into_iter().map(|user| (Arc::clone(&user.name), user)).collect();
+        for before in followed.values() {
+            match users.get(&before.name).filter(|now| now.created_at_ms == before.created_at_ms) {
+                None => self.quotas.forget(&before.name),
+                Some(now) if now.root && now.password != before.password => {
+                    self.forget_generated_password().await
+                }
+                Some(_) => {}
+            }
+        }
+        users.values().for_each(|user| self.quotas.set_limits(&user.name, &user.limits));
+        *followed = users;
         Ok(())
     }
 }

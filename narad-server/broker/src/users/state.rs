@@ -1,9 +1,9 @@
 //! What the broker keeps in memory about its users.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use narad_core::{clock::Clock, runtime::Runtime};
-use narad_meta::MetaError;
+use narad_meta::{MetaError, User};
 use narad_security::{
     Access, Authenticator, PasswordFile,
     quotas::{InFlightLimit, UserQuotas},
@@ -27,7 +27,7 @@ pub(crate) struct Users {
     /// Held while tokens are counted and changed.
     pub(super) token_changes: Mutex<()>,
     /// The users that `quotas` knows. Locked while they are read, so that stale limits never replace newer ones.
-    pub(super) followed: Mutex<HashSet<Arc<str>>>,
+    pub(super) followed: Mutex<HashMap<Arc<str>, User>>,
 }
 
 impl Users {

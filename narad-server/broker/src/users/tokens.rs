@@ -107,9 +107,11 @@ impl Users {
         let users = Arc::clone(self);
         let change = async move {
             let _alone = users.token_changes.lock().await;
+            let is_new = matches!(token, TokenChange::Add(_));
+            let _of_cluster = if is_new { Some(users.shards.hold_routes().await?) } else { None };
             let (tokens, now) = (users.get(&user.name).await?.tokens, users.clock.unix_ms());
             let valid = tokens.iter().filter(|token| !token.has_expired(now)).count();
-            if matches!(token, TokenChange::Add(_)) && valid >= MAX_TOKENS {
+            if is_new && valid >= MAX_TOKENS {
                 return Err(BrokerError::TooManyTokens { user: user.name.to_string(), count: MAX_TOKENS });
             }
             // Another user may have the same name by now. The password tells them apart, because its salt differs.

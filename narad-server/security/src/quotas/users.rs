@@ -70,8 +70,11 @@ impl UserQuotas {
         self.owners.read().get(name?).cloned()
     }
 
-    /// Sets how much the topics of a user may store.
+    /// Sets how much the topics of a user may store. Without a rate limit, what it owes to an earlier one is forgotten.
     pub fn set_limits(&self, name: &Arc<str>, limits: &UserLimits) {
+        if (limits.max_bytes_per_second, limits.max_messages_per_second) == (0, 0) {
+            self.rates.remove(name);
+        }
         let mut owners = self.owners.write();
         if limits.max_bytes == 0 {
             owners.remove(name);
@@ -84,7 +87,6 @@ impl UserQuotas {
 
     /// Forgets a deleted user.
     pub fn forget(&self, name: &str) {
-        self.rates.remove(name);
         self.set_limits(&name.into(), &UserLimits::default());
     }
 }

@@ -164,3 +164,43 @@ async fn retention_makes_no_room_for_a_quota_that_may_be_lifted() {
     create(&session, "other").await;
     assert_eq!(refuse_again().await, Some(7));
 }
+
+#[tokio::test]
+async fn the_debt_of_a_rate_ends_with_its_limit_and_with_its_user() {
+    let (broker, session) = start().await;
+    create(&session, "orders").await;
+    let rate = |rate: u32| json!({"max_messages_per_second": rate});
+    let batch = vec![Message { payload: "x".into(), ..Message::default() }; 1000];
+    let ann = ann(&broker, rate(1)).await;
+    let may_produce = async || ann.producer("orders").unwrap().produce_batch(batch.clone()).await.is_ok();
+    assert_eq!([may_produce().await, may_produce().await], [true, false]);
+
+    session.set_limits("ann", from_value(rate(0)).unwrap()).await.unwrap();
+    let mut again = session.set_limits("ann", from_value(rate(1)).unwrap()).await.unwrap();
+    assert_eq!([may_produce().await, may_produce().await], [true, false]);
+
+    again.created_at_ms += 1;
+    broker.0.shards.meta.delete_user("ann").await.unwrap();
+    broker.0.shards.meta.create_user(again).await.unwrap();
+    until(may_produce).await;
+}
+
+#[tokio::test]
+async fn the_file_with_the_first_password_goes_when_the_password_changes() {
+    let (broker, session) = start().await;
+    broker.seed_root(None).await.unwrap();
+    session.create_token("admin", crate::NewToken::default()).await.unwrap();
+    ann(&broker, json!({})).await;
+    assert!(broker.password_file().await.is_some());
+
+    let password = broker.0.users.authenticator.hash("new".into()).await.ok();
+    broker
+        .0
+        .shards
+        .meta
+        .update_user("admin", UserChange { password, ..UserChange::default() })
+        .await
+        .unwrap();
+
+    until(async || broker.password_file().await.is_none()).await;
+}
