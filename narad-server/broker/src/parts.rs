@@ -53,6 +53,9 @@ impl Parts {
                 }
             };
             let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
+            if shards.is_node() {
+                topics.follow_deletes();
+            }
             let messages = Messages::new(
                 &runtime,
                 Arc::clone(&topics),

@@ -1,6 +1,6 @@
 //! The copies of the metadata, also when they are out of date.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use narad_core::disk::Disk;
 use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, cluster::Order};
@@ -156,4 +156,15 @@ async fn cl_20_nodes_that_create_tokens_together_keep_to_the_limit() {
     let outcomes = futures_util::future::join_all(NODES.map(add)).await;
 
     assert_eq!(outcomes.iter().flatten().count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_frees_the_memory_of_a_deleted_topic() {
+    let cluster = start(calm()).await;
+    let topic = create(&cluster.session("a"), "t", json!({})).await;
+    let elsewhere = Arc::downgrade(&cluster.session("b").shared_topic("t").await.unwrap());
+
+    cluster.session("a").delete_topic(&topic).await.unwrap();
+
+    until("b has dropped the topic", async || elsewhere.strong_count() == 0).await;
 }

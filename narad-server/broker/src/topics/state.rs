@@ -117,6 +117,19 @@ impl Topics {
         self.schemas.forget(topic.id);
     }
 
+    /// From now on, also forgets the topics that other nodes delete.
+    pub(crate) fn follow_deletes(self: &Arc<Self>) {
+        self.meta.follow(self, |topics| async move {
+            let known: Vec<_> = topics.entries.iter().map(|entry| Arc::clone(&entry.topic)).collect();
+            for topic in known {
+                if topics.meta.topic(&topic.name).await?.is_none_or(|now| now.id != topic.id) {
+                    topics.forget(&topic);
+                }
+            }
+            Ok(())
+        });
+    }
+
     fn ask_shard<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<TopicEntry>, BrokerError>> {
         Box::pin(async move {
             let before = self.entries.get(name).map(|entry| Arc::clone(&entry.topic));
