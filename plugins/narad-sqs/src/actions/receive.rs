@@ -53,7 +53,7 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
         runs.attempt = Sha256::digest(id).first_chunk().copied().map(u64::from_be_bytes);
     }
     let Received { mut deliveries, was_at_limit, .. } = {
-        let receiving = pin!(unexpired(context, queue.name(), &consumer, consume, runs));
+        let receiving = pin!(unexpired(context, &queue, &consumer, consume, runs));
         tokio::select! {
             biased;
             received = receiving => received?,
@@ -84,7 +84,7 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
 /// Leases messages, and deletes those that are older than the queue keeps them. Retention deletes only whole segments.
 async fn unexpired(
     context: &Context<'_>,
-    name: &str,
+    queue: &Queue,
     consumer: &Consumer<'_>,
     mut consume: Consume,
     runs: Runs,
@@ -92,12 +92,16 @@ async fn unexpired(
     let until = Instant::now() + consume.wait;
     loop {
         let mut received = consumer.receive(consume, runs).await?;
-        // The retention period may have changed during the wait.
-        let Ok(queue) = context.queue_named(name).await else { return Ok(received) };
-        let Some(before_ms) = queue.expired_before_ms(context.state.broker.unix_ms()) else {
-            return Ok(received);
+        let now_ms = context.state.broker.unix_ms();
+        let has_expired = |queue: &Queue, one: &Delivery| {
+            queue.expired_before_ms(now_ms).is_some_and(|before_ms| age_from_ms(&one.record) < before_ms)
         };
-        let expired = received.deliveries.extract_if(.., |one| age_from_ms(&one.record) < before_ms);
+        if !received.deliveries.iter().any(|one| has_expired(queue, one)) {
+            return Ok(received);
+        }
+        // The retention period may have been raised during the wait.
+        let Ok(current) = context.queue_named(queue.name()).await else { return Ok(received) };
+        let expired = received.deliveries.extract_if(.., |one| has_expired(&current, one));
         let acks: Vec<_> = expired.map(|one| (one.receipt, Amend::Ack)).collect();
         if acks.is_empty() {
             return Ok(received);
