@@ -130,8 +130,10 @@ async fn a_password_that_another_node_has_set_gets_in_despite_old_guesses_and_ol
     let password = Some(bed.authenticator.hash("new".into()).await.unwrap());
     bed.meta.update_user(NAME, UserChange { password, ..UserChange::default() }).await.unwrap();
 
+    let before = bed.authenticator.hashes();
     for _ in 0..6 {
         assert!(!bed.knows("right").await.unwrap());
     }
     assert!(bed.knows("new").await.unwrap());
+    assert_eq!(bed.authenticator.hashes() - before, 2);
 }

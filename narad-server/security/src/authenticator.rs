@@ -70,6 +70,9 @@ struct Known {
     /// The version of the metadata at which the record was last known to be current.
     current_at: u64,
     verified: Option<Verified>,
+    /// The digest of the former password, and the hash that it has failed against. It is refused without a hash and
+    /// counts as no guess, so that clients that still send it do not lock out those with the new one.
+    former: Option<([u8; 32], PasswordHash)>,
     throttle: Throttle,
     /// Only one password of a user is checked at a time, so that many clients that start together cost one hash.
     check_lock: Arc<tokio::sync::Mutex<()>>,
@@ -81,6 +84,7 @@ impl Known {
             user: Arc::new(user),
             current_at,
             verified: None,
+            former: None,
             throttle: Throttle::default(),
             check_lock: Arc::default(),
         }
@@ -232,15 +236,19 @@ impl Authenticator {
             return Ok(Some(user));
         }
         self.0.check_throttle(name)?;
+        let tried = Some((digest, user.password.clone()));
+        if self.0.known.get(name).is_some_and(|known| known.former == tried) {
+            return Ok(None);
+        }
         let is_right = self.0.hasher.verify(password, user.password.clone()).await?;
         // The password may have changed meanwhile.
         let current = self.find(name).await?.filter(|current| current.password == user.password);
         let now = self.0.clock.monotonic();
         let Some(mut known) = self.0.known.get_mut(name) else { return Ok(None) };
         if !is_right {
-            // Clients that still send the former password must not lock out those with the new one.
-            let is_former = known.verified.as_ref().is_some_and(|verified| verified.digest == digest);
-            if !is_former && known.throttle.wrong(now) {
+            if known.verified.as_ref().is_some_and(|verified| verified.digest == digest) {
+                known.former = tried;
+            } else if known.throttle.wrong(now) {
                 tracing::warn!(user = %name, "so many wrong passwords that further ones have to wait");
             }
             return Ok(None);
