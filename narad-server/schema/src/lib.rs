@@ -7,6 +7,7 @@
 mod cache;
 mod compat;
 mod cost;
+mod graph;
 mod nesting;
 mod payload;
 mod reserved;
