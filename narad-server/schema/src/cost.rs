@@ -23,6 +23,8 @@ const BYTES_OF_PART: usize = 1 << 10;
 pub(super) struct Cost {
     parts: usize,
     patterns: usize,
+    /// The most parts with `unevaluatedProperties` or `unevaluatedItems` in a row. Each nearly triples the work of the next.
+    unevaluated: usize,
     depth: usize,
     load: Load,
 }
@@ -40,8 +42,11 @@ impl Cost {
         }
         let graph = Graph::of(root, draft)?;
         graph.check_in_place()?;
+        let unevaluated = graph.longest_chain(|part| {
+            part.get("unevaluatedProperties").or(part.get("unevaluatedItems")).is_some()
+        });
         let (depth, load) = graph.depth()?;
-        Ok(Self { parts: graph.edges.len(), patterns, depth, load })
+        Ok(Self { parts: graph.edges.len(), patterns, unevaluated, depth, load })
     }
 
     /// Returns how many levels a document may have.
@@ -61,9 +66,27 @@ impl Cost {
 
     /// Returns how many values a document with `levels` levels may have.
     pub(super) fn values(&self, levels: usize) -> u64 {
+        MAX_MET_BY_ALL / self.met_at(levels).max(1)
+    }
+
+    fn met_at(&self, levels: usize) -> u64 {
         let levels = u32::try_from(levels).unwrap_or(u32::MAX);
-        let met = self.load.factor.saturating_pow(levels).saturating_mul(self.load.met);
-        MAX_MET_BY_ALL / met.max(1)
+        self.load.factor.saturating_pow(levels).saturating_mul(self.load.met)
+    }
+
+    /// Returns true if `unevaluatedProperties` or `unevaluatedItems` repeat the counted visits many times.
+    pub(super) fn repeats_visits(&self) -> bool {
+        self.unevaluated > 2
+    }
+
+    /// Returns how many visits can nest for a document with `levels` levels.
+    pub(super) fn nested_visits(&self, levels: usize) -> usize {
+        self.load.chain * (levels + 1)
+    }
+
+    /// Returns how many errors can hold a copy of one value. The library collects all errors of all branches.
+    pub(super) fn errors(&self, levels: usize) -> u64 {
+        self.load.branches.min(self.met_at(levels).saturating_mul(levels as u64 + 1))
     }
 
     /// Returns roughly how much memory the compiled schema takes, if its text has `text` bytes and each regular

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{
     MAX_DEPTH, SchemaError,
+    stack::MAX_VISITS,
     walk::{Target, parts, resolve},
 };
 
@@ -27,6 +28,10 @@ pub(super) struct Load {
     pub(super) factor: u64,
     /// The part of `met` that each further byte of a document can cause again.
     pub(super) per_byte: u64,
+    /// The largest `met` of a part with `anyOf` or `oneOf`; `u64::MAX` if such a part leads into a recursion.
+    pub(super) branches: u64,
+    /// The most parts in a row that apply to one value.
+    pub(super) chain: usize,
 }
 
 /// The subschemas that validation can visit, and the edges between them.
@@ -34,6 +39,7 @@ pub(super) struct Graph<'a> {
     pub(super) edges: Vec<Vec<(Target<'a>, usize)>>,
     /// For each subschema: 1, plus the entries of its lists, because one value may be compared with each entry.
     own: Vec<u64>,
+    parts: Vec<&'a Value>,
 }
 
 impl<'a> Graph<'a> {
@@ -67,7 +73,7 @@ impl<'a> Graph<'a> {
                 return Err(SchemaError::new(format!("more than {MAX_PARTS} parts")));
             }
         }
-        Ok(Self { edges, own })
+        Ok(Self { edges, own, parts: found })
     }
 
     /// Repeatedly removes subschemas with no edge to a remaining one, and calls `done` with each in that order. Returns
@@ -115,6 +121,22 @@ impl<'a> Graph<'a> {
         Ok(())
     }
 
+    /// Returns the most parts in a row that apply to one value. Only a part that `counts` is counted.
+    pub(super) fn longest_chain(&self, counts: impl Fn(&Value) -> bool) -> usize {
+        let mut lengths = vec![0; self.edges.len()];
+        self.peel(
+            |target| target == Target::Itself,
+            |at| {
+                let next = self.edges(at).filter(|(target, _)| *target == Target::Itself);
+                let rest = next.filter_map(|(_, to)| lengths.get(to).copied()).max().unwrap_or(0);
+                if let Some((length, part)) = lengths.get_mut(at).zip(self.parts.get(at)) {
+                    *length = rest + usize::from(counts(part));
+                }
+            },
+        );
+        lengths.into_iter().max().unwrap_or(0)
+    }
+
     /// Returns how deep a document may nest, and the work for its values.
     pub(super) fn depth(&self) -> Result<(usize, Load), SchemaError> {
         let mut met = self.own.clone();
@@ -159,15 +181,26 @@ impl<'a> Graph<'a> {
             return Err(SchemaError::new(reason));
         }
         let per_byte = self.per_byte(&met).min(in_place);
+        let choices = self
+            .parts
+            .iter()
+            .enumerate()
+            .filter(|(_, part)| part.get("anyOf").or(part.get("oneOf")).is_some());
+        let branches = choices
+            .map(|(at, _)| if is_recursive(at) { u64::MAX } else { weight(&met, at) })
+            .max()
+            .unwrap_or(0);
+        let chain = self.longest_chain(|_| true);
+        let deepest = if is_recursive(0) { MAX_DEPTH.min(MAX_VISITS / chain.max(1)) } else { MAX_DEPTH };
         let (mut depth, mut met) = (0, 1u64);
-        while depth < MAX_DEPTH && met.saturating_mul(factor) <= MAX_MET_BY_RECURSION {
+        while depth < deepest && met.saturating_mul(factor) <= MAX_MET_BY_RECURSION {
             depth += 1;
             met = met.saturating_mul(factor);
         }
         if depth < MIN_DEPTH {
             return Err(SchemaError::new("it refers to itself in too many ways at once"));
         }
-        Ok((depth, Load { met: in_place, factor, per_byte }))
+        Ok((depth, Load { met: in_place, factor, per_byte, branches, chain }))
     }
 
     /// Returns the visits that one byte of a document can cause, or `u64::MAX` with recursion. A byte lies in only one

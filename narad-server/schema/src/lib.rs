@@ -12,6 +12,7 @@ mod nesting;
 mod payload;
 mod reserved;
 mod schema;
+mod stack;
 mod walk;
 
 use self::schema::{MAX_PATTERN_BYTES, MAX_PATTERNS, compile, quoted};

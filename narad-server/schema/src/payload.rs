@@ -4,7 +4,11 @@ use jsonschema::Validator;
 use serde_json::Value;
 
 use super::{
-    MAX_PATTERN_BYTES, Schema, SchemaError, cost::Cost, nesting::parse, quoted, schema::compile_within,
+    MAX_PATTERN_BYTES, Schema, SchemaError,
+    cost::Cost,
+    nesting::parse,
+    quoted,
+    stack::{USUAL_VISITS, with_stack},
 };
 
 /// The largest payload that may be checked on the async thread, in bytes.
@@ -14,6 +18,9 @@ const SMALL: usize = 16 << 10;
 const QUICK: u64 = 256 << 10;
 /// A visit that a payload causes only once counts as one for so many bytes.
 const VISIT_BYTES: usize = 64;
+/// The approximate memory of one error of the library, and the most that those for one payload may take, in bytes.
+const BYTES_OF_ERROR: u64 = 512;
+const MAX_ERROR_BYTES: u64 = 128 << 20;
 /// Enough for most regular expressions, in bytes.
 const USUAL_PATTERN_BYTES: usize = 32 << 10;
 
@@ -38,7 +45,7 @@ impl Schema {
     pub fn checker(&self) -> Result<Checker, SchemaError> {
         // The library does not say how large a regular expression is, so each counts with its limit.
         let within = |limit| {
-            let validator = compile_within(&self.value, self.draft, limit)?;
+            let validator = self.compiled(limit)?;
             Ok(Checker { validator, cost: self.cost, bytes: self.cost.bytes(self.text.len(), limit) })
         };
         within(USUAL_PATTERN_BYTES).or_else(|_| within(MAX_PATTERN_BYTES))
@@ -56,6 +63,7 @@ impl Checker {
     pub fn are_quick(&self, count: usize, bytes: usize) -> bool {
         let once = count.saturating_mul(VISIT_BYTES).min(bytes);
         bytes <= SMALL
+            && !self.cost.repeats_visits()
             && once as u64 * self.cost.met() + (bytes - once) as u64 * self.cost.per_byte() <= QUICK
     }
 
@@ -77,12 +85,37 @@ impl Checker {
                 "a document that nests so deep has, for a schema with lists and parts so many, at most";
             return Err(Refusal(format!("it has too many values: {reason} {most}")));
         }
-        self.validator.validate(&value).map_err(|error| {
+        with_stack(self.cost.nested_visits(levels) > USUAL_VISITS, || self.validate(&value, levels))
+            .map_err(Refusal)?
+    }
+
+    fn validate(&self, value: &Value, levels: usize) -> Result<(), Refusal> {
+        if self.validator.is_valid(value) {
+            return Ok(());
+        }
+        if self.cost.errors(levels).saturating_mul(error_bytes(value, 0)) > MAX_ERROR_BYTES {
+            let reason = "the place is not named, because the document is too large or deep for that with anyOf or oneOf";
+            return Err(Refusal(reason.to_owned()));
+        }
+        self.validator.validate(value).map_err(|error| {
             let (place, reason) = (error.instance_path().to_string(), error.masked().to_string());
             let place = if place.is_empty() { "the document" } else { &place };
             Refusal(format!("at {}: {}", quoted(place), quoted(&reason)))
         })
     }
+}
+
+/// Returns roughly the memory of an error for each value in `value`, whose place takes `place` bytes.
+fn error_bytes(value: &Value, place: u64) -> u64 {
+    let inside = match value {
+        Value::Array(values) => values.iter().map(|value| error_bytes(value, place + 2)).sum(),
+        Value::Object(map) => {
+            map.iter().map(|(name, value)| error_bytes(value, place + 1 + name.len() as u64)).sum()
+        }
+        Value::String(text) => text.len() as u64,
+        _ => 0,
+    };
+    BYTES_OF_ERROR + place + inside
 }
 
 /// Counts the values in `value`, including itself.

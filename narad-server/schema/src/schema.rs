@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use jsonschema::{Draft, PatternOptions, Validator, error::ValidationErrorKind};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use crate::{Incompatible, compat, cost::Cost, nesting::parse};
+use crate::{Incompatible, compat, cost::Cost, nesting::parse, stack::with_stack};
 
 /// The largest text of a schema, in bytes.
 pub const MAX_SCHEMA_BYTES: usize = 64 << 10;
@@ -56,7 +57,7 @@ impl Schema {
         let draft = draft_of(&value)?;
         let cost = Cost::of(&value, draft)?;
         let schema = Self { text: text.into(), value: Arc::new(value), draft, cost };
-        schema.compiled()?;
+        schema.compiled(MAX_PATTERN_BYTES)?;
         Ok(schema)
     }
 
@@ -75,11 +76,18 @@ impl Schema {
     /// # Errors
     /// The first place where this schema is, or might be, stricter.
     pub fn check_successor_of(&self, current: &Self) -> Result<(), Incompatible> {
-        compat::check(current, self)
+        with_stack(self.is_long() || current.is_long(), || compat::check(current, self))
+            .map_err(|reason| Incompatible { place: String::new(), reason })?
     }
 
-    pub(crate) fn compiled(&self) -> Result<Validator, SchemaError> {
-        compile(&self.value, self.draft)
+    /// Compiles it with a limit in bytes for each regular expression.
+    pub(crate) fn compiled(&self, limit: usize) -> Result<Validator, SchemaError> {
+        with_stack(self.is_long(), || compile(&self.value, self.draft, limit)).map_err(SchemaError)?
+    }
+
+    /// Returns true if the text has room for more parts in a row than a usual stack holds.
+    fn is_long(&self) -> bool {
+        self.text.len() > 1 << 10
     }
 }
 
@@ -99,15 +107,15 @@ fn draft_of(value: &Value) -> Result<Draft, SchemaError> {
     })
 }
 
-pub(crate) fn compile(value: &Value, draft: Draft) -> Result<Validator, SchemaError> {
-    compile_within(value, draft, MAX_PATTERN_BYTES)
-}
-
-/// Like `compile`, with a limit in bytes for each regular expression, and for its cache.
-pub(crate) fn compile_within(value: &Value, draft: Draft, limit: usize) -> Result<Validator, SchemaError> {
+/// `limit` is the size of each regular expression, and of its cache, in bytes.
+pub(crate) fn compile(value: &Value, draft: Draft, limit: usize) -> Result<Validator, SchemaError> {
     let expressions = PatternOptions::regex().size_limit(limit).dfa_size_limit(limit);
-    let built =
-        jsonschema::options().offline().with_draft(draft).with_pattern_options(expressions).build(value);
+    let built = jsonschema::options()
+        .offline()
+        .with_draft(draft)
+        .with_pattern_options(expressions)
+        .with_content_media_type("application/json", is_json)
+        .build(value);
     built.map_err(|error| {
         let (place, reason) = (error.instance_path().to_string(), quoted(&error.to_string()));
         // The library says the same of a pattern that is malformed, too large or could backtrack.
@@ -121,6 +129,11 @@ pub(crate) fn compile_within(value: &Value, draft: Draft, limit: usize) -> Resul
         };
         SchemaError(if place.is_empty() { reason } else { format!("{place}: {reason}") })
     })
+}
+
+/// Replaces the library's check of JSON in a string, which would build a `Value`: see `reserved.rs`.
+fn is_json(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
 /// Truncates `text` for quoting in an error. Text from a client can be long.

@@ -240,7 +240,10 @@ fn whatever_the_current_version_takes_a_compatible_one_takes() {
             continue;
         }
         compatible += 1;
-        let (before, after) = (old_schema.compiled().unwrap(), new_schema.compiled().unwrap());
+        let (before, after) = (
+            old_schema.compiled(crate::MAX_PATTERN_BYTES).unwrap(),
+            new_schema.compiled(crate::MAX_PATTERN_BYTES).unwrap(),
+        );
         let mut mentioned = HashSet::new();
         mentions(&old, &mut mentioned);
         // A pattern stands for two names: `^ai[ab]$` for aia and aib.
