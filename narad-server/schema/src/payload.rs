@@ -13,10 +13,10 @@ use super::{
 
 /// The largest payload that may be checked on the async thread, in bytes.
 const SMALL: usize = 16 << 10;
-/// The maximum work on the async thread: the payload's size in bytes times the visits per value. That takes tens of
+/// The maximum work on the async thread: the visits that each byte can cause, added up. That takes tens of
 /// microseconds, less than handing the payload to another thread.
 const QUICK: u64 = 256 << 10;
-/// A visit that a payload causes only once counts as one for so many bytes.
+/// So many bytes of each payload count with all visits, and the rest only with those that can repeat.
 const VISIT_BYTES: usize = 64;
 /// The approximate memory of one error of the library, and the most that those for one payload may take, in bytes.
 const BYTES_OF_ERROR: u64 = 512;
@@ -41,7 +41,7 @@ impl Schema {
     /// Compiles the schema. This takes milliseconds if it is large: do not call it on an async thread.
     ///
     /// # Errors
-    /// Never for a schema that this version of the program has accepted.
+    /// The system gives no thread to compile a long schema.
     pub fn checker(&self) -> Result<Checker, SchemaError> {
         // The library does not say how large a regular expression is, so each counts with its limit.
         let within = |limit| {
@@ -58,7 +58,7 @@ impl Checker {
         self.are_quick(bytes, bytes)
     }
 
-    /// Like [`is_quick`](Self::is_quick), for `count` payloads with `bytes` in all. Few payloads may be larger.
+    /// Like [`is_quick`](Self::is_quick), for `count` payloads with `bytes` in all.
     #[doc(hidden)]
     pub fn are_quick(&self, count: usize, bytes: usize) -> bool {
         let once = count.saturating_mul(VISIT_BYTES).min(bytes);

@@ -40,7 +40,7 @@ impl Locks {
 /// What can be held.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Lock {
-    /// At the leader: nobody else creates a topic, or changes a route between topics.
+    /// At the leader: nobody else creates a topic or a token, or changes a route between topics.
     Routes,
     /// At the leader: no backup takes its snapshots.
     NoBackup,
