@@ -25,6 +25,7 @@ pub(super) struct Cost {
     patterns: usize,
     /// The most parts with `unevaluatedProperties` or `unevaluatedItems` in a row. Each nearly triples the work of the next.
     unevaluated: usize,
+    false_branches: usize,
     depth: usize,
     load: Load,
 }
@@ -46,7 +47,14 @@ impl Cost {
             part.get("unevaluatedProperties").or(part.get("unevaluatedItems")).is_some()
         });
         let (depth, load) = graph.depth()?;
-        Ok(Self { parts: graph.edges.len(), patterns, unevaluated, depth, load })
+        Ok(Self {
+            parts: graph.edges.len(),
+            patterns,
+            unevaluated,
+            false_branches: graph.false_branches(),
+            depth,
+            load,
+        })
     }
 
     /// Returns how many levels a document may have.
@@ -86,7 +94,8 @@ impl Cost {
 
     /// Returns how many errors can hold a copy of one value. The library collects all errors of all branches.
     pub(super) fn errors(&self, levels: usize) -> u64 {
-        self.load.branches.min(self.met_at(levels).saturating_mul(levels as u64 + 1))
+        let visits = self.load.branches.min(self.met_at(levels).saturating_mul(levels as u64 + 1));
+        visits.saturating_mul(1 + self.false_branches as u64)
     }
 
     /// Returns roughly how much memory the compiled schema takes, if its text has `text` bytes and each regular

@@ -137,6 +137,16 @@ impl<'a> Graph<'a> {
         lengths.into_iter().max().unwrap_or(0)
     }
 
+    /// Returns the most branches of one part that are just `false`. Each makes an error, although it is no part.
+    pub(super) fn false_branches(&self) -> usize {
+        let count = |part: &&Value| {
+            let lists =
+                ["allOf", "anyOf", "oneOf"].into_iter().filter_map(|keyword| part.get(keyword)?.as_array());
+            lists.flatten().filter(|branch| branch.as_bool() == Some(false)).count()
+        };
+        self.parts.iter().map(count).max().unwrap_or(0)
+    }
+
     /// Returns how deep a document may nest, and the work for its values.
     pub(super) fn depth(&self) -> Result<(usize, Load), SchemaError> {
         let mut met = self.own.clone();

@@ -55,6 +55,7 @@ fn the_place_of_an_error_is_named_unless_the_errors_of_all_branches_would_take_t
         (json!({"anyOf": [again, again]}), nested(3, "1"), nested(14, "1")),
         (json!({"anyOf": [again, false]}), nested(3, &ones(2000)), nested(200, &ones(2000))),
         (json!({"oneOf": vec![&strings; 20]}), ones(1000), ones(10_000)),
+        (json!({"anyOf": vec![false; 1000]}), ones(10), ones(1000)),
         (
             json!({"anyOf": [{"additionalProperties": strings}, false]}),
             field("a"),
