@@ -56,9 +56,12 @@ impl Entry {
     }
 
     fn enter(&self, state: &mut State, messages: &[Staged]) {
+        let mut last_topic = None;
         for run in messages.chunk_by(Staged::goes_with) {
             let Some(route) = run.first().map(Route::of) else { continue };
-            state.arrivals.note_topic(route.id);
+            if last_topic.replace(route.id) != Some(route.id) {
+                state.arrivals.note_topic(route.id);
+            }
             let first = state.entered;
             let places = (0..).map(|n| first.saturating_add(n)).zip(run);
             let messages =

@@ -147,3 +147,15 @@ async fn a_quiet_topic_does_not_wait_for_the_crowd_of_another() {
 
     assert_eq!(*rig.policy.crowds.lock(), [0, 8]);
 }
+
+#[tokio::test]
+async fn one_batch_for_several_partitions_leaves_its_topic_quiet() {
+    let (rig, id) = (Rig::new(5, 1).await, Incarnation::new(2));
+    let mut batch = Vec::from_iter((0..8).map(|number| message(number % 2, "x")));
+    batch.iter_mut().for_each(|message| message.id = id);
+
+    rig.produce_log.produce(batch).await.unwrap();
+    rig.produce_log.clear_of(id).await;
+
+    assert_eq!(*rig.policy.crowds.lock(), [0, 0]);
+}
