@@ -2,7 +2,7 @@
 //! and that a payload is valid.
 //!
 //! This crate is pure computation and knows nothing about topics or HTTP. It never fetches anything, and never runs a
-//! regular expression that backtracks. It rejects schemas that would let a document keep a thread busy for long.
+//! regular expression that backtracks. It rejects most schemas that would let a document keep a thread busy for long.
 
 mod cache;
 mod compat;

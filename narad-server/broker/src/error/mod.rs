@@ -174,7 +174,7 @@ pub enum BrokerError {
     #[error("durability: the bucket has the directory of topic {0}, so it cannot be local")]
     InBucket(Arc<str>),
     /// Another backup is being written.
-    #[error("backup {0} is running, or still removes its files; there is one at a time")]
+    #[error("backup {0} is running, or is still removing its files; there is one at a time")]
     BackupRuns(String),
     /// No such backup has run since the broker started.
     #[error("there was no backup {0} since the broker has started")]

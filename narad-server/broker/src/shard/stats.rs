@@ -217,7 +217,7 @@ async fn available_bytes(shard: &Shard) -> Option<u64> {
     timeout(PATIENCE, look).await.ok()?.ok()
 }
 
-/// `with_frontier` adds that of the default group, which reads files while that group is not used.
+/// Reports on a partition. `with_frontier` adds the default group's frontier, which may have to be read from files.
 fn report(store: &Store, spec: &TopicSpec, partition: PartitionId, with_frontier: bool) -> PartitionReport {
     let looked = store.stats(spec, partition).and_then(|mut stats| {
         if stats.high_watermark.is_none() {

@@ -1,4 +1,4 @@
-//! Changes the limits of users, and keeps their quotas in step with the metadata.
+//! Changes the limits of users, and keeps their quotas and root's password file in step with the metadata.
 
 use std::{collections::HashMap, sync::Arc};
 

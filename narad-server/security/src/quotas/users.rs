@@ -70,7 +70,7 @@ impl UserQuotas {
         self.owners.read().get(name?).cloned()
     }
 
-    /// Sets how much the topics of a user may store. Without a rate limit, what it owes to an earlier one is forgotten.
+    /// Sets how much the topics of a user may store. If the user has no rate limit, also forgets its recent traffic.
     pub fn set_limits(&self, name: &Arc<str>, limits: &UserLimits) {
         if (limits.max_bytes_per_second, limits.max_messages_per_second) == (0, 0) {
             self.rates.remove(name);

@@ -145,7 +145,7 @@ async fn ann(broker: &Broker, limits: serde_json::Value) -> Session {
 }
 
 #[tokio::test]
-async fn retention_makes_no_room_for_a_quota_that_may_be_lifted() {
+async fn a_change_of_the_topic_or_its_owner_ends_the_wish_for_room() {
     let (broker, session) = start().await;
     let topic = create(&ann(&broker, json!({"max_bytes": 10})).await, "orders").await;
     let shard = &broker.0.shards.home;
