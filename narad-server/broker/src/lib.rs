@@ -35,6 +35,8 @@ mod session;
 pub mod settings;
 mod shard;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod topics;
 mod users;
 

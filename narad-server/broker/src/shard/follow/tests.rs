@@ -2,38 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{
-    origin,
-    plugin::{BatchedSync, NoConfig, Registry, SilentWake},
-    runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
-};
 use narad_meta::{Group, GroupStart, NewLink, TopicChange, UserChange};
 use narad_security::Caller;
 use serde_json::{from_value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::{
-    Broker, Consume, Message, NewTopic, NewUser, Session, Topic, settings::BrokerSettings, shard::ShardApi,
-};
+use crate::{Broker, Consume, Message, NewTopic, NewUser, Session, Topic, shard::ShardApi, tests::start};
 
 /// Longer than anything takes unless it is stuck.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-async fn start() -> (Broker, Session) {
-    let mut registry = Registry::new();
-    narad_codecs::register(&mut registry).unwrap();
-    narad_retention::register(&mut registry).unwrap();
-    registry.sync(origin!(), "batched", |NoConfig {}, _| Ok(Arc::new(BatchedSync::default()))).unwrap();
-    registry.wake(origin!(), "silent", |NoConfig {}, _| Ok(Arc::new(SilentWake))).unwrap();
-    let mut options = RuntimeOptions::default();
-    options.disk = Arc::new(SimDisk::new(seed()));
-    let mut settings = BrokerSettings::default();
-    settings.storage.data_dir = "/data".into();
-    let broker = Broker::open(Runtime::new(options), registry, settings).await.unwrap();
-    let session = broker.session(Caller::anybody());
-    (broker, session)
-}
 
 /// Creates a topic that gives out one message at a time.
 async fn create(session: &Session, name: &str) -> Topic {
