@@ -118,7 +118,7 @@ impl Schemas {
         entry: &TopicEntry,
         staged: &[Staged],
     ) -> Result<Option<(usize, BrokerError)>, BrokerError> {
-        let Some(checker) = self.checker(&entry.topic).await? else { return Ok(None) };
+        let Some(checker) = self.checker(entry).await? else { return Ok(None) };
         let payloads = staged.iter().map(|message| &message.payload);
         let refused = if checker.are_quick(staged.len(), payloads.clone().map(Bytes::len).sum()) {
             first_refused(&checker, payloads)
@@ -134,19 +134,31 @@ impl Schemas {
         }))
     }
 
-    async fn checker(&self, topic: &Topic) -> Result<Option<Arc<Checker>>, BrokerError> {
-        let (id, version) = (topic.id.get(), topic.schema_version);
-        if version == 0 {
+    async fn checker(&self, entry: &TopicEntry) -> Result<Option<Arc<Checker>>, BrokerError> {
+        if entry.topic.schema_version == 0 {
             return Ok(None);
         }
+        match self.cached(&entry.topic) {
+            None => Box::pin(self.compile(entry)).await,
+            cached => Ok(cached),
+        }
+    }
+
+    fn cached(&self, topic: &Topic) -> Option<Arc<Checker>> {
         // The schema's own number would not do: after a removal, which any node can make, the numbers begin again.
-        if let Some(checker) = self.checkers.get_at(id, topic.version) {
+        self.checkers.get_at(topic.id.get(), topic.version)
+    }
+
+    async fn compile(&self, entry: &TopicEntry) -> Result<Option<Arc<Checker>>, BrokerError> {
+        let topic = &entry.topic;
+        let _alone = entry.compiling.lock().await;
+        if let Some(checker) = self.cached(topic) {
             return Ok(Some(checker));
         }
-        let Some(schema) = Box::pin(self.schema(topic, version)).await? else { return Ok(None) };
+        let Some(schema) = self.schema(topic, topic.schema_version).await? else { return Ok(None) };
         let checker = self.runtime.run_blocking(GROUP, move || schema.checker()).await;
         let checker = Arc::new(checker.map_err(|error| BrokerError::invalid("schema", error.to_string()))?);
-        self.checkers.put_at(id, topic.version, &checker);
+        self.checkers.put_at(topic.id.get(), topic.version, &checker);
         Ok(Some(checker))
     }
 }
@@ -159,4 +171,26 @@ fn first_refused<'a>(
         .into_iter()
         .enumerate()
         .find_map(|(index, payload)| checker.check(payload).err().map(|refusal| (index, refusal.to_string())))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::{NewTopic, tests::start};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn concurrent_produces_compile_a_schema_once() {
+        let (broker, session) = start().await;
+        let topic =
+            NewTopic { name: "orders".to_owned(), schema: Some("{}".to_owned()), ..NewTopic::default() };
+        session.create_topic(topic).await.unwrap();
+        let entry = broker.0.topics.get("orders").await.unwrap();
+
+        let checkers = join_all((0..32).map(|_| broker.0.topics.schemas.checker(&entry))).await;
+
+        let checkers: Vec<_> = checkers.into_iter().map(|checker| checker.unwrap().unwrap()).collect();
+        assert!(checkers.iter().all(|checker| Arc::ptr_eq(checker, &checkers[0])));
+    }
 }

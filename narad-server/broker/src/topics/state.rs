@@ -42,6 +42,8 @@ pub(crate) struct TopicEntry {
     pub(crate) counters: Vec<Arc<PartitionCounters>>,
     /// Its rate limits, if it has any.
     pub(crate) rates: Option<Arc<RateLimits>>,
+    /// Held while its schema is compiled, so that concurrent produces compile it once.
+    pub(super) compiling: tokio::sync::Mutex<()>,
 }
 
 impl TopicEntry {
@@ -54,7 +56,7 @@ impl TopicEntry {
         counters.resize_with(topic.settings.partitions as usize, Arc::default);
         let rates = before.and_then(|before| before.rates.as_ref());
         let rates = RateLimits::of_topic(&topic.name, &topic.settings, rates);
-        Self { topic, hosted, life, counters, rates }
+        Self { topic, hosted, life, counters, rates, compiling: tokio::sync::Mutex::default() }
     }
 
     /// Returns the counters of `partition`, if the topic has it.
