@@ -6,7 +6,7 @@
 //! with the number of values in the document. So a schema with long lists or many parts lowers the limit on values.
 
 use jsonschema::Draft;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{
     MAX_PATTERNS, SchemaError,
@@ -26,6 +26,7 @@ pub(super) struct Cost {
     /// The most parts with `unevaluatedProperties` or `unevaluatedItems` in a row. Each nearly triples the work of the next.
     unevaluated: usize,
     false_branches: usize,
+    quotation: u64,
     depth: usize,
     load: Load,
 }
@@ -52,6 +53,7 @@ impl Cost {
             patterns,
             unevaluated,
             false_branches: graph.false_branches(),
+            quotation: graph.parts.iter().map(|part| quotation(part)).max().unwrap_or(0),
             depth,
             load,
         })
@@ -98,10 +100,36 @@ impl Cost {
         visits.saturating_mul(1 + self.false_branches as u64)
     }
 
+    /// Returns roughly the most bytes of the schema that one error copies.
+    pub(super) fn quotation(&self) -> u64 {
+        self.quotation
+    }
+
     /// Returns roughly how much memory the compiled schema takes, if its text has `text` bytes and each regular
     /// expression takes `pattern`.
     pub(super) fn bytes(&self, text: usize, pattern: usize) -> usize {
         2 * text + self.parts * BYTES_OF_PART + self.patterns * pattern
+    }
+}
+
+/// Returns roughly the most bytes that an error copies from `part`: all of `not`, a pattern, or one required name.
+fn quotation(part: &Value) -> u64 {
+    let by_name =
+        ["dependentRequired", "dependencies"].into_iter().filter_map(|key| part.get(key)?.as_object());
+    let lists = by_name.flat_map(Map::values).chain(part.get("required")).filter_map(Value::as_array);
+    lists.flatten().chain(part.get("not")).chain(part.get("pattern")).map(heap_bytes).max().unwrap_or(0)
+        as u64
+}
+
+fn heap_bytes(value: &Value) -> usize {
+    let held = |value| size_of::<Value>() + heap_bytes(value);
+    match value {
+        Value::Array(values) => values.iter().map(held).sum(),
+        Value::Object(map) => {
+            BYTES_OF_PART + map.iter().map(|(name, value)| name.len() + held(value)).sum::<usize>()
+        }
+        Value::String(text) => text.len(),
+        _ => 0,
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Graph<'a> {
     pub(super) edges: Vec<Vec<(Target<'a>, usize)>>,
     /// For each subschema: 1, plus the entries of its lists, because one value may be compared with each entry.
     own: Vec<u64>,
-    parts: Vec<&'a Value>,
+    pub(super) parts: Vec<&'a Value>,
 }
 
 impl<'a> Graph<'a> {

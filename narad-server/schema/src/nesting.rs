@@ -1,13 +1,13 @@
-//! Measures how deep JSON text nests before anything recurses into it, and parses it if that is within a limit.
+//! Parses JSON text that nests within a limit.
 
-use serde::Deserialize;
-use serde_json::Value;
+use std::fmt;
 
-use crate::check_field_names;
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Number, Value};
 
 /// Returns the maximum nesting depth of objects and arrays in `json`. For invalid JSON, the result is at least the
 /// depth of its valid prefix.
-pub(super) fn depth(json: &[u8]) -> usize {
+fn depth(json: &[u8]) -> usize {
     let (mut depth, mut deepest, mut in_string, mut escaped) = (0usize, 0usize, false, false);
     for &byte in json {
         if in_string {
@@ -35,23 +35,96 @@ pub(super) fn depth(json: &[u8]) -> usize {
 /// Parses `json`. Returns the value and how deep it nests.
 ///
 /// # Errors
-/// It nests deeper than `limit`, has a reserved field name, or is not JSON.
+/// It nests deeper than `limit`, or is not JSON.
 pub(super) fn parse(json: &[u8], limit: usize) -> Result<(Value, usize), String> {
     if let [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] = json {
         return Err(
             "it is not JSON: it begins with a byte order mark (BOM); send UTF-8 without one".to_owned()
         );
     }
-    check_field_names(json)?;
-    let depth = depth(json);
-    if depth > limit {
-        return Err(format!("it nests {depth} levels deep; at most {limit} are taken"));
-    }
     let mut parser = serde_json::Deserializer::from_slice(json);
-    // The limit above replaces the parser's own, which is lower.
+    // `limit` replaces the parser's own, which is lower.
     parser.disable_recursion_limit();
-    let value = Value::deserialize(&mut parser).and_then(|value| parser.end().map(|()| value));
-    value.map(|value| (value, depth)).map_err(|error| format!("it is not JSON: {error}"))
+    let parsed = Within(limit).deserialize(&mut parser).and_then(|parsed| parser.end().map(|()| parsed));
+    parsed.map_err(|error| match depth(json) {
+        depth if depth > limit => format!("it nests {depth} levels deep; at most {limit} are taken"),
+        _ => format!("it is not JSON: {error}"),
+    })
+}
+
+/// Reads a value with at most so many levels, and counts them. Unlike `Value`'s own reader, it reserves no field name.
+#[derive(Clone, Copy)]
+struct Within(usize);
+
+impl Within {
+    fn inside<E: Error>(self) -> Result<Self, E> {
+        self.0.checked_sub(1).map(Self).ok_or_else(|| E::custom("too deep"))
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Within {
+    type Value = (Value, usize);
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Self::Value, D::Error> {
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Within {
+    type Value = (Value, usize);
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
+        let (inside, mut map, mut deepest) = (self.inside()?, Map::new(), 0);
+        while let Some(name) = fields.next_key()? {
+            let (value, levels) = fields.next_value_seed(inside)?;
+            map.insert(name, value);
+            deepest = levels.max(deepest);
+        }
+        // If any crate of the program turns on serde_json's `arbitrary_precision`, some numbers arrive as maps.
+        if map.contains_key("$serde_json::private::Number")
+            && let Ok(number) = Number::deserialize(&map)
+        {
+            return Ok((number.into(), 0));
+        }
+        Ok((Value::Object(map), deepest + 1))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+        let (inside, mut list, mut deepest) = (self.inside()?, Vec::new(), 0);
+        while let Some((value, levels)) = items.next_element_seed(inside)? {
+            list.push(value);
+            deepest = levels.max(deepest);
+        }
+        Ok((Value::Array(list), deepest + 1))
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
+        Ok((value.into(), 0))
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Self::Value, E> {
+        Ok((value.into(), 0))
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
+        Ok((value.into(), 0))
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Self::Value, E> {
+        Ok((value.into(), 0))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Self::Value, E> {
+        Ok((value.into(), 0))
+    }
+
+    fn visit_unit<E>(self) -> Result<Self::Value, E> {
+        Ok((Value::Null, 0))
+    }
 }
 
 #[cfg(test)]
@@ -68,6 +141,18 @@ mod tests {
             ("]]][[", 2),
         ] {
             assert_eq!(depth(json.as_bytes()), levels, "{json}");
+        }
+    }
+
+    #[test]
+    fn values_and_levels_are_those_of_the_text() {
+        for text in [
+            "null",
+            r#"[true, -1, 18446744073709551615, 18446744073709551616, 1.0, -0, 1e-300, "\u00e9\n"]"#,
+            r#"{"a": [[{}], 1], "b": [], "\u0062": "the last one counts"}"#,
+        ] {
+            let expected = (serde_json::from_str(text).unwrap(), depth(text.as_bytes()));
+            assert_eq!(parse(text.as_bytes(), 4), Ok(expected));
         }
     }
 

@@ -93,7 +93,9 @@ impl Checker {
         if self.validator.is_valid(value) {
             return Ok(());
         }
-        if self.cost.errors(levels).saturating_mul(error_bytes(value, 0)) > MAX_ERROR_BYTES {
+        if self.cost.errors(levels).saturating_mul(error_bytes(value, self.cost.quotation()))
+            > MAX_ERROR_BYTES
+        {
             let reason = "the place is not named, because the document is too large or deep for that with anyOf or oneOf";
             return Err(Refusal(reason.to_owned()));
         }
@@ -105,7 +107,7 @@ impl Checker {
     }
 }
 
-/// Returns roughly the memory of an error for each value in `value`, whose place takes `place` bytes.
+/// Returns roughly the memory of an error for each value in `value`, if its place and quotation take `place` bytes.
 fn error_bytes(value: &Value, place: u64) -> u64 {
     let inside = match value {
         Value::Array(values) => values.iter().map(|value| error_bytes(value, place + 2)).sum(),

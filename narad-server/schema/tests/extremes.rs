@@ -69,6 +69,31 @@ fn the_place_of_an_error_is_named_unless_the_errors_of_all_branches_would_take_t
 }
 
 #[test]
+fn what_each_error_copies_from_the_schema_counts_as_its_memory() {
+    let long = "a".repeat(30_000);
+    for part in [
+        json!({"not": {"examples": vec![json!({"a": 1}); 50]}}),
+        json!({"required": [long]}),
+        json!({"dependentRequired": {"b": [long]}}),
+    ] {
+        let schema = json!({"anyOf": [{"items": part}, {"type": "null"}]});
+        let refusal = |count| refusal(&schema, &json!(vec![json!({"b": 1}); count]).to_string());
+
+        assert!(refusal(10).starts_with("at the document"));
+        assert!(refusal(5000).starts_with("the place is not named"));
+    }
+}
+
+#[test]
+fn the_name_that_serde_json_reserves_is_a_field_like_any_other() {
+    let name = "$serde_json::private::RawValue";
+    let schema = json!({"type": "object", "properties": {name: {"const": "1"}}});
+
+    assert_eq!(checker(&schema).check(json!({name: "1"}).to_string().as_bytes()), Ok(()));
+    assert!(refusal(&schema, &json!({name: "{}"}).to_string()).contains(name));
+}
+
+#[test]
 fn nested_unevaluated_properties_leave_the_async_thread() {
     let schema =
         |links| chain(links, |next| json!({"allOf": [next], "unevaluatedProperties": false}), json!({}));

@@ -303,7 +303,7 @@ async fn a_schema_can_be_removed_and_the_next_one_begins_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_field_name_that_would_hide_a_document_in_a_string_is_refused() {
+async fn no_field_name_hides_a_document_in_a_string() {
     let narad = Narad::start().await;
     create(&narad, &json!({"type": "integer"})).await;
     let hidden = json!({"$serde_json::private::RawValue": "1"});
@@ -312,12 +312,19 @@ async fn the_field_name_that_would_hide_a_document_in_a_string_is_refused() {
     for answer in [
         produce(&narad, hidden.to_string()).await,
         narad.post("/v1/topics/orders/produce/batch", batch.clone()).await,
+    ] {
+        assert!(answer.error(400).contains("integer"));
+    }
+    for answer in [
         patch(&narad, json!({"codec": {"name": "zstd", "level": hidden}})).await,
         narad.send(Method::PUT, "/v1/topics/orders/groups/g", json!({"start": hidden}).to_string()).await,
     ] {
         assert!(answer.error(400).contains("is reserved"));
     }
-    narad.post("/v1/topics", json!({"name": "plain"}).to_string()).await.is(201);
-    narad.post("/v1/topics/plain/produce/batch", batch).await.is(202);
+    narad
+        .post("/v1/topics", json!({"name": "objects", "schema": {"type": "object"}}).to_string())
+        .await
+        .is(201);
+    narad.post("/v1/topics/objects/produce/batch", batch).await.is(202);
     narad.stop().await;
 }
