@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use super::{
     bodies::{Arriving, RequestBody, ResponseBody},
     self_wake, simple,
-    timed_io::{Activity, Broken, TimedIo, Times},
+    timed_io::{Activity, Socket, TimedIo, Times},
 };
 use crate::{Link, Peer, protocol::Protocol, settings::Http};
 
@@ -24,7 +24,7 @@ const MAX_HEADER_LINES: usize = 200;
 const STAND_IN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 
 /// Serves `stream` until the client leaves, a time limit passes, or `stop` begins and the current request is answered.
-pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Broken + Unpin + Send>(
+pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Socket + Unpin + Send>(
     stream: S,
     peer: SocketAddr,
     protocol: Arc<impl Protocol>,
@@ -56,7 +56,7 @@ enum Rest {
     Response(Response),
 }
 
-impl<S: AsyncRead + AsyncWrite + Broken + Unpin + Send, P: Protocol> Connection<S, P> {
+impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<S, P> {
     fn new(stream: S, peer: SocketAddr, protocol: Arc<P>, http: Arc<Http>, stop: Stop) -> Self {
         let times = Times {
             head: http.read_header_timeout.0,

@@ -2,6 +2,7 @@
 //! response. The code that reads a request's body applies a separate timeout.
 
 mod closing;
+mod socket;
 
 use std::{
     io::{self, IoSlice},
@@ -22,7 +23,7 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
-pub(crate) use self::closing::Broken;
+pub(crate) use self::socket::Socket;
 use crate::Link;
 
 /// The maximum number of bytes to read ahead while a request runs. Reading ahead detects that a client has left, even
@@ -264,7 +265,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimedIo<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Broken + Unpin> AsyncWrite for TimedIo<S> {
+impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.timed_write(cx, poll)
@@ -336,7 +337,7 @@ mod tests {
 
     use super::*;
 
-    impl Broken for tokio::io::DuplexStream {
+    impl Socket for tokio::io::DuplexStream {
         fn is_broken(&self) -> bool {
             false
         }

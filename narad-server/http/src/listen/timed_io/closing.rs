@@ -9,12 +9,10 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, ReadBuf},
-    net::TcpStream,
     time::{Instant, sleep_until},
 };
 
-use super::{AHEAD, TimedIo};
-use crate::TlsStream;
+use super::{AHEAD, Socket, TimedIo};
 
 /// How long a closing connection waits for the client to close its side, which shows whether it received the last
 /// response.
@@ -26,30 +24,7 @@ const ECHO: Duration = Duration::from_millis(50);
 /// have sent everything, and would get a reset instead.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// A stream that knows whether the other end has refused data.
-pub(crate) trait Broken {
-    /// True if the stream sends something when it is shut down. A client that has gone refuses that too.
-    const SENDS_AT_SHUTDOWN: bool = false;
-
-    /// Returns true if the other end has refused what was sent to it.
-    fn is_broken(&self) -> bool;
-}
-
-impl Broken for TcpStream {
-    fn is_broken(&self) -> bool {
-        !matches!(self.take_error(), Ok(None))
-    }
-}
-
-impl Broken for TlsStream {
-    const SENDS_AT_SHUTDOWN: bool = true;
-
-    fn is_broken(&self) -> bool {
-        self.get_ref().0.is_broken()
-    }
-}
-
-impl<S: AsyncRead + Broken + Unpin> TimedIo<S> {
+impl<S: AsyncRead + Socket + Unpin> TimedIo<S> {
     /// Ready once waiting longer would not show whether the client received its last response.
     pub(super) fn poll_taken(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.activity.link.is_in_doubt() {
