@@ -103,6 +103,10 @@ impl Activity {
         }
     }
 
+    fn is_arriving(&self) -> bool {
+        matches!(*self.phase.lock(), Phase::Head(_) | Phase::Body)
+    }
+
     fn has_body(&self) -> bool {
         matches!(*self.phase.lock(), Phase::Body)
     }
@@ -225,7 +229,7 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for TimedIo<S> {
+impl<S: AsyncRead + Socket + Unpin> AsyncRead for TimedIo<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -259,6 +263,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimedIo<S> {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Pending => {
                 this.is_awaited = true;
+                if this.activity.is_arriving() {
+                    this.stream.ask_for_rest();
+                }
                 this.poll_overdue(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
             }
         }
@@ -387,6 +394,25 @@ mod tests {
         activity.request_began();
         activity.request_ended();
         assert!(close_to(waited(&mut io).await.0, Duration::from_secs(60)));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn acknowledgements_are_hurried_only_while_a_request_arrives() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut io, activity) = TimedIo::new(listener.accept().await.unwrap().0, TIMES, Link::default());
+        let mut is_hurried_after = async |step: fn(&Activity)| {
+            step(&activity);
+            io.stream.set_quickack(false).unwrap();
+            tokio::time::timeout(Duration::ZERO, io.read_u8()).await.unwrap_err();
+            io.stream.quickack().unwrap()
+        };
+
+        assert!(is_hurried_after(Activity::request_began).await);
+        assert!(!is_hurried_after(Activity::body_ended).await);
+        assert!(!is_hurried_after(Activity::request_ended).await);
+        assert!(is_hurried_after(Activity::bytes_arrived).await);
     }
 
     #[tokio::test]
