@@ -240,7 +240,7 @@ impl Files {
         let mut config = builder
             .with_single_cert(chain, key)
             .map_err(|error| of_cert(format!("{error}; the key is {}", self.key.display())))?;
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         Ok(Current { contents, acceptor: TlsAcceptor::from(Arc::new(config)), validity })
     }
 }

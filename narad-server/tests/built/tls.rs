@@ -205,6 +205,23 @@ async fn a_client_keeps_the_lease_of_a_message_that_it_took_before_it_closed_the
     }
 }
 
+#[tokio::test]
+async fn a_client_gets_the_newest_version_of_http_1_that_it_offers() {
+    let dir = tempfile::tempdir().unwrap();
+    Authority::new(dir.path(), "a").issue(dir.path(), "server");
+    let broker = Broker::spawn(secured(dir.path())).unwrap();
+    for (offered, chosen) in [("http/1.0", "http/1.0"), ("h2 http/1.0 http/1.1", "http/1.1")] {
+        let mut config =
+            narad_tls::client(narad_tls::Trust::File(&dir.path().join("a-ca.pem")), None).unwrap();
+        config.alpn_protocols = offered.split(' ').map(Vec::from).collect();
+        let stream = tokio::net::TcpStream::connect(broker.url().replace("https://", "")).await.unwrap();
+
+        let connect = TlsConnector::from(Arc::new(config)).connect("127.0.0.1".try_into().unwrap(), stream);
+
+        assert_eq!(connect.await.unwrap().get_ref().1.alpn_protocol(), Some(chosen.as_bytes()));
+    }
+}
+
 #[test]
 fn a_context_keeps_where_the_certificates_are() {
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
