@@ -16,6 +16,7 @@ use super::{
     commit::{Stop, calmly},
     failing::siblings,
     lane::{Lane, Place},
+    table::slots,
 };
 use crate::log::destination::Route;
 
@@ -110,6 +111,10 @@ impl Lanes {
 
     /// Commits the next messages of a lane to `target`. The caller has the turn of `target`.
     async fn commit_next(&self, route: &Route, target: &Route) {
+        let share = Arc::clone(
+            self.state.lock().shares.entry(route.id).or_insert_with(|| slots(&self.options).into()),
+        );
+        let _share = share.acquire().await;
         let _slot = self.slots.acquire().await;
         let mut load = self.state.lock().with_lane(route, |lane| lane.take(target != route, &self.options));
         let taken = load.places.len();

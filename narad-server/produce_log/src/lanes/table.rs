@@ -55,6 +55,9 @@ pub(crate) struct Lanes {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) lanes: HashMap<Route, Lane>,
+    /// For each topic, one permit for each driver that may hold a slot or wait for one. So other topics never wait
+    /// behind all its partitions.
+    pub(super) shares: HashMap<Incarnation, Arc<Semaphore>>,
     /// The end of the produce log.
     pub(super) logged: Offset,
     /// Every message below this offset has entered its lane. While it is below `logged`, `catch_up.rs` runs.
@@ -73,6 +76,10 @@ pub(super) struct State {
     pub(super) answers: Vec<(Request, Offset)>,
     /// `None` once the lanes have stopped.
     tasks: Option<JoinSet<()>>,
+}
+
+pub(super) fn slots(options: &ProduceLogOptions) -> Semaphore {
+    Semaphore::new(options.parallel_commits.min(Semaphore::MAX_PERMITS))
 }
 
 impl std::fmt::Debug for Lanes {
@@ -123,7 +130,7 @@ impl Lanes {
             ..State::default()
         };
         let lanes = Arc::new(Self {
-            slots: Semaphore::new(options.parallel_commits.min(Semaphore::MAX_PERMITS)),
+            slots: slots(&options),
             pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             runtime,
             produce_log,
@@ -149,6 +156,7 @@ impl Lanes {
     pub(crate) fn checkpoint(&self) -> Offset {
         let mut state = self.state.lock();
         state.arrivals.forget_paused();
+        state.shares.retain(|_, share| Arc::strong_count(share) > 1);
         state.lanes.retain(|_, lane| !lane.is_unused());
         state.lanes.values().filter_map(Lane::oldest).min().unwrap_or(state.entered)
     }

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
+    identity::Incarnation,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
 };
@@ -92,6 +93,29 @@ async fn what_comes_while_all_memory_is_full_follows_in_order_and_nothing_overta
     produce_log.close(BOUND).await;
     assert_eq!(fake.payloads("orders", ID, 21)[0], "first");
     assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 203u64.to_be_bytes());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_does_not_wait_behind_all_partitions_of_another() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    options.parallel_commits = 1;
+    let (produce_log, fake) = open(&disk, options).await;
+    let (first, later, other) = (Gate::new(), Gate::new(), Incarnation::new(99));
+    disk.inject(Fault::hold(CallKind::SyncData, &first).named(SEGMENT).at(1));
+    disk.inject(Fault::hold(CallKind::SyncData, &later).named(SEGMENT).at(100));
+    produce_log.produce((0..200).map(|partition| message(partition, "wide")).collect()).await.unwrap();
+    until("the held fsync", || first.arrived() == 1).await;
+
+    produce_log.produce(vec![Staged { topic: "other".into(), id: other, ..message(0, "x") }]).await.unwrap();
+    // Longer than its lane gathers.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    first.open();
+
+    until("the later fsync", || later.arrived() == 1).await;
+    let arrived = produce_log.is_clear_of(other);
+    later.open();
+    assert!(arrived);
+    assert_eq!(fake.payloads("other", other, 0), ["x"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
