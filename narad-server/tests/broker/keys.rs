@@ -2,11 +2,15 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-use narad_server::broker::{backup::separate_topic, default_plugins};
+use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_server::broker::{TopicEdit, backup::separate_topic, default_plugins};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::http_support::{self, Narad};
+use crate::{
+    http_support::{self, Narad},
+    simulated::{Simulated, message},
+};
 
 const ONE: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";
 const OTHER_ONE: &str = "1:b3RoZXJvdGhlcm90aGVyb3RoZXJvdGhlcm90aGVyb3Q=";
@@ -169,4 +173,23 @@ async fn a_restore_judges_by_the_frames_whether_a_topic_can_be_copied() {
 
         assert_eq!(is_plain, can_be_copied, "written with {written_with}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_cannot_drop_the_key_of_messages_that_are_still_in_the_produce_log() {
+    let (keys, simulated) = (tempfile::tempdir().unwrap(), Simulated::start().await);
+    let settings = |file, lines| json!({"codec": codec(&keys.path().join(file), lines)});
+    let topic = simulated.create("secrets", settings("old", &[ONE])).await;
+    let change = async |settings| {
+        let edit = TopicEdit { settings: serde_json::from_value(settings).unwrap(), ..TopicEdit::default() };
+        simulated.session.update_topic(&topic, edit).await
+    };
+    simulated.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
+    simulated.session.producer("secrets").unwrap().produce(message("waits")).await.unwrap();
+
+    let refusal = change(settings("new", &[TWO])).await.unwrap_err().to_string();
+
+    assert!(refusal.contains("key 1"), "{refusal}");
+    assert_eq!(simulated.broker.gauges().await.backlog, 1);
+    change(settings("both", &[ONE, TWO])).await.unwrap();
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use narad_core::{
     format::{CodecNumber, Offset, RecordParts},
-    identity::Incarnation,
+    identity::{Incarnation, LogIdentity},
     plugin::{Codec, FrameContext, PluginError, RegistryError, StoredFrames},
     store::TopicSpec,
 };
@@ -22,6 +22,8 @@ use crate::{BrokerError, tasks::blocking};
 struct Successor {
     old: Arc<dyn Codec>,
     new: Arc<dyn Codec>,
+    /// True if `old` has encoded messages that are in no partition yet.
+    has_backlog: bool,
 }
 
 impl Codec for Successor {
@@ -42,6 +44,11 @@ impl Codec for Successor {
     }
 
     fn check_keys(&self, frames: &dyn StoredFrames) -> Result<(), PluginError> {
+        let (log, mut stored) = (LogIdentity::named("probe"), Vec::new());
+        let probe = FrameContext::new(&log, Offset::ZERO, 1, 1);
+        if self.has_backlog && self.old.encode(&probe, &[0], &mut stored).is_ok() {
+            self.new.decode(&probe, &stored, &mut Vec::new())?;
+        }
         let mut outcome = Ok(());
         // Frames that cannot be read now must not prevent a change, which may be a step of their repair.
         _ = frames.visit(&mut |frame, stored| {
@@ -91,6 +98,7 @@ impl Catalog {
     }
 
     /// Checks the keys of `codec`, or of the default codec, against those that other topics and `topic` have used.
+    /// `has_backlog` says that messages of `topic` wait in the produce log.
     ///
     /// # Errors
     /// `Invalid` names the key.
@@ -98,6 +106,7 @@ impl Catalog {
         &self,
         codec: Option<&Value>,
         topic: Option<&Topic>,
+        has_backlog: bool,
     ) -> Result<(), BrokerError> {
         self.check_keys_of_others(codec)?;
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
@@ -108,7 +117,7 @@ impl Catalog {
             let mut spec = plugins.spec(&changed, None)?;
             let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
             let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return Ok(()) };
-            spec.codec = Arc::new(Successor { old, new: spec.codec });
+            spec.codec = Arc::new(Successor { old, new: spec.codec, has_backlog });
             store.check_keys(&spec)
         };
         match blocking(check).await? {

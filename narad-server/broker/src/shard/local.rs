@@ -289,7 +289,8 @@ impl ShardApi for Shard {
     }
 
     async fn check_keys(&self, codec: Option<&Value>, topic: Option<&Topic>) -> Result<(), BrokerError> {
-        self.catalog.check_keys(codec, topic).await
+        let has_backlog = topic.is_some_and(|topic| !self.produce_logs.is_clear_of(topic.id));
+        self.catalog.check_keys(codec, topic, has_backlog).await
     }
 
     async fn encode_probe(&self, codec: Option<Value>) -> Result<Option<Bytes>, BrokerError> {

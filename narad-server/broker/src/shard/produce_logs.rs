@@ -113,6 +113,11 @@ impl ProduceLogs {
         self.all().filter_map(ProduceLog::committing_for).max()
     }
 
+    /// Returns true if no message of a topic waits for its partition.
+    pub(super) fn is_clear_of(&self, topic: Incarnation) -> bool {
+        self.all().all(|log| log.is_clear_of(topic))
+    }
+
     /// Waits until the accepted messages of a topic are in their partitions.
     pub(super) async fn clear_of(&self, topic: Incarnation) {
         for log in self.all() {
