@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 use bytes::Bytes;
 
 use super::PluginError;
-use crate::identity::LogIdentity;
+use crate::identity::{LogIdentity, PartitionId};
 use crate::{
     error::{Error, Result},
     format::{CodecNumber, Offset, Record},
@@ -27,9 +27,18 @@ pub struct FrameContext<'a> {
 }
 
 impl<'a> FrameContext<'a> {
+    /// A topic has at most `u32::MAX` partitions, so no real partition has this number.
+    pub(crate) const DETACHED: PartitionId = PartitionId(u32::MAX);
+
     /// Creates the context of a frame.
     pub fn new(log: &'a LogIdentity, base_offset: Offset, count: u32, uncompressed_len: u32) -> Self {
         Self { log, base_offset, count, uncompressed_len }
+    }
+
+    /// Returns true for a record that waits outside of its topic's partitions, in the produce log.
+    #[doc(hidden)]
+    pub fn is_detached(&self) -> bool {
+        self.log.partition == Self::DETACHED
     }
 }
 
@@ -188,6 +197,14 @@ pub trait Codec: Debug + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns the content of a file that the codec has encrypted in the directory of the topic of `log`, or `None` if it
+    /// cannot decrypt `stored`. Two shards can have the same content under different ciphertexts.
+    #[doc(hidden)]
+    fn decrypt_file(&self, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
+        _ = (log, name, stored);
+        None
+    }
+
     /// Returns true if the codec wants a sample of recent records now. The engine asks before it takes one. A codec
     /// that wraps another returns the inner codec's answer.
     fn wants_sample(&self) -> bool {
@@ -254,6 +271,12 @@ impl CodecSet {
     /// Returns the codec with this number.
     pub fn get(&self, number: CodecNumber) -> Option<&Arc<dyn Codec>> {
         self.codecs.get(&number).or_else(|| self.stand_ins.get(&number))
+    }
+
+    /// Calls [`Codec::decrypt_file`] of the codec whose name is `codec`.
+    #[doc(hidden)]
+    pub fn decrypt_file(&self, codec: &str, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
+        self.codecs.values().find(|one| one.name() == codec)?.decrypt_file(log, name, stored)
     }
 
     pub(super) fn insert_stand_in(&mut self, codec: Arc<dyn Codec>) {

@@ -20,7 +20,8 @@ use super::TopicSpec;
 use crate::{
     Error, Result,
     format::{Batch, FrameHeader, HEADER_LEN, Offset, Record, RecordParts},
-    identity::{LogIdentity, PartitionId},
+    identity::LogIdentity,
+    plugin::FrameContext,
     segment::{DecodedFrame, EncodeError, Unreadable, encode_frame},
 };
 
@@ -91,10 +92,9 @@ impl TopicSpec {
         }
     }
 
-    /// Returns the log identity that the codec sees for a detached record. A topic has at most `u32::MAX` partitions,
-    /// so no real partition has this number.
+    /// Returns the log identity that the codec sees for a detached record.
     fn detached(&self) -> LogIdentity {
-        LogIdentity::partition(self.name.clone(), self.incarnation, PartitionId(u32::MAX))
+        LogIdentity::partition(self.name.clone(), self.incarnation, FrameContext::DETACHED)
     }
 }
 

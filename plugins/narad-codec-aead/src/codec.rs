@@ -5,14 +5,25 @@ use std::sync::Arc;
 
 use narad_core::{
     format::{CodecNumber, EXTENDED_CODEC, read_extended_codec, write_extended_codec},
+    identity::LogIdentity,
     plugin::{Codec, CodecSet, FrameContext, PluginError, Sample, StoredFrames},
 };
 use zeroize::Zeroize;
 
 use crate::{
-    cipher::Cipher, error::AeadError, files::SealedFiles, fingerprints, key::KeyRing, layout::bound_to,
+    cipher::Cipher,
+    error::AeadError,
+    files::SealedFiles,
+    fingerprints,
+    key::KeyRing,
+    layout::{bound_to, file_bound_to},
     safe::Safe,
 };
+
+/// The codec that stores records unchanged.
+const NONE: CodecNumber = CodecNumber::new(0).unwrap();
+/// Up to so many bytes, compressing a message for its short stay in the produce log costs more than it saves.
+const SMALL: usize = 2 << 10;
 
 /// Encrypts the output of another codec, and binds each frame to its place in its log.
 #[derive(Debug, Clone)]
@@ -82,13 +93,14 @@ impl Codec for Aead {
     }
 
     fn encode(&self, frame: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
-        let start = out.len();
+        let unchanged = self.nested(NONE).filter(|_| frame.is_detached() && raw.len() <= SMALL);
+        let (nested, start) = (unchanged.unwrap_or(&*self.nested), out.len());
         let sealed = self.safe.seal(
             out,
             |prefix| bound_to(prefix, frame),
             |out| {
-                write_number(self.nested.number(), out);
-                self.nested.encode(frame, raw, out)
+                write_number(nested.number(), out);
+                nested.encode(frame, raw, out)
             },
         );
         if sealed.is_err() {
@@ -117,6 +129,10 @@ impl Codec for Aead {
     fn check_keys(&self, frames: &dyn StoredFrames) -> Result<(), PluginError> {
         fingerprints::check(self.safe.keys(), self.files.as_deref().map(SealedFiles::dir), frames)?;
         self.nested.check_keys(&NestedFrames { aead: self, frames })
+    }
+
+    fn decrypt_file(&self, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
+        self.safe.open(stored, |prefix| file_bound_to(prefix, log, name)).ok()
     }
 
     fn wants_sample(&self) -> bool {

@@ -197,3 +197,20 @@ fn a_nested_codec_that_fails_leaves_nothing_and_its_error_is_the_error() {
     let error = codec.encode(&frame, RECORDS, &mut out).unwrap_err();
     assert_eq!((error.to_string().as_str(), &out[..]), ("on purpose", &b"before"[..]));
 }
+
+#[test]
+fn only_small_messages_in_the_produce_log_are_not_compressed() {
+    let mut readable = narad_core::plugin::CodecSet::new();
+    readable.insert(std::sync::Arc::new(narad_codecs::None)).unwrap();
+    let codec = aead(&[ONE], Cipher::Aes256Gcm).reading(readable);
+    for (partition, len, is_compressed) in [(u32::MAX, 2048, false), (u32::MAX, 2049, true), (0, 2048, true)]
+    {
+        let (log, raw, mut stored) = (log("orders", 7, partition), vec![b'x'; len], Vec::new());
+
+        codec.encode(&place(&log, 0, 1, len), &raw, &mut stored).unwrap();
+
+        assert_eq!(stored.len() < len, is_compressed);
+        assert!(!stored.windows(8).any(|window| window == b"xxxxxxxx"));
+        assert_eq!(read_at(&codec, &place(&log, 0, 1, len), &stored), Ok(raw));
+    }
+}

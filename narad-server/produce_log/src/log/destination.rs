@@ -41,6 +41,8 @@ const NULL_KEY_PINNED: u8 = 6;
 const INCARNATION_LEN: usize = 16;
 /// Bytes before the topic's name.
 const FIXED_LEN: usize = 1 + INCARNATION_LEN + 4 + 2;
+/// Encrypting so many bytes is faster than handing them to another thread.
+const SMALL: usize = 2 << 10;
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -74,7 +76,7 @@ pub(crate) struct Address {
 pub(crate) async fn records_of(messages: Vec<Staged>, bytes: usize) -> Result<(Vec<Staged>, Batch), Error> {
     let encrypts = messages.iter().any(|message| message.encrypt_for.is_some());
     let work = move || encode_all(&messages, bytes).map(|batch| (messages, batch));
-    if encrypts { off_thread(work).await } else { work() }
+    if encrypts && bytes > SMALL { off_thread(work).await } else { work() }
 }
 
 fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
