@@ -1,15 +1,15 @@
-//! Nodes whose keys differ.
+//! Nodes whose keys differ or change.
 #![cfg(all(unix, feature = "codec-aead"))]
 
-use std::io::Write;
+use std::{collections::HashSet, io::Write, time::Duration};
 
-use narad_server::broker::NewTopic;
+use narad_server::broker::{NewTopic, TopicEdit};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::{
     sim_cluster::SimCluster,
-    support::{calm, create},
+    support::{calm, contents, create, message, move_to, partition_at, start, until},
 };
 
 /// Gives the next nodes a default codec with one key for each of `letters`, numbered from 1.
@@ -71,4 +71,50 @@ async fn cl_16_the_first_node_of_a_restart_is_refused_with_a_wrong_key() {
     let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
 
     assert!(refusal.contains("wrong key"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_partition_moves_after_two_shards_have_encrypted_its_dictionary_again() {
+    let mut cluster = calm();
+    cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);
+    let keys = use_keys(&mut cluster, &["A", "B"]);
+    let settings = |key: u32| {
+        let keys = json!({"file": keys.path()});
+        json!({"codec": {"name": "aead", "codec": "zstd-dict", "keys": keys, "active_key": key}})
+    };
+    let cluster = start(cluster).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", settings(1)).await;
+    let [first, second] = ["a", "b"].map(|node| partition_at(&cluster, &topic, node));
+    move_to(&cluster, "t", first, "b").await;
+    let send = async |partition| {
+        let order = || json!({"order": rand::random::<u32>(), "state": "paid", "currency": "EUR", "note": "ring twice"});
+        for _ in 0..20 {
+            let batch = (0..2).map(|_| message(order(), Some(partition))).collect();
+            session.producer("t").unwrap().produce_batch(batch).await.unwrap();
+        }
+    };
+    let dictionaries = |node: &str| -> HashSet<_> {
+        let paths =
+            cluster.disks[node].paths().into_iter().filter(|path| path.to_string_lossy().ends_with(".dict"));
+        paths.filter_map(|path| cluster.disks[node].contents(path)).collect()
+    };
+    until("b has a dictionary", async || {
+        send(second).await;
+        !dictionaries("b").is_empty()
+    })
+    .await;
+    move_to(&cluster, "t", first, "c").await;
+    let edit = TopicEdit { settings: serde_json::from_value(settings(2)).unwrap(), ..TopicEdit::default() };
+    session.update_topic(&topic, edit).await.unwrap();
+    until("the copies differ", async || {
+        tokio::join!(send(first), send(second));
+        dictionaries("b").is_disjoint(&dictionaries("c"))
+    })
+    .await;
+    let before = contents(&session, "t", second).await;
+
+    move_to(&cluster, "t", second, "c").await;
+
+    assert!(!before.is_empty() && contents(&session, "t", second).await.starts_with(&before));
 }

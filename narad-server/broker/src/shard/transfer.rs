@@ -11,12 +11,14 @@ use std::{
 
 use narad_core::{
     disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, parent_of},
-    identity::{Incarnation, PartitionId},
+    identity::{Incarnation, LogIdentity, PartitionId},
     plugin::MAX_PLUGIN_FILE_BYTES,
     store::mark_directory,
 };
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
+
+use super::Hosted;
 
 /// Names in a topic's directory: see `store/layout.rs` of narad-core.
 const MARKER: &str = "incarnation";
@@ -127,11 +129,12 @@ impl ShardFiles {
         Ok(())
     }
 
-    /// Returns the plugin files in `staging` that `topic` lacks here.
+    /// Returns the plugin files in `staging` that the topic lacks here.
     ///
     /// # Errors
     /// The directory belongs to another topic. Or it has a plugin file with other content, and frames may need both.
-    pub(crate) fn new_plugin_files(&self, staging: &str, topic: &Topic) -> io::Result<Vec<String>> {
+    pub(crate) fn new_plugin_files(&self, staging: &str, hosted: &Hosted) -> io::Result<Vec<String>> {
+        let topic = &hosted.topic;
         let (from, to) = (self.moves_dir().join(staging), self.topic_dir(&topic.name)?);
         let entries = if_there(self.disk.list(&to))?.unwrap_or_default();
         if self.owner(&to)? != Some(topic.id) && entries.iter().any(|entry| entry.name != MARKER) {
@@ -139,7 +142,10 @@ impl ShardFiles {
         }
         let mut new = Vec::new();
         for name in self.walk(&from, PLUGINS)? {
-            let read = |dir: &Path| if_there(self.disk.read_small(&dir.join(&name), MAX_PLUGIN_FILE_BYTES));
+            let read = |dir: &Path| {
+                let stored = self.disk.read_small(&dir.join(&name), MAX_PLUGIN_FILE_BYTES);
+                if_there(stored.map(|stored| decrypted(hosted, &name, &stored).unwrap_or(stored)))
+            };
             let may_differ = name.ends_with(".tmp")
                 || name.rsplit(['/', '.']).next().is_some_and(|last| OF_THE_SHARD.contains(&last));
             match read(&to)? {
@@ -152,9 +158,10 @@ impl ShardFiles {
     }
 
     /// Durably moves the files in `staging` to the topic's directory. `partition` must lie in another shard.
-    pub(crate) fn install(&self, staging: &str, topic: &Topic, partition: PartitionId) -> io::Result<()> {
+    pub(crate) fn install(&self, staging: &str, hosted: &Hosted, partition: PartitionId) -> io::Result<()> {
+        let topic = &hosted.topic;
         let (from, to) = (self.moves_dir().join(staging), self.topic_dir(&topic.name)?);
-        let (mut names, own) = (self.new_plugin_files(staging, topic)?, partition_name(partition));
+        let (mut names, own) = (self.new_plugin_files(staging, hosted)?, partition_name(partition));
         if self.owner(&to)? != Some(topic.id) {
             self.disk.create_dir_all_durable(&to)?;
             mark_directory(&*self.disk, &to, topic.id).map_err(io::Error::other)?;
@@ -172,6 +179,13 @@ impl ShardFiles {
         let mut unwanted = entries.iter().filter(|entry| !entry.name.to_str().is_some_and(&keep));
         unwanted.try_for_each(|entry| self.remove_tree(&self.moves_dir().join(&entry.name), entry.kind))
     }
+}
+
+/// Decrypts a plugin file, if its codec can. After a rotation of keys, each shard encrypts its own copy again.
+fn decrypted(hosted: &Hosted, path: &str, stored: &[u8]) -> Option<Vec<u8>> {
+    let (codec, name) = path.strip_prefix(PLUGINS)?.strip_prefix('/')?.split_once('/')?;
+    let log = LogIdentity::partition(Arc::clone(&hosted.topic.name), hosted.topic.id, PartitionId(0));
+    hosted.spec().ok()?.readable.decrypt_file(codec, &log, name, stored)
 }
 
 impl ShardFiles {
