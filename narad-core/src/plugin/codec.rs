@@ -177,7 +177,7 @@ pub trait Codec: Debug + Send + Sync + 'static {
 
     /// Returns true if records cannot be read without a key that is not in the data directory. The broker then also
     /// encodes the topic's messages in its produce log, which all topics share. A codec that wraps another returns true
-    /// if either of them encrypts.
+    /// if either of them encrypts. The broker encodes a produce of up to 2 KiB on an async thread, so that must be quick.
     fn encrypts(&self) -> bool {
         false
     }

@@ -107,17 +107,17 @@ impl Checker {
     }
 }
 
-/// Returns roughly the memory of an error for each value in `value`, if its place and quotation take `place` bytes.
-fn error_bytes(value: &Value, place: u64) -> u64 {
+/// Returns roughly the memory of an error for each value in `value`, if its place and quotation take `overhead` bytes.
+fn error_bytes(value: &Value, overhead: u64) -> u64 {
     let inside = match value {
-        Value::Array(values) => values.iter().map(|value| error_bytes(value, place + 2)).sum(),
+        Value::Array(values) => values.iter().map(|value| error_bytes(value, overhead + 2)).sum(),
         Value::Object(map) => {
-            map.iter().map(|(name, value)| error_bytes(value, place + 1 + name.len() as u64)).sum()
+            map.iter().map(|(name, value)| error_bytes(value, overhead + 1 + name.len() as u64)).sum()
         }
         Value::String(text) => text.len() as u64,
         _ => 0,
     };
-    BYTES_OF_ERROR + place + inside
+    BYTES_OF_ERROR + overhead + inside
 }
 
 /// Counts the values in `value`, including itself.

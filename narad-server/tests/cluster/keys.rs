@@ -74,7 +74,7 @@ async fn cl_16_the_first_node_of_a_restart_is_refused_with_a_wrong_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_partition_moves_after_two_shards_have_encrypted_its_dictionary_again() {
+async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
     let mut cluster = calm();
     cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);
     let keys = use_keys(&mut cluster, &["A", "B"]);
@@ -105,6 +105,7 @@ async fn cl_19_a_partition_moves_after_two_shards_have_encrypted_its_dictionary_
     })
     .await;
     move_to(&cluster, "t", first, "c").await;
+    assert!(!dictionaries("b").is_disjoint(&dictionaries("c")));
     let edit = TopicEdit { settings: serde_json::from_value(settings(2)).unwrap(), ..TopicEdit::default() };
     session.update_topic(&topic, edit).await.unwrap();
     until("the copies differ", async || {

@@ -23,6 +23,7 @@ use crate::{
 /// The codec that stores records unchanged.
 const NONE: CodecNumber = CodecNumber::new(0).unwrap();
 /// Up to so many bytes, compressing a message for its short stay in the produce log costs more than it saves.
+/// The produce log has the same limit for what it encodes on an async thread.
 const SMALL: usize = 2 << 10;
 
 /// Encrypts the output of another codec, and binds each frame to its place in its log.
@@ -93,7 +94,9 @@ impl Codec for Aead {
     }
 
     fn encode(&self, frame: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
-        let unchanged = self.nested(NONE).filter(|_| frame.is_detached() && raw.len() <= SMALL);
+        let unchanged = self
+            .nested(NONE)
+            .filter(|_| frame.is_detached() && raw.len() <= SMALL && !self.nested.encrypts());
         let (nested, start) = (unchanged.unwrap_or(&*self.nested), out.len());
         let sealed = self.safe.seal(
             out,

@@ -198,11 +198,15 @@ fn a_nested_codec_that_fails_leaves_nothing_and_its_error_is_the_error() {
     assert_eq!((error.to_string().as_str(), &out[..]), ("on purpose", &b"before"[..]));
 }
 
+fn reading_none(codec: Aead) -> Aead {
+    let mut readable = CodecSet::new();
+    readable.insert(Arc::new(NoCodec)).unwrap();
+    codec.reading(readable)
+}
+
 #[test]
 fn only_small_messages_in_the_produce_log_are_not_compressed() {
-    let mut readable = narad_core::plugin::CodecSet::new();
-    readable.insert(std::sync::Arc::new(narad_codecs::None)).unwrap();
-    let codec = aead(&[ONE], Cipher::Aes256Gcm).reading(readable);
+    let codec = reading_none(aead(&[ONE], Cipher::Aes256Gcm));
     for (partition, len, is_compressed) in [(u32::MAX, 2048, false), (u32::MAX, 2049, true), (0, 2048, true)]
     {
         let (log, raw, mut stored) = (log("orders", 7, partition), vec![b'x'; len], Vec::new());
@@ -213,4 +217,32 @@ fn only_small_messages_in_the_produce_log_are_not_compressed() {
         assert!(!stored.windows(8).any(|window| window == b"xxxxxxxx"));
         assert_eq!(read_at(&codec, &place(&log, 0, 1, len), &stored), Ok(raw));
     }
+}
+
+#[test]
+fn a_nested_codec_that_encrypts_is_never_skipped() {
+    #[derive(Debug)]
+    struct Inner;
+    impl Codec for Inner {
+        fn number(&self) -> CodecNumber {
+            CodecNumber::new(5000).unwrap()
+        }
+        fn name(&self) -> &str {
+            "inner"
+        }
+        fn encrypts(&self) -> bool {
+            true
+        }
+        fn encode(&self, _: &FrameContext<'_>, _: &[u8], _: &mut Vec<u8>) -> Result<(), PluginError> {
+            Err("called".into())
+        }
+        fn decode(&self, _: &FrameContext<'_>, _: &[u8], _: &mut Vec<u8>) -> Result<(), PluginError> {
+            Err("called".into())
+        }
+    }
+    let codec = reading_none(Aead::new(ring(&[ONE]), Cipher::Aes256Gcm, Arc::new(Inner)).unwrap());
+
+    let encoded = codec.encode(&place(&log("orders", 7, u32::MAX), 0, 1, 1), b"x", &mut Vec::new());
+
+    assert_eq!(encoded.unwrap_err().to_string(), "called");
 }

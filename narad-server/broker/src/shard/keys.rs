@@ -22,7 +22,7 @@ use crate::{BrokerError, tasks::blocking};
 struct Successor {
     old: Arc<dyn Codec>,
     new: Arc<dyn Codec>,
-    /// True if `old` has encoded messages that are in no partition yet.
+    /// True if `old` may have encoded messages that are in no partition yet.
     has_backlog: bool,
 }
 
@@ -117,6 +117,8 @@ impl Catalog {
             let mut spec = plugins.spec(&changed, None)?;
             let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
             let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return Ok(()) };
+            // Any topic can read with the default keys, even if it never wrote with them.
+            let has_backlog = has_backlog && today.is_some_and(|today| today.codec.number() == old.number());
             spec.codec = Arc::new(Successor { old, new: spec.codec, has_backlog });
             store.check_keys(&spec)
         };

@@ -41,7 +41,7 @@ const NULL_KEY_PINNED: u8 = 6;
 const INCARNATION_LEN: usize = 16;
 /// Bytes before the topic's name.
 const FIXED_LEN: usize = 1 + INCARNATION_LEN + 4 + 2;
-/// Encrypting so many bytes is faster than handing them to another thread.
+/// Encrypting so many bytes is faster than handing them to another thread. `aead` does not compress them.
 const SMALL: usize = 2 << 10;
 
 /// A partition of a topic.
