@@ -101,8 +101,8 @@ async fn a_topic_does_not_wait_behind_all_partitions_of_another() {
     options.parallel_commits = 1;
     let (produce_log, fake) = open(&disk, options).await;
     let (first, later, other) = (Gate::new(), Gate::new(), Incarnation::new(99));
-    disk.inject(Fault::hold(CallKind::SyncData, &first).named(SEGMENT).at(1));
-    disk.inject(Fault::hold(CallKind::SyncData, &later).named(SEGMENT).at(100));
+    disk.inject(Fault::hold(CallKind::SyncData, &first).named("p00*/*.log").at(1));
+    disk.inject(Fault::hold(CallKind::SyncData, &later).named("p00*/*.log").at(100));
     produce_log.produce((0..200).map(|partition| message(partition, "wide")).collect()).await.unwrap();
     until("the held fsync", || first.arrived() == 1).await;
 

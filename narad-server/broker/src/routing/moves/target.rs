@@ -116,15 +116,16 @@ impl Target {
         let begin = MoveStep::Begin { partition, to: self.number, attempt: attempt.number };
         while_owned(&self.tenure, attempt.step(&self.shards.meta, begin)).await?;
         // The metadata now have the move that has begun. It may be a later one of this partition.
-        let hosted = self.shards.home.topic(&topic.name).await?.ok_or_else(ended)?;
-        let now = &hosted.topic;
+        let now = self.shards.meta.topic(&topic.name).await?.ok_or_else(ended)?;
         now.moves.iter().find(|now| name_of(now) == name).ok_or_else(ended)?;
+        let hosted = self.shards.home.topic(&now.name).await?;
+        let hosted = hosted.filter(|hosted| hosted.topic.id == now.id).ok_or_else(ended)?;
 
         let (copy, rest) =
             self.tried.remove(&name).map_or((None, REST), |tried| (tried.copy, tried.rest * 2));
         let new = || Copy::new(self.files.clone(), attempt.topic.clone(), from);
         let mut copy = Some(copy.filter(|_| !now.is_forgotten(from)).unwrap_or_else(new));
-        let job = Job { target: self, hosted, one, from, attempt };
+        let job = Job { target: self, topic: &now, hosted, one, from, attempt };
         match job.run(&mut copy).await {
             Ok(()) => tracing::info!(topic = %topic.name, %partition, from, to = one.to, "moved a partition"),
             Err(error) => {
@@ -143,6 +144,8 @@ impl Target {
 /// An attempt that has begun.
 struct Job<'a> {
     target: &'a Target,
+    topic: &'a Topic,
+    /// For its codecs. Its record may lack the steps of moves.
     hosted: Arc<Hosted>,
     one: &'a Move,
     from: u32,
@@ -177,7 +180,7 @@ impl Job<'_> {
     async fn catch_up(&self, copy: &mut Copy) -> Result<(), BrokerError> {
         let shards = &self.target.shards;
         // A partition that was given up arrives empty.
-        let passes = if self.hosted.topic.is_forgotten(self.from) { 0 } else { PASSES };
+        let passes = if self.topic.is_forgotten(self.from) { 0 } else { PASSES };
         for _ in 0..passes {
             let list = ListFiles { topic: self.attempt.topic.clone(), partition: self.one.partition };
             if copy.pass(shards, shards.call(self.from, list, HAND_OVER).await?, false).await? <= CAUGHT_UP {
@@ -193,16 +196,14 @@ impl Job<'_> {
     async fn until_cancelled(&self) -> Result<(), BrokerError> {
         let (meta, mut version) = (&self.target.shards.meta, self.target.shards.meta_version.clone());
         let is_wanted = |topic: Topic| topic.moves.iter().any(|one| one.attempt == self.attempt.number);
-        while meta.topic(&self.hosted.topic.name).await?.is_some_and(is_wanted)
-            && version.changed().await.is_ok()
-        {}
+        while meta.topic(&self.topic.name).await?.is_some_and(is_wanted) && version.changed().await.is_ok() {}
         Err(ended())
     }
 
     async fn switch(&self, served: &Served, copy: &mut Option<Copy>) -> Result<(), BrokerError> {
         let (Target { shards, tenure, .. }, partition) = (self.target, self.one.partition);
         let rest = async {
-            if self.hosted.topic.is_forgotten(self.from) {
+            if self.topic.is_forgotten(self.from) {
                 return Ok(false);
             }
             let freeze = Freeze { attempt: self.attempt.clone(), partition };
