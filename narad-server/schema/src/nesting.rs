@@ -52,7 +52,7 @@ pub(super) fn parse(json: &[u8], limit: usize) -> Result<(Value, usize), String>
     })
 }
 
-/// Reads a value with at most so many levels, and counts them. Unlike `Value`'s own reader, it reserves no field name.
+/// Reads a value with at most so many levels, and counts them. It takes the name in `reserved.rs` as a plain field.
 #[derive(Clone, Copy)]
 struct Within(usize);
 

@@ -145,7 +145,7 @@ impl Target {
 struct Job<'a> {
     target: &'a Target,
     topic: &'a Topic,
-    /// For its codecs. Its record may lack the steps of moves.
+    /// Has the topic's codecs. Its cached record does not follow moves, so read those from `topic`.
     hosted: Arc<Hosted>,
     one: &'a Move,
     from: u32,
