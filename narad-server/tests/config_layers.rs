@@ -270,3 +270,17 @@ fn a_collector_is_an_address_with_a_known_protocol() {
     let outcome = with(&Overrides::default(), &env);
     assert_eq!(outcome.is_ok(), cfg!(feature = "otlp"), "{outcome:?}");
 }
+
+#[test]
+fn the_reserved_field_name_of_serde_json_is_refused_in_each_layer() {
+    let name = r#""$serde_json::private::RawValue""#;
+    let codec = format!(r#"{{{name}: "\"lz4\""}}"#);
+    for outcome in [
+        from_file("n.toml", &format!("[storage.codec]\n{name} = '\"lz4\"'"), &[]),
+        from_file("n.json", &format!(r#"{{"storage": {{"codec": {codec}}}}}"#), &[]),
+        from_file("n.toml", "", &[("NARAD_STORAGE_CODEC", &codec)]),
+    ] {
+        let message = outcome.unwrap_err().to_string();
+        assert!(message.starts_with("storage.codec") && message.contains("is reserved"), "{message}");
+    }
+}

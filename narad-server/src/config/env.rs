@@ -99,6 +99,6 @@ fn unknown(name: &str, by_variable: &[(String, &String, Kind)]) -> String {
 /// Parses a value. Invalid JSON stays text, and the setting's type then rejects it.
 fn value(text: &str, kind: Kind) -> Value {
     let is_json = kind == Kind::Json || (kind == Kind::Plugin && text.trim_start().starts_with('{'));
-    let json = if is_json { serde_json::from_str::<serde_json::Value>(text).ok() } else { None };
-    json.and_then(|json| Value::serialize(json).ok()).unwrap_or_else(|| Value::from(text))
+    let json = if is_json { serde_json::from_str(text).ok() } else { None };
+    json.unwrap_or_else(|| Value::from(text))
 }
