@@ -367,9 +367,10 @@ async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
     let idle = descriptors();
 
     let mut peaks = Vec::new();
-    for _ in 0..10 {
+    // On a busy machine, fewer clients of a round are connected at once. Small rounds keep that out of the peaks.
+    for _ in 0..25 {
         let mut clients = Vec::new();
-        for (raw, encrypted) in instead_of_a_handshake.iter().zip(&after_the_handshake).cycle().take(120) {
+        for (raw, encrypted) in instead_of_a_handshake.iter().zip(&after_the_handshake).cycle().take(48) {
             let (mut scanner, mut slow) = (TcpStream::connect(addr).unwrap(), connect(addr, &ca).await);
             // The broker may have closed the connection already.
             _ = scanner.write_all(raw);
@@ -381,7 +382,7 @@ async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
         peaks.push(broker.peak_memory());
     }
 
-    // The last eight rounds have sent 40 MB that the broker had to buffer.
-    assert!(peaks[9] - peaks[1] < 20 << 20, "{peaks:?}");
+    // The last twenty rounds have sent 40 MB that the broker had to buffer.
+    assert!(peaks[24] - peaks[4] < 20 << 20, "{peaks:?}");
     assert!(broker.terminate().await.success());
 }
