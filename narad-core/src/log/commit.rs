@@ -20,7 +20,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     format::{Batch, Offset},
-    plugin::{CommitWait, NextCommit, WakeReason},
+    plugin::{CommitWait, EndedCycle, NextCommit, WakeReason},
     runtime::promise,
     segment::DecodedFrame,
     sync::{MutexGuard, atomic::Ordering, thread},
@@ -129,14 +129,20 @@ impl Inner {
     fn wait_for_others(&self, group_delay: &mut GroupDelay) -> Duration {
         let clock = self.runtime.clock();
         let now = clock.monotonic();
-        let commit = NextCommit::new(now, group_delay.members).after_fsyncs(self.runtime.fsyncs());
+        let regroup = self.regroup.lock().wait(now);
+        let commit = NextCommit {
+            regroup,
+            fsyncs: self.runtime.fsyncs(),
+            ..NextCommit::new(now, group_delay.members)
+        };
         match CommitWait::ask(&*self.options.sync, &commit) {
             CommitWait { time: Duration::ZERO, .. } => return now,
-            CommitWait { time, enough: Some(enough) } if time <= TOO_LONG => group_delay.wait_for_more(
-                |waited| self.group_commit.waiting() >= enough || waited >= time,
-                || clock.monotonic().saturating_sub(now),
-                thread::yield_now,
-            ),
+            CommitWait { time, enough: Some(enough) } if time <= TOO_LONG && regroup.is_none() => group_delay
+                .wait_for_more(
+                    |waited| self.group_commit.waiting() >= enough || waited >= time,
+                    || clock.monotonic().saturating_sub(now),
+                    thread::yield_now,
+                ),
             CommitWait { time, enough } => self.group_commit.gather(time, enough),
         }
         clock.monotonic()
@@ -151,9 +157,13 @@ impl Inner {
         let _span = self.commit_span(&members).entered();
         let mut batches: Vec<Batch> =
             members.iter_mut().map(|member| std::mem::take(&mut member.batch)).collect();
+        let bytes = batches.iter().map(Batch::size).sum();
         *self.cycle_since.lock() = Some(began);
         let cycle = catch_unwind(AssertUnwindSafe(|| self.cycle(&mut batches, &members)));
         *self.cycle_since.lock() = None;
+        let (at, queued) = (self.runtime.clock().monotonic(), self.group_commit.waiting());
+        let took = at.saturating_sub(began);
+        self.regroup.lock().record(EndedCycle { at, took, bytes, members: members.len(), queued });
         let outcome =
             cycle.unwrap_or_else(|_| Err(self.poison(Error::Internal { what: "a commit panicked" })));
         match outcome {

@@ -24,7 +24,7 @@ use crate::{
     format::{Batch, Offset, Record},
     identity::LogIdentity,
     metrics::LogMetrics,
-    plugin::{RetentionPolicy, WakeReason},
+    plugin::{Regroup, RetentionPolicy, WakeReason},
     runtime::{Runtime, TimerEntry},
     segment::CacheId,
     sync::{
@@ -85,6 +85,8 @@ pub(super) struct Inner {
     pub(super) pass_queued: AtomicBool,
     /// When the running commit cycle began; `None` if none is running.
     pub(super) cycle_since: Mutex<Option<Duration>>,
+    /// Only the leader of a commit locks it.
+    pub(super) regroup: Mutex<Regroup>,
     /// Expired segments whose unlink failed.
     pub(super) unlink_again: Mutex<Vec<PathBuf>>,
     /// Held while segments are unlinked by path. Once the log is closed, those paths may belong to another log.

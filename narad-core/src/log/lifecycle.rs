@@ -104,6 +104,7 @@ impl Inner {
             armed: Mutex::new(None),
             pass_queued: AtomicBool::new(false),
             cycle_since: Mutex::new(None),
+            regroup: Mutex::default(),
             unlink_again: Mutex::default(),
             unlinking: Mutex::default(),
             has_copies: AtomicBool::new(has_copies),

@@ -13,6 +13,7 @@ mod kind;
 mod missing;
 mod pool;
 mod registry;
+mod regroup;
 mod retention;
 mod shorthands;
 mod sync;
@@ -35,6 +36,7 @@ pub use pool::Pool;
 #[cfg(feature = "testkit")]
 pub(crate) use registry::is_plugin_name;
 pub use registry::{NoConfig, PluginInfo, Registry};
+pub use regroup::{EndedCycle, Regroup};
 pub use retention::{RetentionDecision, RetentionPolicy, RetentionView, SegmentInfo};
 pub use sync::{BatchedSync, CommitWait, NextCommit, SyncDecision, SyncPolicy, Synced, Unsynced};
 pub use wake::{SilentWake, WakeNotifier, WakeReason};

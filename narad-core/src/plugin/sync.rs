@@ -69,17 +69,19 @@ pub struct NextCommit {
     pub is_copy: bool,
     /// How many fsyncs the runtime has begun so far, also for positions, metadata and directories. 0 for a copy.
     pub fsyncs: u64,
+    /// The wait that keeps the callers together on a slow disk.
+    pub(crate) regroup: Option<CommitWait>,
 }
 
 impl NextCommit {
     /// Describes a commit of a log, which leads to one fsync.
     pub fn new(now: Duration, crowd: usize) -> Self {
-        Self { now, crowd, is_copy: false, fsyncs: 0 }
+        Self { now, crowd, is_copy: false, fsyncs: 0, regroup: None }
     }
 
     /// Describes the copy of messages from a broker's produce log to their partition.
     pub fn copy(now: Duration, crowd: usize) -> Self {
-        Self { now, crowd, is_copy: true, fsyncs: 0 }
+        Self { is_copy: true, ..Self::new(now, crowd) }
     }
 
     /// Sets the number of fsyncs so far.
@@ -113,9 +115,16 @@ impl CommitWait {
         Self { time, enough: Some(enough) }
     }
 
-    /// Returns the wait of a policy that does not choose one. A commit without a crowd never waits. After a crowd of
-    /// four or more, a commit waits up to 0.5 ms for half of them to come back. A copy waits 5 ms after any crowd.
+    /// Returns the wait of a policy that does not choose one. A caller that has the log to itself never waits.
+    ///
+    /// - On a slow disk, a commit waits for the callers of the one before, unless such waits have been in vain. It
+    ///   waits at most three quarters of a commit's time, and at most 50 ms.
+    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them.
+    /// - A copy waits 5 ms after any crowd.
     pub fn usual(commit: &NextCommit) -> Self {
+        if let Some(wait) = commit.regroup {
+            return wait;
+        }
         match (commit.is_copy, commit.crowd) {
             (true, 2..) => Self::of(Duration::from_millis(5)),
             (false, 4..) => Self::until(commit.crowd / 2, Duration::from_micros(500)),

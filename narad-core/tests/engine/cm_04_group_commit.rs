@@ -19,7 +19,8 @@ use narad_core::{
     format::{Batch, Offset},
     log::{CommitObserver, Log},
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival},
 };
 
 use crate::{
@@ -445,4 +446,52 @@ fn cm_04_a_policy_learns_of_every_fsync_of_the_runtime() {
 
     assert!(so_far > 1, "the first commit also syncs directories");
     assert_eq!(policy.0.load(Ordering::SeqCst), so_far as u64);
+}
+
+#[test]
+fn cm_04_on_a_slow_disk_the_usual_wait_is_for_the_callers_that_were_just_answered() {
+    #[derive(Debug)]
+    struct Reports(mpsc::Sender<CommitWait>);
+
+    impl SyncPolicy for Reports {
+        fn name(&self) -> &str {
+            "reports"
+        }
+
+        fn decide(&self, _: &Unsynced) -> SyncDecision {
+            SyncDecision::NotYet
+        }
+
+        fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+            self.0.send(CommitWait::usual(commit)).unwrap();
+            CommitWait::default()
+        }
+    }
+
+    let (disk, clock, (report, waits)) = (SimDisk::new(1), ManualClock::new(), mpsc::channel());
+    let (mut runtime, mut options) = (RuntimeOptions::default(), options());
+    (runtime.disk, runtime.clock) = (Arc::new(disk.clone()), Arc::new(clock.clone()));
+    options.sync = Arc::new(Reports(report));
+    let log = Log::open(&Runtime::new(runtime), Path::new(DIR), options).unwrap();
+    let hold_next_fsync = || {
+        let gate = Gate::new();
+        disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").at(1));
+        gate
+    };
+
+    let (mut gate, mut commits) = (hold_next_fsync(), vec![log.commit_async(record("a"))]);
+    for arrivals in [2, 1] {
+        gate.wait_for(1);
+        commits.extend((0..arrivals).map(|_| log.commit_async(record("b"))));
+        clock.advance(Duration::from_millis(4));
+        std::mem::replace(&mut gate, hold_next_fsync()).open();
+    }
+    gate.open();
+    commits.into_iter().for_each(|commit| _ = wait(commit).unwrap());
+
+    let for_all_three = CommitWait::until(3, Duration::from_millis(3));
+    assert_eq!(
+        Vec::from_iter(waits.try_iter()),
+        [CommitWait::default(), CommitWait::default(), for_all_three]
+    );
 }

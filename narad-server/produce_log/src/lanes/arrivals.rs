@@ -13,6 +13,8 @@ const SOON: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     offsets: Range<Offset>,
+    /// True if several requests shared it.
+    pub(super) is_shared: bool,
     /// By the monotonic clock.
     at: Option<Duration>,
     /// The time of the commit before it.
@@ -29,10 +31,11 @@ struct Latest {
 }
 
 impl Arrivals {
-    /// Notes a commit. It is given again, in part, for each of its requests.
-    pub(super) fn note(&mut self, offsets: Range<Offset>, clock: &dyn Clock) {
-        if offsets.end != self.offsets.end {
-            (self.offsets, self.before) = (offsets, self.at.replace(clock.monotonic()));
+    /// Notes a request of the commit that ends at `end`.
+    pub(super) fn note(&mut self, request: Range<Offset>, end: Offset, clock: &dyn Clock) {
+        if end != self.offsets.end {
+            (self.offsets, self.is_shared) = (request.start..end, request.end < end);
+            self.before = self.at.replace(clock.monotonic());
         }
     }
 
@@ -76,16 +79,16 @@ mod tests {
     #[test]
     fn a_batch_that_comes_alone_is_no_crowd_and_one_that_follows_is() {
         let (mut arrivals, at, clock) = (Arrivals::default(), Offset::from, ManualClock::new());
-        arrivals.note(at(0u32)..at(100), &clock);
-        arrivals.note(at(50)..at(100), &clock);
+        arrivals.note(at(0u32)..at(50), at(100), &clock);
+        arrivals.note(at(50)..at(100), at(100), &clock);
         assert_eq!((arrivals.crowd(false), arrivals.crowd(true)), (0, 100));
         clock.advance(SOON);
-        arrivals.note(at(100)..at(108), &clock);
+        arrivals.note(at(100)..at(108), at(108), &clock);
         assert_eq!(arrivals.crowd(false), 8);
-        arrivals.note(at(108)..at(115), &clock);
+        arrivals.note(at(108)..at(115), at(115), &clock);
         assert_eq!(arrivals.crowd(false), 0);
         clock.advance(SOON * 2);
-        arrivals.note(at(115)..at(215), &clock);
+        arrivals.note(at(115)..at(215), at(215), &clock);
         assert_eq!(arrivals.crowd(false), 0, "it comes alone again");
     }
 
@@ -95,7 +98,7 @@ mod tests {
         let mut commit = |after_ms, topic| {
             let (start, id) = (arrivals.offsets.end, Incarnation::new(topic));
             clock.advance(Duration::from_millis(after_ms));
-            arrivals.note(start..start.saturating_add(1), &clock);
+            arrivals.note(start..start.saturating_add(1), start.saturating_add(1), &clock);
             arrivals.note_topic(id);
             arrivals.forget_paused();
             (arrivals.is_quiet(id), arrivals.topics.len())

@@ -85,7 +85,7 @@ impl CommitObserver for Entry {
         let Some(request) = self.request.lock().take() else { return };
         let (lanes, end) = (&self.lanes, self.lanes.produce_log.high_watermark());
         let mut state = lanes.state.lock();
-        state.arrivals.note(offsets.start..end, &**lanes.runtime.clock());
+        state.arrivals.note(offsets.clone(), end, &**lanes.runtime.clock());
         if state.entered == offsets.start && !state.held.fills(1, &lanes.options) {
             lanes.log_up_to(&mut state, offsets.end);
             self.enter(&mut state, &request.messages);

@@ -20,16 +20,17 @@ impl Lanes {
     /// Waits as long as the sync policy says, and then for the topic's leisure. If `woken` comes first, it waits no longer.
     pub(super) async fn gather(&self, route: &Route, crowd: usize, woken: Notified<'_>) {
         let now = self.runtime.clock().monotonic();
-        let is_eager = crowd > 1 && {
+        let (is_eager, is_shared) = {
             let state = self.state.lock();
-            now < state.eager_until || state.arrivals.is_quiet(route.id)
+            (now < state.eager_until || state.arrivals.is_quiet(route.id), state.arrivals.is_shared)
         };
         let wait = self.wait_for_more(&NextCommit::copy(now, if is_eager { 0 } else { crowd }));
         let has_waited = !wait.is_zero() && timeout(wait, woken).await.is_err();
         if has_waited {
             self.note_silence(wait.mul_f64(SILENT_PART));
         }
-        if has_waited || is_eager && wait.is_zero() {
+        // On a slow disk, even a few producers would lose every other fsync to the copies.
+        if has_waited || wait.is_zero() && (is_shared || crowd > 1) {
             self.take_time(route).await;
         }
     }

@@ -118,6 +118,26 @@ async fn a_topic_that_is_not_read_keeps_its_leisure() {
 }
 
 #[tokio::test]
+async fn two_producers_that_share_a_commit_are_enough_for_leisure() {
+    let (rig, gate, next_gate) = (Rig::new(5, 1).await, Gate::new(), Gate::new());
+    rig.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("produce/*.log").at(1));
+    let alone = spawn(&rig.produce_log, vec![message(0, "x"); 2]);
+    until("the first fsync", || gate.arrived() == 1).await;
+    rig.disk.inject(Fault::hold(CallKind::SyncData, &next_gate).named("produce/*.log").at(1));
+    let _both = ["a", "b"].map(|payload| spawn(&rig.produce_log, vec![message(0, payload)]));
+    tokio::task::yield_now().await;
+    gate.open();
+    alone.await.unwrap().unwrap();
+    until("the first copy", || rig.produce_log.backlog() == 0).await;
+    *rig.fake.next_leisure.lock() = Duration::from_secs(3600);
+
+    next_gate.open();
+
+    until("the leisure", || rig.fake.next_leisure.lock().is_zero() && rig.produce_log.backlog() == 2).await;
+    assert_eq!(*rig.policy.crowds.lock(), [0, 0]);
+}
+
+#[tokio::test]
 async fn a_produce_that_waits_is_no_silence() {
     let (rig, gate) = (Rig::new(1000, 500).await, Gate::new());
     rig.produce_log.produce(vec![message(0, "x"); 8]).await.unwrap();

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use narad_core::plugin::EndedCycle;
 use prost::Message;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -17,10 +18,6 @@ const ENTRY_BYTES: usize = 16 << 20;
 const EAGER_BYTES: usize = 4 << 20;
 /// The maximum delay of a change that no call waits for.
 const LATEST: Duration = Duration::from_secs(1);
-/// The group-commit delay applies if at least this many calls waited for the previous entry.
-const GROUP_CALLS: usize = 4;
-/// The maximum group-commit delay.
-const GROUP_DELAY: Duration = Duration::from_millis(1);
 
 impl State {
     /// Returns the next entry to send: the unconfirmed one if there is one, otherwise the pending changes.
@@ -75,11 +72,11 @@ impl Shared {
     pub(super) async fn send(&self) -> Result<bool, Error> {
         let _sending = self.sending.lock().await;
         let begun = Instant::now();
-        let entry = {
+        let (entry, members) = {
             let mut state = self.state.lock();
             let Some(entry) = state.next_entry(self.clock.unix_ms()) else { return Ok(false) };
-            (state.waiting, state.sending_since) = (0, Some(begun));
-            entry
+            state.sending_since = Some(begun);
+            (entry, std::mem::take(&mut state.waiting))
         };
         let appended = self.log.append_patiently(&entry.payload).await;
         self.state.lock().sending_since = None;
@@ -92,8 +89,10 @@ impl Shared {
         if state.log_size.is_long() {
             self.log_is_long.notify_one();
         }
-        let (writes, bytes, time) = state.sent;
-        state.sent = (writes + 1, bytes + entry.payload.len() as u64, time + begun.elapsed());
+        let (took, bytes, queued) = (begun.elapsed(), entry.payload.len(), state.waiting);
+        let (writes, all_bytes, time) = state.sent;
+        state.sent = (writes + 1, all_bytes + bytes as u64, time + took);
+        state.regroup.record(EndedCycle { at: self.opened_at.elapsed(), took, bytes, members, queued });
         self.stored.send_replace((!state.is_replaced).then_some(state.stored));
         self.progress.notify_all();
         Ok(true)
@@ -119,25 +118,21 @@ impl Shared {
         Ok(())
     }
 
-    /// Group-commit delay: waits until half of the callers of the last entry are waiting again. Without it, two groups would
-    /// take turns with half-full entries.
-    async fn wait_for_group(&self, last: usize) {
-        let is_complete = || self.state.lock().waiting * 2 >= last;
+    /// Waits for the callers of the last entry, if they are likely to come back at once.
+    async fn wait_for_group(&self) {
+        let Some(wait) = self.state.lock().regroup.wait(self.opened_at.elapsed()) else { return };
         let group = async {
-            while !is_complete() {
+            while Some(self.state.lock().waiting) < wait.enough {
                 self.wake.notified().await;
             }
         };
-        if last >= GROUP_CALLS {
-            // On a timeout, send the entry without the other callers.
-            _ = timeout(GROUP_DELAY, group).await;
-        }
+        _ = timeout(wait.time, group).await;
     }
 
     /// Sends changes until another process takes over: at once if a call waits for them, and otherwise after a second.
     pub(super) async fn keep_sending(self: Arc<Self>) {
         let _sender = Sender(&self);
-        let (mut latest, mut group) = (Instant::now() + LATEST, 0);
+        let mut latest = Instant::now() + LATEST;
         let mut earliest = Instant::now();
         loop {
             if !self.state.lock().must_send() {
@@ -149,8 +144,7 @@ impl Shared {
             if self.state.lock().must_send() || Instant::now() >= latest {
                 sleep_until(earliest).await;
                 earliest = Instant::now() + self.options.write_interval;
-                self.wait_for_group(group).await;
-                group = self.state.lock().waiting;
+                self.wait_for_group().await;
                 latest = Instant::now() + LATEST;
                 if self.send().await.is_err() {
                     tracing::error!(dir = %self.dir.display(), "another process has taken the directory over");

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use narad_core::{
     clock::{Clock, SystemClock},
     disk::{Disk, File},
+    plugin::Regroup,
 };
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use tokio::{
@@ -50,6 +51,7 @@ pub(super) struct Shared {
     pub(super) log: Arc<SharedLog>,
     pub(super) heartbeat: Heartbeat,
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) opened_at: Instant,
     pub(super) options: Options,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) state: Mutex<State>,
@@ -120,8 +122,10 @@ pub(super) struct State {
     pub(super) stored: u64,
     /// A call waits until all changes before this one are in the bucket.
     pub(super) awaited: u64,
-    /// How many calls have begun to wait since the last entry was sent.
+    /// How many calls of `settled` have begun to wait since the last entry was sent. Syncs do not count: their number
+    /// varies with the partitions, and each log keeps its own callers together.
     pub(super) waiting: usize,
+    pub(super) regroup: Regroup,
     /// When the entry or the proof of ownership in flight was sent.
     pub(super) sending_since: Option<Instant>,
     /// How many entries were sent, their bytes, and how long they took.
@@ -183,6 +187,7 @@ impl Shared {
             dir,
             heartbeat,
             clock: Arc::new(SystemClock::new()),
+            opened_at: Instant::now(),
             options,
             runtime: tokio::runtime::Handle::current(),
             names: Mutex::default(),
@@ -358,7 +363,6 @@ impl Shared {
     /// Requests that the changes before `end` be sent to the bucket soon.
     fn demand(&self, state: &mut State, end: u64) {
         state.awaited = state.awaited.max(end);
-        state.waiting += 1;
         self.wake.notify_one();
     }
 
@@ -368,6 +372,7 @@ impl Shared {
             let mut state = self.state.lock();
             if state.stored < state.next {
                 let next = state.next;
+                state.waiting += 1;
                 self.demand(&mut state, next);
             }
             state.next

@@ -2,6 +2,7 @@
 
 mod checkpoint;
 mod costs;
+mod grouping;
 mod histories;
 mod local_copies;
 mod reading_ahead;
