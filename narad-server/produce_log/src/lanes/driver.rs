@@ -111,9 +111,10 @@ impl Lanes {
 
     /// Commits the next messages of a lane to `target`. The caller has the turn of `target`.
     async fn commit_next(&self, route: &Route, target: &Route) {
-        let share = Arc::clone(
-            self.state.lock().shares.entry(route.id).or_insert_with(|| slots(&self.options).into()),
-        );
+        // A topic whose partitions are slow to open leaves a slot to the others.
+        let most = self.options.parallel_commits.saturating_sub(1).max(1);
+        let share =
+            Arc::clone(self.state.lock().shares.entry(route.id).or_insert_with(|| slots(most).into()));
         let _share = share.acquire().await;
         let _slot = self.slots.acquire().await;
         let mut load = self.state.lock().with_lane(route, |lane| lane.take(target != route, &self.options));

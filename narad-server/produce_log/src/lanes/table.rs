@@ -78,8 +78,8 @@ pub(super) struct State {
     tasks: Option<JoinSet<()>>,
 }
 
-pub(super) fn slots(options: &ProduceLogOptions) -> Semaphore {
-    Semaphore::new(options.parallel_commits.min(Semaphore::MAX_PERMITS))
+pub(super) fn slots(count: usize) -> Semaphore {
+    Semaphore::new(count.min(Semaphore::MAX_PERMITS))
 }
 
 impl std::fmt::Debug for Lanes {
@@ -130,7 +130,7 @@ impl Lanes {
             ..State::default()
         };
         let lanes = Arc::new(Self {
-            slots: slots(&options),
+            slots: slots(options.parallel_commits),
             pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             runtime,
             produce_log,

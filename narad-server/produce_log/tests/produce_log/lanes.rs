@@ -119,6 +119,21 @@ async fn a_topic_does_not_wait_behind_all_partitions_of_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_whose_partitions_hang_leaves_a_slot_to_another() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    options.parallel_commits = 2;
+    let ((produce_log, fake), gate, other) = (open(&disk, options).await, Gate::new(), Incarnation::new(99));
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p0001*/*.log").onwards());
+    produce_log.produce((10..20).map(|partition| message(partition, "wide")).collect()).await.unwrap();
+    until("the held fsync", || gate.arrived() > 0).await;
+
+    produce_log.produce(vec![Staged { topic: "other".into(), id: other, ..message(0, "x") }]).await.unwrap();
+
+    assert_eq!(texts(&fake.wait_for("other", other, 0, 1).await), ["x"]);
+    gate.open();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_produce_log_that_cannot_be_read_loses_nothing() {
     let disk = SimDisk::new(seed());
     let (produce_log, fake) = open(&disk, quick()).await;
