@@ -29,6 +29,9 @@ use super::{
 };
 use crate::{headers, leases::due::Now};
 
+/// The fewest records that a pass asks for.
+const SMALLEST_READ: usize = 64;
+
 /// The result of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
@@ -62,6 +65,7 @@ pub(super) async fn pass(
     let pass = Copy { shared, active, cursor, link: &link, partition };
     match pass.run(progress).await {
         Ok(pass) => {
+            progress.estimated_due_ms.take_if(|_| pass != Pass::More);
             if std::mem::take(&mut progress.failing) {
                 tracing::info!(parent = %link.parent, child = %link.child, %partition, "copying goes on");
             }
@@ -135,6 +139,8 @@ impl Copy<'_> {
         self.active.committed.fetch_add(records.len() as u64, Ordering::Relaxed);
         progress.partial.take_if(|partial| partial.end <= reached);
         (progress.next, progress.unsaved, progress.head_due_ms) = (Some(reached), true, due);
+        progress.estimated_due_ms = records.last().map(|record| self.due_ms(record, now));
+        progress.read_limit = due.map(|_| (records.len() * 2).max(SMALLEST_READ));
         self.save(&parent, progress).await?;
         Ok(match due {
             Some(due) => Pass::Due(due),
@@ -221,6 +227,7 @@ impl Copy<'_> {
         progress: &mut Progress,
     ) -> Result<(Log, ReadBatch), Stop> {
         let options = &self.shared.options;
+        let most = options.batch_records.min(progress.read_limit.unwrap_or(usize::MAX));
         let start = self.shared.store.log_start(parent, self.partition);
         if next < start {
             // These offsets were given up together with the parent's messages, so they do not count as dropped here.
@@ -232,8 +239,7 @@ impl Copy<'_> {
             let open = |_| self.shared.store.log_async(parent, self.partition);
             let read = move |log: Log| async move {
                 let end = log.high_watermark();
-                let batch =
-                    log.read_batch_async(next.min(end), options.batch_records, options.batch_bytes).await?;
+                let batch = log.read_batch_async(next.min(end), most, options.batch_bytes).await?;
                 Ok((log, end, batch))
             };
             match with_open_log(open, read).await.map_err(failed("open"))? {

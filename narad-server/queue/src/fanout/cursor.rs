@@ -47,6 +47,10 @@ pub(super) struct Progress {
     pub(super) unsaved: bool,
     /// When the record at `next` is due, in milliseconds of the monotonic clock, if a pass has seen it.
     pub(super) head_due_ms: Option<i64>,
+    /// An estimate of `head_due_ms`, while passes run or wait for their turn.
+    pub(super) estimated_due_ms: Option<i64>,
+    /// The most records of the next read, if the last one found some that were not due.
+    pub(super) read_limit: Option<usize>,
     /// True if the last pass failed. The failure is logged once.
     pub(super) failing: bool,
 }
@@ -111,6 +115,11 @@ impl Cursor {
     /// Called when a pass ends and the caller sets a timer for the next one.
     pub(super) fn wait(&self) {
         *self.phase.lock() = Phase::Waiting;
+    }
+
+    /// Notes that any uncopied record is due at `at_ms`, unless an earlier pass knows better.
+    pub(super) fn expect_due(&self, at_ms: i64) {
+        self.progress.lock().estimated_due_ms.get_or_insert(at_ms);
     }
 
     pub(super) fn progress(&self) -> Progress {

@@ -105,7 +105,8 @@ impl Fanout {
                     }
                     continue;
                 }
-                let active = Arc::new(ActiveLink::new(link, shared.options.parallel_per_child, shared.now()));
+                let sibling = known.by_parent.get(&link.parent_id).and_then(|children| children.first());
+                let active = Arc::new(ActiveLink::new(link, sibling, &shared.options, shared.now()));
                 to_look_at.push(Arc::clone(&active));
                 known.add(active);
             }

@@ -2,80 +2,70 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use narad_core::{
-    format::Offset,
-    identity::PartitionId,
-    store::{PartitionStats, Store, TopicSpec},
-};
+use narad_core::store::{Store, TopicSpec};
 use narad_produce_log::partitions::Lookup;
 
-use super::{Lag, LinkStats, PartitionLag, cursor::Progress, link::ActiveLink, linked::Link, shared::Shared};
+use super::{Lag, LinkStats, PartitionLag, link::ActiveLink, shared::Shared};
 
 /// Returns the lag of one link over all partitions.
-pub(super) async fn lag(shared: &Shared, active: &ActiveLink) -> Lag {
-    let partitions = partitions(shared, active).await;
+pub(super) async fn lag(shared: &Shared, active: &Arc<ActiveLink>) -> Lag {
+    let partitions = of_siblings(shared, vec![Arc::clone(active)]).await.pop().unwrap_or_default();
     let known = partitions.iter().filter_map(|lag| lag.messages);
     let complete = !partitions.is_empty() && partitions.iter().all(|lag| lag.messages.is_some());
     Lag { messages: known.fold(0, u64::saturating_add), complete }
 }
 
 /// Returns statistics of links, ordered by parent and child.
-pub(super) async fn stats(shared: &Shared, links: Vec<Arc<ActiveLink>>) -> Vec<LinkStats> {
+pub(super) async fn stats(shared: &Shared, mut links: Vec<Arc<ActiveLink>>) -> Vec<LinkStats> {
+    links.sort_by_cached_key(|active| (active.link().parent, active.link().child));
     let mut stats = Vec::new();
-    for active in links {
-        let (link, partitions) = (active.link(), partitions(shared, &active).await);
-        stats.push(LinkStats {
-            parent: link.parent,
-            child: link.child,
+    for siblings in Vec::from_iter(links.chunk_by(|one, next| one.link().parent_id == next.link().parent_id))
+    {
+        let mut lags = of_siblings(shared, siblings.to_vec()).await.into_iter();
+        stats.extend(siblings.iter().map(|active| LinkStats {
+            parent: active.link().parent,
+            child: active.link().child,
             committed: active.committed.load(Ordering::Relaxed),
             dropped: active.dropped.load(Ordering::Relaxed),
-            partitions,
-        });
+            partitions: lags.next().unwrap_or_default(),
+        }));
     }
-    stats.sort_by(|one, other| (&one.parent, &one.child).cmp(&(&other.parent, &other.child)));
     stats
 }
 
-/// Returns the child's lag for each partition of the parent, or nothing if the parent cannot be looked up.
-async fn partitions(shared: &Shared, active: &ActiveLink) -> Vec<PartitionLag> {
-    let link = active.link();
+/// Returns each child's lag for each partition of their parent, or nothing if the parent cannot be looked up.
+async fn of_siblings(shared: &Shared, siblings: Vec<Arc<ActiveLink>>) -> Vec<Vec<PartitionLag>> {
+    let Some(link) = siblings.first().map(|active| active.link()) else { return Vec::new() };
     let Lookup::Here(spec) = shared.partitions.topic(&link.parent, link.parent_id).await else {
         return Vec::new();
     };
-    let progress: Vec<_> = spec
-        .partitions_here()
-        .map(|partition| (partition, active.known_cursor(partition).map(|cursor| cursor.progress())))
-        .collect();
     let (store, now_ms) = (shared.store.clone(), shared.now().steady);
-    let group = Arc::clone(&spec.name);
-    let look = move || {
-        let look = |(partition, progress): (PartitionId, Option<Progress>)| {
-            let progress = progress.unwrap_or_default();
-            let messages = behind(&store, &spec, &link, partition, progress.next);
-            let since_due = progress.head_due_ms.map_or(0, |due| now_ms.saturating_sub(due).max(0));
-            let due_seconds = u64::try_from(since_due / 1000).unwrap_or_default();
-            PartitionLag { partition, messages, due_seconds }
-        };
-        progress.into_iter().map(look).collect()
-    };
-    shared.runtime.run_blocking(&group, look).await
+    shared.runtime.run_blocking(&link.parent, move || measure(&store, &spec, &siblings, now_ms)).await
 }
 
-/// Counts a partition's messages after the cursor. Returns `None` if the log is closed and its files do not state its
-/// end.
-fn behind(
+/// Looks at each partition once. Blocking.
+fn measure(
     store: &Store,
-    spec: &TopicSpec,
-    link: &Link,
-    partition: PartitionId,
-    next: Option<Offset>,
-) -> Option<u64> {
-    let PartitionStats { high_watermark: Some(end), oldest, .. } = store.stats(spec, partition).ok()? else {
-        return None;
-    };
-    let next = match next {
-        Some(next) => next,
-        None => link.position(store, spec, partition).ok()?,
-    };
-    Some(end.get().saturating_sub(next.max(oldest).get()))
+    parent: &TopicSpec,
+    siblings: &[Arc<ActiveLink>],
+    now_ms: i64,
+) -> Vec<Vec<PartitionLag>> {
+    let mut lags = vec![Vec::new(); siblings.len()];
+    for partition in parent.partitions_here() {
+        // The files of a closed log may not state its end.
+        let kept =
+            store.stats(parent, partition).ok().and_then(|stats| Some((stats.oldest, stats.high_watermark?)));
+        for (active, lags) in siblings.iter().zip(&mut lags) {
+            let progress = active.known_cursor(partition).map(|cursor| cursor.progress()).unwrap_or_default();
+            let messages = kept.and_then(|(oldest, end)| {
+                let next = progress.next.or_else(|| active.link().position(store, parent, partition).ok())?;
+                Some(end.get().saturating_sub(next.max(oldest).get()))
+            });
+            let due_ms = progress.head_due_ms.or(progress.estimated_due_ms.filter(|_| messages != Some(0)));
+            let since_due = due_ms.map_or(0, |due| now_ms.saturating_sub(due));
+            let due_seconds = u64::try_from(since_due / 1000).unwrap_or_default();
+            lags.push(PartitionLag { partition, messages, due_seconds });
+        }
+    }
+    lags
 }

@@ -13,7 +13,7 @@ use narad_core::identity::PartitionId;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{RwLockReadGuard, Semaphore};
 
-use super::{cursor::Cursor, linked::Link};
+use super::{FanoutOptions, cursor::Cursor, linked::Link};
 use crate::leases::due::Now;
 
 /// A link along which messages are copied.
@@ -32,6 +32,8 @@ pub(super) struct ActiveLink {
     pub(super) dropped: AtomicU64,
     /// One permit for each pass that may run.
     pub(super) slots: Semaphore,
+    /// One permit for each pass that may run for all children of the parent.
+    pub(super) parent_slots: Arc<Semaphore>,
     ended: AtomicBool,
     /// A pass holds the read lock while it commits. Holding the write lock proves that no commit to the child is
     /// running.
@@ -39,7 +41,8 @@ pub(super) struct ActiveLink {
 }
 
 impl ActiveLink {
-    pub(super) fn new(link: Link, slots: usize, since: Now) -> Self {
+    pub(super) fn new(link: Link, sibling: Option<&Arc<Self>>, options: &FanoutOptions, since: Now) -> Self {
+        let all_but_one = || Arc::new(Semaphore::new(options.parallel.saturating_sub(1).max(1)));
         Self {
             epoch: link.epoch,
             delay_ms: i64::try_from(link.delay_ms).unwrap_or(i64::MAX),
@@ -48,7 +51,8 @@ impl ActiveLink {
             cursors: Mutex::default(),
             committed: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
-            slots: Semaphore::new(slots.max(1)),
+            slots: Semaphore::new(options.parallel_per_child.max(1)),
+            parent_slots: sibling.map_or_else(all_but_one, |sibling| Arc::clone(&sibling.parent_slots)),
             ended: AtomicBool::new(false),
             commits: tokio::sync::RwLock::default(),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use narad_core::identity::PartitionId;
+use narad_core::{identity::PartitionId, units::duration::millis};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -70,9 +70,11 @@ impl Drop for Unwinding<'_> {
 
 /// Runs passes until there is nothing more to copy for now.
 async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition: PartitionId) {
+    cursor.expect_due(shared.now().steady.saturating_add(link.delay_ms));
     loop {
-        // Take the child's own slot first, so that a slow child does not use up the shared ones.
+        // In this order, neither a slow child nor a busy parent uses up the shared slots.
         let Ok(_own) = link.slots.acquire().await else { return };
+        let Ok(_of_parent) = link.parent_slots.acquire().await else { return };
         let Ok(_slot) = shared.slots.acquire().await else { return };
         if shared.is_closed() || link.has_ended() {
             return;
@@ -88,6 +90,11 @@ async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition
                     shared.set_alarm(shared.options.linger, link.epoch, partition);
                 }
                 return;
+            }
+            // Records that become due one after the other share a commit.
+            Pass::Due(at_ms) if at_ms < shared.now().steady.saturating_add(millis(shared.options.linger)) => {
+                cursor.wait();
+                return shared.set_alarm(shared.options.linger, link.epoch, partition);
             }
             Pass::Due(at_ms) => {
                 cursor.wait();

@@ -4,6 +4,7 @@
 mod copies;
 mod crash;
 mod delay;
+mod load;
 #[path = "../common/newest_segment.rs"]
 mod newest_segment;
 mod random;
