@@ -1,6 +1,10 @@
 //! Moves dead letters back to where they came from, or to another topic.
 
-use std::{collections::BTreeMap, slice, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+    sync::Arc,
+};
 
 use narad_core::{
     format::{Header, Headers, Offset, Record},
@@ -51,6 +55,8 @@ struct Redrive<'a> {
     /// Messages that were available before this time have expired.
     since_ms: Option<i64>,
     moved: usize,
+    /// The origins that could not be found. A second lookup would read the metastore again.
+    missing: BTreeSet<String>,
     /// Why the first message that a schema refused has stayed.
     refusal: Option<BrokerError>,
 }
@@ -86,8 +92,16 @@ impl Messages {
         // quotas.
         let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
         entry.hosted.check_served()?;
-        let mut redrive =
-            Redrive { caller, payer, from: &entry.hosted, to, since_ms, moved: 0, refusal: None };
+        let mut redrive = Redrive {
+            caller,
+            payer,
+            from: &entry.hosted,
+            to,
+            since_ms,
+            moved: 0,
+            missing: BTreeSet::new(),
+            refusal: None,
+        };
         // A message that was just rejected may still be in the produce log.
         self.shards.arrived(&entry.hosted).await;
         let mut ends = Vec::new();
@@ -179,7 +193,7 @@ impl Messages {
     ) -> Option<(Arc<TopicEntry>, Staged)> {
         let (Target { topic, group }, first) = match &redrive.to {
             Some(topic) => (Target { topic: Arc::clone(topic), group: None }, Headers::default()),
-            None => (self.origin(redrive.caller, &record.headers).await?, first_death(&record.headers)),
+            None => (self.origin(redrive, &record.headers).await?, first_death(&record.headers)),
         };
         let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
         // This fails if the topic is not served now.
@@ -209,13 +223,16 @@ impl Messages {
 
     /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or
     /// group is gone, or the caller may not produce there.
-    async fn origin(&self, caller: &Caller, headers: &Headers) -> Option<Target> {
+    async fn origin(&self, redrive: &mut Redrive<'_>, headers: &Headers) -> Option<Target> {
         let text = |name| own(headers, name).and_then(|value| std::str::from_utf8(value).ok());
-        let name = text(DEAD_TOPIC)?;
+        let name = text(DEAD_TOPIC).filter(|name| !redrive.missing.contains(*name))?;
         let group = text(DEAD_GROUP).unwrap_or_default();
-        let topic = self.topics.get(name).await.ok()?;
+        let Ok(topic) = self.topics.get(name).await else {
+            redrive.missing.insert(name.to_owned());
+            return None;
+        };
         let has_group = group.is_empty() || self.shards.home.group(&topic.hosted, group).is_some();
-        let is_possible = has_group && caller.may(Action::Produce, name);
+        let is_possible = has_group && redrive.caller.may(Action::Produce, name);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
     }
 }
