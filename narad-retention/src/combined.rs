@@ -35,6 +35,10 @@ impl RetentionPolicy for Any {
         self.0.iter().filter_map(|policy| policy.roll_age()).min()
     }
 
+    fn roll_bytes(&self, partitions: u32) -> Option<u64> {
+        self.0.iter().filter_map(|policy| policy.roll_bytes(partitions)).min()
+    }
+
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         let decisions = decisions(&self.0, view);
         // On a tie, the first policy supplies the reason.
@@ -67,6 +71,10 @@ impl RetentionPolicy for All {
 
     fn roll_age(&self) -> Option<Duration> {
         self.0.iter().filter_map(|policy| policy.roll_age()).max()
+    }
+
+    fn roll_bytes(&self, partitions: u32) -> Option<u64> {
+        self.0.iter().filter_map(|policy| policy.roll_bytes(partitions)).max()
     }
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {

@@ -122,6 +122,10 @@ impl RetentionPolicy for TimedRetention {
         self.roll_age.time(|| self.inner.roll_age())
     }
 
+    fn roll_bytes(&self, partitions: u32) -> Option<u64> {
+        self.inner.roll_bytes(partitions)
+    }
+
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         self.decide.time(|| self.inner.decide(view))
     }

@@ -138,6 +138,13 @@ pub trait RetentionPolicy: Debug + Send + Sync + 'static {
     /// short ages.
     fn roll_age(&self) -> Option<Duration>;
 
+    /// Returns the size in bytes at which a broker starts a new segment, in a topic with so many `partitions`. A policy
+    /// that bounds the size of a partition needs segments well below that bound. The broker uses at least 256 KiB, and
+    /// at most its usual size.
+    fn roll_bytes(&self, _partitions: u32) -> Option<u64> {
+        None
+    }
+
     /// Decides how many of the oldest segments to delete.
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision;
 }

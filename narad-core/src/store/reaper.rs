@@ -6,6 +6,7 @@
 //! replacement skips that log.
 
 use std::{
+    collections::BTreeSet,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
@@ -16,10 +17,10 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Inner, background::Beat, cold_partition::ColdPartition, open_log::OpenLog, topic::Topic};
+use super::{Inner, Store, background::Beat, cold_partition::ColdPartition, open_log::OpenLog, topic::Topic};
 use crate::Error;
 
-/// How soon a poisoned log is noticed.
+/// How soon a poisoned log or an urgent topic is noticed.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reaper's state between its steps.
@@ -32,15 +33,25 @@ pub(super) struct Reaper {
 #[derive(Debug)]
 struct Plan {
     next_sweep: Duration,
+    /// The topics to sweep at the next step.
+    urgent: BTreeSet<Arc<str>>,
     /// The process-wide count of poisonings at the last step.
     poisonings: u64,
     /// True if no log waits to be reopened.
     all_well: bool,
 }
 
+impl Store {
+    /// Applies retention to the open logs of a topic within a second. Does not block.
+    #[doc(hidden)]
+    pub fn sweep_soon(&self, topic: &Arc<str>) {
+        self.inner.reaper.plan.lock().urgent.insert(Arc::clone(topic));
+    }
+}
+
 impl Reaper {
     pub(super) fn new(first_sweep: Duration) -> Self {
-        let plan = Plan { next_sweep: first_sweep, poisonings: 0, all_well: true };
+        let plan = Plan { next_sweep: first_sweep, urgent: BTreeSet::new(), poisonings: 0, all_well: true };
         Self { plan: Mutex::new(plan), beat: Beat::default() }
     }
 
@@ -53,32 +64,40 @@ impl Reaper {
         self.beat.at_work(now);
         // A poisoned log sends no signal, but the process counts poisonings, and the count is cheap to read.
         let poisonings = store.runtime.metrics().error_count("storage", "fsync_poisoned");
-        let (counted, heals, sweeps) = {
+        let (counted, heals, sweeps, urgent) = {
             let mut plan = self.plan.lock();
             let counted = std::mem::replace(&mut plan.poisonings, poisonings) != poisonings;
             let sweeps = plan.next_sweep <= now;
             if sweeps {
                 plan.next_sweep = now.saturating_add(store.options.sweep_interval);
             }
-            (counted, counted || !plan.all_well, sweeps)
+            (counted, counted || !plan.all_well, sweeps, std::mem::take(&mut plan.urgent))
         };
         if heals {
-            let healed = each_log(store, |topic, open| heal(store, topic, open, now));
+            let healed = each_log(store, store.topics.all(), |topic, open| heal(store, topic, open, now));
             // A poisoning that was just counted may be visible in the log only at the next step.
             self.plan.lock().all_well = healed && !counted;
         }
         if sweeps {
-            each_log(store, |topic, open| sweep(store, topic, open) && evict(store, topic, open, now));
+            each_log(store, store.topics.all(), |topic, open| {
+                sweep(store, topic, open) && evict(store, topic, open, now)
+            });
             store.remove_leftovers_again();
+        } else {
+            let topics = urgent.iter().filter_map(|name| store.topics.get(name)).collect();
+            each_log(store, topics, |topic, open| sweep(store, topic, open));
         }
         self.beat.rests();
         self.plan.lock().next_sweep.min(now.saturating_add(WATCH_INTERVAL))
     }
 }
 
-/// Calls `work` for each open log. Returns true if it returned true for all.
-fn each_log(store: &Inner, mut work: impl FnMut(&Topic, &Arc<OpenLog>) -> bool) -> bool {
-    let topics = store.topics.all();
+/// Calls `work` for each open log of `topics`. Returns true if it returned true for all.
+fn each_log(
+    store: &Inner,
+    topics: Vec<Arc<Topic>>,
+    mut work: impl FnMut(&Topic, &Arc<OpenLog>) -> bool,
+) -> bool {
     let mut all = true;
     for topic in topics {
         for open in topic.open_logs() {

@@ -323,11 +323,11 @@ async fn size_below_max_bytes_makes_room_and_keeps_the_newest_messages() {
 async fn size_makes_room_in_a_topic_that_one_segment_fills_or_whose_quota_is_close() {
     for (size, max_bytes, limited_at_first) in [(1_000_000, 2_000_000, false), (1_050_000, 1_100_000, true)] {
         let narad = Simulated::start().await;
-        let topic = narad.create("t", json!({"retention": {"name": "size", "max": size}})).await;
+        let topic = narad.create("t", json!({})).await;
         for _ in 0..if limited_at_first { 0 } else { 10 } {
             narad.put("t", message(&"x".repeat(200_000))).await;
         }
-        narad.edit(&topic, json!({"max_bytes": max_bytes})).await;
+        narad.edit(&topic, json!({"max_bytes": max_bytes, "retention": {"name": "size", "max": size}})).await;
         narad.fill("t").await;
 
         narad.pass(2 * SECOND).await;
@@ -336,6 +336,61 @@ async fn size_makes_room_in_a_topic_that_one_segment_fills_or_whose_quota_is_clo
         narad.put("t", message(&"x".repeat(200_000))).await;
         narad.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_topic_does_not_wait_for_the_next_sweep() {
+    let (disk, clock) = Simulated::start().await.stop().await;
+    let narad = Simulated::start_sweeping(disk, clock, 365 * DAY, |_| ()).await;
+    narad.create("t", json!({"retention": "consumed", "max_bytes": 1_000_000})).await;
+    narad.fill("t").await;
+    narad.drain("t", "").await;
+
+    until(async || {
+        narad.clock.advance(SECOND);
+        narad.session.producer("t").unwrap().produce(message(&"x".repeat(200_000))).await.is_ok()
+    })
+    .await;
+
+    assert_eq!(narad.kept("t").await, 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn size_keeps_close_to_a_bound_that_is_smaller_than_a_usual_segment() {
+    let (narad, size) = (Simulated::start().await, json!({"name": "size", "topic_max": "8MiB"}));
+    let combined = |name| json!({"name": name, "of": [size]});
+    for (topic, retention) in [("size", size.clone()), ("any", combined("any")), ("all", combined("all"))] {
+        narad.create(topic, json!({"retention": retention, "partitions": 2})).await;
+        for _ in 0..15 {
+            narad
+                .put(topic, Message { partition: Some(PartitionId(0)), ..message(&"x".repeat(400_000)) })
+                .await;
+        }
+
+        narad.pass(SECOND).await;
+
+        assert_eq!(narad.kept(topic).await, 9, "{topic}: three segments of 1.2 MB fit");
+    }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_40_a_late_group_frees_a_delayed_message_that_it_has_acked_and_none_before_its_start() {
+    let narad = Simulated::start().await;
+    for (topic, skipped, kept) in [("plain", message("x"), 0), ("delayed", after(DAY, "x"), 2)] {
+        narad.create(topic, json!({"retention": "consumed"})).await;
+        narad.put(topic, skipped).await;
+        narad.consumer(topic, "").create_group("late", GroupStart::Latest).await.unwrap();
+        narad.put(topic, after(SECOND, "acked")).await;
+        narad.pass(2 * SECOND).await;
+        assert_eq!(narad.drain(topic, "late").await, ["acked"]);
+
+        narad.pass(SECOND).await;
+
+        assert_eq!(narad.kept(topic).await, kept, "{topic}");
+    }
+    narad.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,13 +42,22 @@ impl Simulated {
         clock: ManualClock,
         change: impl FnOnce(&mut BrokerSettings),
     ) -> Self {
+        Self::start_sweeping(disk, clock, SWEEP, change).await
+    }
+
+    pub(crate) async fn start_sweeping(
+        disk: SimDisk,
+        clock: ManualClock,
+        interval: Duration,
+        change: impl FnOnce(&mut BrokerSettings),
+    ) -> Self {
         let mut options = RuntimeOptions::default();
         (options.disk, options.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
         let mut settings = BrokerSettings::from(&crate::http_support::config(Path::new("/data")));
         change(&mut settings);
         let broker =
             Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, |options| {
-                (options.sweep_interval, options.cold_walk) = (SWEEP, Some(SWEEP));
+                (options.sweep_interval, options.cold_walk) = (interval, Some(interval));
             });
         let broker = broker.await.unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;

@@ -10,7 +10,7 @@ use narad_core::plugin::{RetentionDecision, RetentionPolicy, RetentionView};
 /// use the share of another one. If both bounds are set, the smaller one applies.
 ///
 /// What counts is the size of the segment files. The newest segment never expires, whatever its size. So a partition
-/// can hold more than its bound: one segment (64 MiB by default), and what is written before the next sweep, which
+/// can hold more than its bound: one segment, and what is written before the next sweep, which
 /// runs once a minute.
 ///
 /// The policy does not wait for consumers: unsettled records expire too. To wait for them, combine it with `consumed`
@@ -47,6 +47,11 @@ impl RetentionPolicy for Size {
     /// Segments roll by size alone: age makes no partition too large.
     fn roll_age(&self) -> Option<Duration> {
         None
+    }
+
+    /// An eighth of the bound, so that a sweep keeps most of what may stay. Below 1 MiB, rolls would slow writers down.
+    fn roll_bytes(&self, partitions: u32) -> Option<u64> {
+        Some((self.bound(partitions) / 8).max(1 << 20))
     }
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {

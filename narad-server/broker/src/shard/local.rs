@@ -138,7 +138,11 @@ impl ShardApi for Shard {
 
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64> {
         let wanted = bytes.map(|bytes| (bytes, *self.meta.version().borrow()));
-        std::mem::replace(&mut *hosted.state.wanted_bytes.lock(), wanted).map(|(bytes, _)| bytes)
+        let before = std::mem::replace(&mut *hosted.state.wanted_bytes.lock(), wanted);
+        if wanted.is_some() {
+            self.store.sweep_soon(&hosted.topic.name);
+        }
+        before.map(|(bytes, _)| bytes)
     }
 
     fn consume(

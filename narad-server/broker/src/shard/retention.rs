@@ -8,7 +8,8 @@ use narad_core::{
     store::{Expired, Followed, Followers, TopicSpec},
     units::duration::millis,
 };
-use narad_queue::leases::KEPT_AFTER_DUE;
+use narad_meta::Topic;
+use narad_queue::leases::{KEPT_AFTER_DUE, Queues};
 
 use super::{Hosted, catalog::Catalog, groups::KnownGroup};
 
@@ -47,6 +48,37 @@ fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: Par
     true
 }
 
+/// Returns the first of the `expired` messages that has to be kept for its delivery time.
+fn first_not_due(
+    queues: &Queues,
+    topic: &Topic,
+    groups: &[Arc<KnownGroup>],
+    expired: &Expired<'_>,
+) -> Option<Offset> {
+    // A message has its time in a header. The records of an adopted topic may not have been looked at yet.
+    if topic.record_version == 0 && topic.history.is_some() {
+        return None;
+    }
+    // What a group has settled was due. What a child has copied, or a group has started behind, may not be.
+    let starts = groups.iter().map(|group| group.queue().starts.get(expired.partition.0 as usize).copied());
+    let read_from =
+        starts.map(Option::unwrap_or_default).chain(expired.consumers.and(Some(Offset::ZERO))).min();
+    // On an ordered topic, an unsettled message may have waited behind a delayed one that is settled by now.
+    let (oldest, end) = (expired.segments.first()?.start, expired.segments.last()?.end);
+    let may_have_waited =
+        topic.settings.ordered && expired.frontier.is_some_and(|frontier| frontier.saturating_add(1) < end);
+    let frontier_counts_at = |offset| !may_have_waited && read_from.is_some_and(|start| start <= offset);
+    if !frontier_counts_at(oldest) {
+        let mut unread = *expired;
+        unread.frontier = None;
+        let first = queues.hold(&unread)?;
+        if !frontier_counts_at(first) {
+            return Some(first);
+        }
+    }
+    queues.hold(expired)
+}
+
 impl Followers for Needs {
     fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
         let Some(catalog) = self.catalog.upgrade() else { return Followed::Unknown };
@@ -76,23 +108,8 @@ impl Followers for Needs {
             return Some(Offset::ZERO);
         }
         let for_children = self.hold_for_children(&entry, expired, catalog.runtime().clock().unix_ms());
-        // A message has its time in a header. The records of an adopted topic may not have been looked at yet.
-        let may_have_headers = entry.topic.record_version > 0 || entry.topic.history.is_none();
-        // What a group has settled was due. What a child has copied, or a group has started behind, may not be.
-        let oldest = expired.segments.first()?.start;
-        let has_read = |group: &Arc<KnownGroup>| {
-            group.queue().starts.get(expired.partition.0 as usize).is_none_or(|&start| start <= oldest)
-        };
-        let mut unread = *expired;
         let groups = catalog.readers.groups.of(expired.incarnation);
-        // On an ordered topic, an unsettled message may have waited behind a delayed one that is settled by now.
-        let end = expired.segments.last()?.end;
-        let may_have_waited = entry.topic.settings.ordered
-            && expired.frontier.is_some_and(|frontier| frontier.saturating_add(1) < end);
-        if may_have_waited || expired.consumers.is_none() && !groups.iter().any(has_read) {
-            unread.frontier = None;
-        }
-        let not_due = may_have_headers.then(|| catalog.readers.queues.hold(&unread)).flatten();
+        let not_due = first_not_due(&catalog.readers.queues, &entry.topic, &groups, expired);
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));

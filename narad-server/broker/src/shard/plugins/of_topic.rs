@@ -124,9 +124,11 @@ impl Plugins {
             None => self.retention(topic, &context)?,
         };
         // Retention deletes whole segments. If one segment could fill the quota, it would have to delete everything.
-        if topic.settings.max_bytes > 0 && ![AGE, "forever"].contains(&spec.retention.name()) {
-            let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));
-            spec.segment_bytes = (share / SEGMENTS_PER_QUOTA).max(SMALLEST_SEGMENT).min(spec.segment_bytes);
+        let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));
+        let for_quota = (topic.settings.max_bytes > 0 && ![AGE, "forever"].contains(&spec.retention.name()))
+            .then_some(share / SEGMENTS_PER_QUOTA);
+        for bytes in for_quota.into_iter().chain(spec.retention.roll_bytes(spec.partitions)) {
+            spec.segment_bytes = bytes.max(SMALLEST_SEGMENT).min(spec.segment_bytes);
         }
         spec.sync = match before {
             Some((_, spec)) => Arc::clone(&spec.sync),
