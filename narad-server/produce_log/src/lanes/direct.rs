@@ -38,6 +38,9 @@ const BULK_SHARE: usize = 4;
 const PATIENCE: Duration = Duration::from_millis(50);
 /// Bytes per millisecond that a slow disk writes.
 const SLOW_DISK: u64 = 20_000;
+/// How often a lone message waits for the copy of the one before, and how long at most.
+const RETURN_INTERVAL: Duration = Duration::from_secs(1);
+const RETURN_PATIENCE: Duration = Duration::from_millis(20);
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
@@ -47,6 +50,8 @@ pub(crate) struct Direct {
     lanes: Arc<Lanes>,
     /// After a slow commit, no lone message skips the produce log before this time.
     rests_until: Mutex<Option<Instant>>,
+    /// No lone message waits for a copy before this time.
+    next_return: Mutex<Instant>,
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
     late: Arc<()>,
@@ -73,14 +78,36 @@ pub(crate) struct SlowCommit {
 impl Direct {
     pub(crate) fn new(lanes: Arc<Lanes>) -> Self {
         let bulk_slots = Arc::new(Semaphore::new((lanes.options.parallel_commits / BULK_SHARE).max(1)));
-        Self { lanes, rests_until: Mutex::default(), bulk_slots, late: Arc::default() }
+        Self {
+            lanes,
+            rests_until: Mutex::default(),
+            next_return: Instant::now().into(),
+            bulk_slots,
+            late: Arc::default(),
+        }
+    }
+
+    /// Now and then waits for the copy of the last message. A producer that has used the produce log once sends each
+    /// further message during such a copy. It would never find the broker idle again, and always cause two fsyncs.
+    pub(crate) async fn let_copy_finish(&self) {
+        {
+            let (now, mut next_return) = (Instant::now(), self.next_return.lock());
+            if now < *next_return || self.rests() {
+                return;
+            }
+            *next_return = now + RETURN_INTERVAL;
+        }
+        _ = timeout(RETURN_PATIENCE, self.lanes.emptied()).await;
+    }
+
+    fn rests(&self) -> bool {
+        self.rests_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
     /// Commits one small message. Call it only on an idle broker: several producers should share the produce log's
     /// fsync.
     pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
-        let rests = self.rests_until.lock().is_some_and(|until| Instant::now() < until);
-        if rests || size_without_key(message) > LARGE {
+        if self.rests() || size_without_key(message) > LARGE {
             return Tried::No;
         }
         let (route, options) = (Route::of(message), &self.lanes.options);

@@ -35,6 +35,28 @@ async fn a_lone_message_is_durable_and_visible_when_it_is_acknowledged_after_one
     assert_eq!(fake.payloads("orders", ID, 0).len(), 10, "durable");
 }
 
+#[tokio::test]
+async fn a_lone_message_waits_for_the_copy_of_the_one_before_and_skips_the_produce_log() {
+    // On a busy machine, the copy may take longer than a message waits.
+    for _ in 0..100 {
+        let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+        let (produce_log, fake) = open(&disk, quick()).await;
+        disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+        produce_log.produce(vec![message(0, "copied")]).await.unwrap();
+        until("the copy", || gate.arrived() == 1).await;
+        fake.answers_at_once();
+        disk.take_calls();
+
+        let next = produce_log.produce(vec![message(0, "direct")]);
+        tokio::join!(biased; next, async { gate.open() }).0.unwrap();
+
+        if produce_log_writes(&disk) == 0 {
+            return assert_eq!(fake.payloads("orders", ID, 0), ["copied", "direct"]);
+        }
+    }
+    unreachable!("the second message always takes the produce log");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_overtakes_what_was_acknowledged_before_it() {
     let disk = SimDisk::new(seed());
