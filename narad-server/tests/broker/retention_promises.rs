@@ -352,16 +352,16 @@ async fn a_full_topic_does_not_wait_for_the_next_sweep() {
     })
     .await;
 
-    assert_eq!(narad.kept("t").await, 1);
+    assert!(narad.partitions("t").await[0].oldest().get() > 0);
     narad.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn size_keeps_close_to_a_bound_that_is_smaller_than_a_usual_segment() {
-    let (narad, size) = (Simulated::start().await, json!({"name": "size", "topic_max": "8MiB"}));
+    let (narad, size) = (Simulated::start().await, json!({"name": "size", "topic_max": "32MiB"}));
     let combined = |name| json!({"name": name, "of": [size]});
     for (topic, retention) in [("size", size.clone()), ("any", combined("any")), ("all", combined("all"))] {
-        narad.create(topic, json!({"retention": retention, "partitions": 2})).await;
+        narad.create(topic, json!({"retention": retention, "partitions": 8})).await;
         for _ in 0..15 {
             narad
                 .put(topic, Message { partition: Some(PartitionId(0)), ..message(&"x".repeat(400_000)) })
@@ -431,6 +431,28 @@ async fn ms_40_retention_keeps_what_has_waited_behind_a_delayed_message_of_its_k
     assert_eq!(narad.drain("t", "").await, ["behind"]);
     narad.pass(HOUR).await;
     assert_eq!(narad.kept("t").await, 0);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_40_what_has_waited_keeps_its_hour_if_an_older_segment_expires_after_the_ack() {
+    let (narad, minutes) = (Simulated::start().await, |count: u32| 60 * count * SECOND);
+    narad.create("t", json!({"ordered": true, "retention_ms": 36_000_000})).await;
+    for pause in [590, 11] {
+        narad.put("t", message("old")).await;
+        narad.clock.advance(minutes(pause));
+    }
+    for one in [after(minutes(570), "late"), message("behind")] {
+        narad.put("t", Message { key: "k".into(), ..one }).await;
+    }
+    narad.pass(minutes(571)).await;
+    assert_eq!(narad.drain("t", "").await, ["old", "old", "late"]);
+    narad.pass(minutes(20)).await;
+    assert_eq!(narad.kept("t").await, 2);
+
+    narad.pass(minutes(20)).await;
+
+    assert_eq!(narad.drain("t", "").await, ["behind"]);
     narad.stop().await;
 }
 

@@ -116,7 +116,8 @@ impl Queues {
     pub fn hold(&self, expired: &Expired<'_>) -> Option<Offset> {
         let (shared, key) = (&self.shared, (expired.incarnation, expired.partition));
         let (start, end) = (expired.segments.first()?.start, expired.segments.last()?.end);
-        let unsettled = first_unsettled(expired, start);
+        // A later search may have to look at settled messages behind `end`.
+        let unsettled = first_unsettled(expired, start).min(end);
         let before = shared.searched.lock().get(&key).copied().filter(|before| before.offset >= unsettled);
         let mut searched = before.unwrap_or(Searched { offset: unsettled, found: Found::Nothing });
         if let Some(log) = expired.log {
