@@ -65,7 +65,9 @@ pub(super) async fn pass(
     let pass = Copy { shared, active, cursor, link: &link, partition };
     match pass.run(progress).await {
         Ok(pass) => {
-            progress.estimated_due_ms.take_if(|_| pass != Pass::More);
+            if pass != Pass::More {
+                progress.estimated_due_ms = None;
+            }
             if std::mem::take(&mut progress.failing) {
                 tracing::info!(parent = %link.parent, child = %link.child, %partition, "copying goes on");
             }
@@ -130,6 +132,8 @@ impl Copy<'_> {
         };
         let records: Vec<Record> = records.into_iter().filter(is_for_child).collect();
         progress.head_due_ms = records.first().map(|record| self.due_ms(record, now));
+        // The commit may hang, and `progress` shows only after the pass.
+        progress.head_due_ms.into_iter().for_each(|at_ms| self.cursor.expect_due(at_ms));
         let Some(_committing) = self.active.may_commit().await else { return Err(Stop::Ended) };
         if !records.is_empty() {
             self.commit(&records, reached, progress).await?;

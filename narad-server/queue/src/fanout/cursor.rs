@@ -117,9 +117,10 @@ impl Cursor {
         *self.phase.lock() = Phase::Waiting;
     }
 
-    /// Notes that any uncopied record is due at `at_ms`, unless an earlier pass knows better.
+    /// Notes that the next record, if there is one, is due at `at_ms` or earlier.
     pub(super) fn expect_due(&self, at_ms: i64) {
-        self.progress.lock().estimated_due_ms.get_or_insert(at_ms);
+        let estimate = &mut self.progress.lock().estimated_due_ms;
+        *estimate = Some(estimate.map_or(at_ms, |earlier| earlier.min(at_ms)));
     }
 
     pub(super) fn progress(&self) -> Progress {

@@ -10,11 +10,11 @@ pub struct FanoutOptions {
     pub batch_records: usize,
     /// Most bytes in one pass. A larger message gets a pass of its own.
     pub batch_bytes: usize,
-    /// How long a pass waits for more messages after the first one was announced.
+    /// How long a pass waits for more messages after the first one was announced, or for more to become due.
     pub linger: Duration,
     /// How long to wait before a failed cursor is retried.
     pub retry: Duration,
-    /// Most passes that run at the same time.
+    /// Most passes that run at the same time. A parent leaves one of them to the others.
     pub parallel: usize,
     /// Most passes to one child that run at the same time, so that a slow child leaves room for others.
     pub parallel_per_child: usize,
