@@ -61,7 +61,7 @@ impl Regroup {
             self.next_rest = self.next_rest * 3 / 4;
         } else {
             self.rest = self.next_rest;
-            self.next_rest = (self.rest * 2 + 1).min(LONGEST_REST);
+            self.next_rest = (self.rest * 2 + 2).min(LONGEST_REST);
         }
         // One slow fsync says nothing about the next.
         let pace = std::mem::replace(&mut self.last_took, cycle.took).min(cycle.took);
@@ -114,8 +114,8 @@ mod tests {
             }))
         };
 
-        assert_eq!(waits_in(255, CYCLE), [0, 1, 3, 7, 15, 31, 63, 127, 191]);
+        assert_eq!(waits_in(248, CYCLE), [0, 1, 4, 11, 26, 57, 120, 184]);
         assert_eq!(waits_in(20, EndedCycle { members: 5, queued: 0, ..CYCLE }).len(), 20);
-        assert_eq!(waits_in(8, CYCLE), [0, 1, 3, 7]);
+        assert_eq!(waits_in(8, CYCLE), [0, 1, 4]);
     }
 }

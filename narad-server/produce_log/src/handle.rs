@@ -133,11 +133,12 @@ impl ProduceLog {
         }
         let bytes = messages.iter().map(destination::stored_len).sum();
         let room = inner.room_for(bytes).await?;
-        if messages.len() == 1 && inner.is_alone(&room, 1) {
+        if messages.len() == 1 && inner.is_alone(&room) && inner.lanes.backlog() == 1 {
             Box::pin(inner.direct.let_copy_finish()).await;
         }
         if let [lone] = &*messages
-            && inner.is_alone(&room, 0)
+            && inner.is_alone(&room)
+            && inner.lanes.backlog() == 0
         {
             // In a box, its state does not add to that of each request under load.
             match Box::pin(inner.direct.commit_lone(lone)).await {
@@ -314,11 +315,10 @@ impl Inner {
         Ok(())
     }
 
-    /// Returns true if the producer that holds `room` is the only one, and just `backlog` messages wait for their partitions.
-    fn is_alone(&self, room: &OwnedSemaphorePermit, backlog: u64) -> bool {
+    /// Returns true if the producer that holds `room` is the only one, and may skip the produce log.
+    fn is_alone(&self, room: &OwnedSemaphorePermit) -> bool {
         // Under load, the first test fails, and it takes no lock.
         self.lanes.pending.available_permits() + room.num_permits() >= self.options.pending_bytes as usize
-            && self.lanes.backlog() == backlog
             && self.may_skip()
             && self.produce_log.committing_for().is_none()
     }

@@ -39,7 +39,8 @@ pub struct ProduceLogOptions {
     pub memory_bytes: usize,
     /// Most messages that the lanes hold in memory.
     pub memory_records: usize,
-    /// Most commits to partitions that the lanes run at one time. Bulk commits may add a quarter of this number.
+    /// Most commits to partitions that the lanes run at one time. A topic leaves one of them to the others.
+    /// Bulk commits may add a quarter of this number.
     pub parallel_commits: usize,
     /// Most messages in one commit to a partition.
     pub batch_records: usize,

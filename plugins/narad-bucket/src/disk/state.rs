@@ -122,7 +122,7 @@ pub(super) struct State {
     pub(super) stored: u64,
     /// A call waits until all changes before this one are in the bucket.
     pub(super) awaited: u64,
-    /// How many calls of `settled` have begun to wait since the last entry was sent. Syncs do not count: their number
+    /// How many calls of `settled` wait for the next entry. Syncs do not count: their number
     /// varies with the partitions, and each log keeps its own callers together.
     pub(super) waiting: usize,
     pub(super) regroup: Regroup,
@@ -372,7 +372,7 @@ impl Shared {
             let mut state = self.state.lock();
             if state.stored < state.next {
                 let next = state.next;
-                state.waiting += 1;
+                state.waiting += usize::from(!state.queue.is_empty());
                 self.demand(&mut state, next);
             }
             state.next
