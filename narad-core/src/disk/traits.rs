@@ -127,6 +127,12 @@ pub trait Replica: Debug + Send + Sync {
     /// Waits until the replica has everything that was done before this call.
     fn settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
 
+    /// Like [`settled`](Self::settled), but need only wait for the segments of logs, as far as they were synced.
+    #[doc(hidden)]
+    fn commits_settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
+        self.settled()
+    }
+
     /// Returns how long the replica has been unresponsive, or zero if it is responding.
     fn away_for(&self) -> Duration;
 

@@ -1,7 +1,7 @@
 //! Waits for the replica of the data directory, such as a bucket. Except for local topics, the broker acknowledges
 //! nothing until the replica has it.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use narad_core::{disk::Replica, runtime::Runtime};
 use tokio::time::timeout;
@@ -71,9 +71,19 @@ impl Bucket {
     /// `Unconfirmed`: it may get there later, or never.
     pub(super) async fn settled(&self) -> Result<(), BrokerError> {
         let Some(replica) = self.replica() else { return Ok(()) };
-        match timeout(PATIENCE, replica.settled()).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(BrokerError::Unconfirmed),
-        }
+        confirmed(replica.settled()).await
+    }
+
+    /// Like [`settled`](Self::settled), for the commits that have succeeded. It does not wait for later changes.
+    pub(super) async fn commits_settled(&self) -> Result<(), BrokerError> {
+        let Some(replica) = self.replica() else { return Ok(()) };
+        confirmed(replica.commits_settled()).await
+    }
+}
+
+async fn confirmed(wait: impl Future<Output = io::Result<()>>) -> Result<(), BrokerError> {
+    match timeout(PATIENCE, wait).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(_)) | Err(_) => Err(BrokerError::Unconfirmed),
     }
 }

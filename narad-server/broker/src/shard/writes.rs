@@ -132,7 +132,8 @@ impl<'a> Write<'a> {
         if !self.is_local {
             // Do this after an error too: if another broker has taken over, every commit fails, and the commit's error
             // would only name files.
-            self.shard.bucket.settled().await?;
+            let bucket = &self.shard.bucket;
+            if committed.is_ok() { bucket.commits_settled().await? } else { bucket.settled().await? }
         }
         let outcome = committed?;
         waiting::add(self.shard, self.hosted, self.delays);

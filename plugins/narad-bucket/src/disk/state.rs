@@ -122,7 +122,9 @@ pub(super) struct State {
     pub(super) stored: u64,
     /// A call waits until all changes before this one are in the bucket.
     pub(super) awaited: u64,
-    /// How many calls of `settled` wait for the next entry. Syncs do not count: their number
+    /// Lazy syncs have covered changes before this one only.
+    pub(super) lazily_synced: u64,
+    /// How many async calls wait for the next entry. Syncs do not count: their number
     /// varies with the partitions, and each log keeps its own callers together.
     pub(super) waiting: usize,
     pub(super) regroup: Regroup,
@@ -332,8 +334,10 @@ impl Shared {
         let known = state.tree.file(file).filter(|file| !file.is_excluded);
         let Some(known) = known else { return Ok(false) };
         let is_copy = !state.is_joining(&known.path);
-        let must_wait = sync_waits(&known.path) && !(self.options.lazy_sync)(&known.path);
-        let end = if must_wait { known.changed + 1 } else { 0 };
+        let mut end = if sync_waits(&known.path) { known.changed + 1 } else { 0 };
+        if (self.options.lazy_sync)(&known.path) {
+            (state.lazily_synced, end) = (state.lazily_synced.max(end), 0);
+        }
         self.wait(&mut state, end)?;
         Ok(is_copy)
     }
@@ -368,14 +372,19 @@ impl Shared {
 
     /// Waits until everything that was recorded before this call is in the bucket.
     pub(super) async fn settled(&self) -> io::Result<()> {
+        self.stored_up_to(|state| state.next).await
+    }
+
+    /// Waits until all changes before `end` are in the bucket.
+    pub(super) async fn stored_up_to(&self, end: fn(&State) -> u64) -> io::Result<()> {
         let end = {
-            let mut state = self.state.lock();
-            if state.stored < state.next {
-                let next = state.next;
-                state.waiting += usize::from(!state.queue.is_empty());
-                self.demand(&mut state, next);
+            let state = &mut *self.state.lock();
+            let end = end(state);
+            if state.stored < end {
+                state.waiting += usize::from(state.sending.as_ref().is_none_or(|entry| entry.end < end));
+                self.demand(state, end);
             }
-            state.next
+            end
         };
         let mut stored = self.stored.subscribe();
         let reached = stored.wait_for(|stored| stored.is_none_or(|stored| stored >= end)).await;

@@ -1,6 +1,6 @@
-//! Callers that come back after each answer share one write to the bucket.
+//! A caller waits for as few writes to the bucket as possible.
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 
 use super::*;
 
@@ -44,4 +44,25 @@ async fn callers_that_come_back_late_are_hardly_waited_for() {
     // Each arrives 20 ms before a write ends.
     let writes = writes_waited(8, 80).await;
     assert!(writes < 1.3, "{writes}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_01_a_commit_waits_for_lazy_syncs_and_not_for_later_changes() {
+    let (bucket, options) =
+        (SimBucket::new(0, Faults::default()), Options { lazy_sync: |_| true, ..Options::default() });
+    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
+    let shared = Shared::take_over(local, Arc::new(bucket), &"a".into(), options).await.unwrap();
+    let owned = BucketDisk { shared, tasks: Vec::new() };
+    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let is_settled =
+        || owned.replica().unwrap().commits_settled().now_or_never().map(Result::unwrap).is_some();
+    owned.shared.send().await.unwrap();
+    for offset in 0..2 {
+        file.write_all_at(&[1], offset).unwrap();
+        assert!(is_settled(), "it is not synced");
+        file.sync_data().unwrap();
+        assert!(!is_settled());
+        owned.shared.send().await.unwrap();
+    }
+    assert!(is_settled());
 }
