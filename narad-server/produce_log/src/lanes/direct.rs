@@ -87,8 +87,8 @@ impl Direct {
         }
     }
 
-    /// Now and then waits for the copy of the last message. A producer that has used the produce log once sends each
-    /// further message during such a copy. It would never find the broker idle again, and always cause two fsyncs.
+    /// Now and then waits for the copy of the last message. Without this, a steady producer could send each message
+    /// during such a copy. It would never find the broker idle, and each message would cost two fsyncs.
     pub(crate) async fn let_copy_finish(&self) {
         {
             let (now, mut next_return) = (Instant::now(), self.next_return.lock());

@@ -122,7 +122,7 @@ pub(super) struct State {
     pub(super) stored: u64,
     /// A call waits until all changes before this one are in the bucket.
     pub(super) awaited: u64,
-    /// Lazy syncs have covered changes before this one only.
+    /// The number after the last change that a lazy sync has covered.
     pub(super) lazily_synced: u64,
     /// How many async calls wait for the next entry. Syncs do not count: their number
     /// varies with the partitions, and each log keeps its own callers together.
