@@ -95,7 +95,8 @@ impl RetentionDecision {
 ///    first `expire` segments and no others.
 /// 3. If only `now_ms` becomes later, the policy expires at least as many segments. If `frontier` is `None`, it
 ///    expires no more than with any other value, because consumers may have settled nothing.
-/// 4. `roll_age` is constant. The engine calls it before each write and after a change of policy.
+/// 4. `roll_age` is constant. The engine calls it before each write and after a change of policy. `roll_bytes`
+///    depends only on its argument and the configuration.
 /// 5. One thread calls the policies of all logs, and holds no lock of a log. So a policy does no I/O and does not
 ///    block. If it panics, the sweep skips this log.
 ///

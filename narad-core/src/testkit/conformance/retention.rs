@@ -59,6 +59,12 @@ pub fn retention_policy(make: impl Fn() -> Arc<dyn RetentionPolicy>) {
         decide(&*policy, &*other, case);
     }
     check("4", other.roll_age() == roll_age, || "two instances, two roll ages".to_owned());
+    for partitions in [1, 2, 600, u32::MAX] {
+        let input = || format!("roll_bytes({partitions})");
+        let [first, again, of_other] =
+            [&policy, &policy, &other].map(|one| calm("4", input, || one.roll_bytes(partitions)));
+        check("4", first == again && first == of_other, input);
+    }
     at_once("5", move || {
         for case in &cases {
             policy.decide(&case.view());

@@ -345,6 +345,33 @@ fn sync(decide: impl Fn(&Unsynced) -> SyncDecision + Clone + Send + Sync + 'stat
 }
 
 #[test]
+fn a_segment_size_that_changes_or_panics_is_found() {
+    static ASKED: AtomicU64 = AtomicU64::new(0);
+
+    #[derive(Debug)]
+    struct Rolls(fn(u64) -> u64);
+
+    impl RetentionPolicy for Rolls {
+        fn name(&self) -> &str {
+            "rolls"
+        }
+        fn roll_age(&self) -> Option<Duration> {
+            None
+        }
+        fn roll_bytes(&self, partitions: u32) -> Option<u64> {
+            Some(self.0(partitions.into()))
+        }
+        fn decide(&self, _: &RetentionView<'_>) -> RetentionDecision {
+            RetentionDecision::KEEP
+        }
+    }
+
+    let broken = |bytes| broken_point(|| conformance::retention_policy(|| Arc::new(Rolls(bytes))));
+    assert_eq!(broken(|_| ASKED.fetch_add(1, Ordering::Relaxed)), "4");
+    assert_eq!(broken(|partitions| 1000 / (partitions - 1)), "4");
+}
+
+#[test]
 fn a_commit_wait_that_is_too_long_or_panics_is_found() {
     #[derive(Debug)]
     struct Waits(fn(&NextCommit) -> Duration);
