@@ -20,6 +20,7 @@ use super::{
     writer::{WriteContext, Writer},
 };
 use crate::{
+    clock::Clock,
     error::{Error, Result},
     format::{Batch, Offset, Record},
     identity::LogIdentity,
@@ -275,6 +276,10 @@ impl Log {
     /// Sets how many partitions the topic has. The retention policy sees the number from the next sweep on.
     pub fn set_partitions(&self, partitions: u32) {
         self.0.partitions.store(partitions, Ordering::Relaxed);
+    }
+
+    pub(crate) fn clock(&self) -> &dyn Clock {
+        &**self.0.runtime.clock()
     }
 
     /// Replaces the size at which a segment is full, from the next write on.

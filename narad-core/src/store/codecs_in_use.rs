@@ -15,7 +15,7 @@ impl Inner {
             let dir = match topic.find(spec.incarnation, partition) {
                 Some(open) if open.log.has_unsettled_frames() => return Ok(None),
                 Some(open) => open.log.dir().to_owned(),
-                None => match topic.directory.lock().existing(self, spec.incarnation, partition)? {
+                None => match topic.directory.lock_partition(partition).existing(self, spec.incarnation)? {
                     Some(paths) => paths.dir().to_owned(),
                     None => continue,
                 },

@@ -1,7 +1,7 @@
 //! The cold walk: applies retention to closed partitions. Nothing writes to them, so their cached segment data stays
 //! valid. Only a partition with expired records is opened, swept once and closed.
 //!
-//! The topic's guard is held while a file is touched. If another thread has the guard, it is opening or closing a log:
+//! The partition's guard is held while a file is touched. If another thread has the guard, it is opening or closing a log:
 //! the walk skips the partition and comes back soon. A missing directory is not created again.
 
 use std::{
@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    Inner, TopicSpec, background::Beat, cold_partition::ColdPartition, directory::Guarded,
+    Inner, TopicSpec, background::Beat, cold_partition::ColdPartition, directory::PartitionGuard,
     layout::PartitionPaths, open_log::Frontier, topic::Topic,
 };
 use crate::{
@@ -103,7 +103,7 @@ fn try_visit(
         (Some(segments), Frontier::Known(frontier)) => (segments, frontier),
         _ => {
             let Some(guarded) = guard_of_closed(topic, spec, partition) else { return Ok(()) };
-            let Some(paths) = guarded.owned(store, spec.incarnation, partition)? else { return Ok(()) };
+            let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(()) };
             look_at(store, topic, partition, &paths)?
         }
     };
@@ -151,10 +151,14 @@ fn look_at(
     Ok((segments, entry.frontier.known()))
 }
 
-/// Returns the topic's guard, unless it is taken or the log is open. The policy is called without the guard, so that a
+/// Returns the partition's guard, unless it is taken or the log is open. The policy is called without the guard, so that a
 /// slow one does not delay users of the topic.
-fn guard_of_closed<'a>(topic: &'a Topic, spec: &TopicSpec, partition: PartitionId) -> Option<Guarded<'a>> {
-    let guarded = topic.directory.try_lock()?;
+fn guard_of_closed<'a>(
+    topic: &'a Topic,
+    spec: &TopicSpec,
+    partition: PartitionId,
+) -> Option<PartitionGuard<'a>> {
+    let guarded = topic.directory.try_lock_partition(partition)?;
     topic.find(spec.incarnation, partition).is_none().then_some(guarded)
 }
 
@@ -164,9 +168,9 @@ fn sweep_once(
     topic: &Topic,
     spec: &TopicSpec,
     partition: PartitionId,
-    guarded: &Guarded<'_>,
+    guarded: &PartitionGuard<'_>,
 ) -> Result<()> {
-    let Some(paths) = guarded.owned(store, spec.incarnation, partition)? else {
+    let Some(paths) = guarded.owned(store, spec.incarnation)? else {
         topic.cold.lock().remove(&partition);
         return Ok(());
     };

@@ -1,27 +1,30 @@
-//! Guards a topic's directory with a lock, and tracks which incarnation owns it and which ones are retired.
+//! Guards a topic's directory with locks, and tracks which incarnation owns it and which ones are retired.
 //!
-//! Hold the guard to create, rename or open by path anything in the directory. File I/O under the guard blocks only
-//! callers of this topic. This module knows nothing of open logs or positions: their owner, the [`Tenant`], is told
-//! when an incarnation is gone.
+//! Hold a guard to create, rename or open by path anything in the directory. A partition's guard covers the files of
+//! that partition. The topic's guard covers everything, and excludes all other guards. A thread holds one at a time.
+//!
+//! This module knows nothing of open logs or positions: their owner, the [`Tenant`], is told when an incarnation is gone.
+
+mod partition;
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     fmt::Debug,
     sync::{Arc, Weak},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
+pub(super) use self::partition::PartitionGuard;
+use self::partition::PartitionLock;
 use super::{
-    Inner, files,
+    Inner,
     history::{PartitionHistory, TopicHistory},
     incarnation::{self, Owner},
     layout::PartitionPaths,
-    presence,
 };
 use crate::{
     Error, Result,
-    disk::FileKind,
     identity::{Incarnation, PartitionId},
 };
 
@@ -43,32 +46,36 @@ pub(super) struct Directory {
     pub(super) name: Arc<str>,
     tenant: Weak<dyn Tenant>,
     /// The incarnation that owns the directory, once this process has checked and durably marked it.
-    claimed: Mutex<Option<Incarnation>>,
+    claimed: RwLock<Option<Incarnation>>,
+    partitions: Mutex<BTreeMap<PartitionId, PartitionLock>>,
     retired: Mutex<VecDeque<Incarnation>>,
     histories: Mutex<HashMap<Incarnation, Arc<TopicHistory>>>,
 }
 
-/// The directory, with its guard held.
+/// The directory, with the topic's guard held.
 #[derive(Debug)]
 pub(super) struct Guarded<'a> {
     directory: &'a Directory,
-    claimed: MutexGuard<'a, Option<Incarnation>>,
+    claimed: RwLockWriteGuard<'a, Option<Incarnation>>,
 }
 
 impl Directory {
     pub(super) fn new(name: Arc<str>, tenant: Weak<dyn Tenant>) -> Self {
-        let (claimed, retired, histories) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { name, tenant, claimed, retired, histories }
+        let (claimed, partitions, retired, histories) = Default::default();
+        Self { name, tenant, claimed, partitions, retired, histories }
     }
 
-    /// Takes the guard. Waits while a log of the topic is being opened or closed.
+    /// Takes the topic's guard. Waits while a log of the topic is being opened or closed.
     pub(super) fn lock(&self) -> Guarded<'_> {
-        Guarded { directory: self, claimed: self.claimed.lock() }
+        Guarded { directory: self, claimed: self.claimed.write() }
     }
 
-    /// Takes the guard if it is free.
-    pub(super) fn try_lock(&self) -> Option<Guarded<'_>> {
-        self.claimed.try_lock().map(|claimed| Guarded { directory: self, claimed })
+    /// Returns the owner of the directory. `claimed` comes from a guard that is held.
+    fn owner(&self, store: &Inner, claimed: Option<Incarnation>) -> Result<Owner> {
+        match claimed {
+            Some(id) => Ok(Owner::Of(id)),
+            None => incarnation::owner(&**store.runtime.disk(), &store.layout.topic(&self.name)?),
+        }
     }
 
     pub(super) fn is_retired(&self, id: Incarnation) -> bool {
@@ -112,48 +119,11 @@ impl Directory {
 }
 
 impl Guarded<'_> {
-    /// Makes sure that the partition's directory exists, durably, and belongs to this incarnation.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for an incarnation that was deleted or replaced; `Missing` when it had messages that are not
-    /// on disk.
-    pub(super) fn prepare(
-        &mut self,
-        store: &Inner,
-        id: Incarnation,
-        partition: PartitionId,
-    ) -> Result<PartitionPaths> {
-        let disk = &**store.runtime.disk();
-        let topic = store.layout.topic(&self.directory.name)?;
-        if self.claimed.is_some() && files::kind(disk, topic.dir())?.is_none() {
-            // The directory was removed while the topic was in use.
-            self.look_again();
-        }
-        self.claim(store, id)?;
-        let paths = topic.partition(partition);
-        let history = self.directory.remembered(id, partition);
-        if !presence::is_whole(disk, &paths, history)? {
-            return Err(Error::Missing { dir: paths.dir().to_owned() });
-        }
-        if files::create_dir(disk, paths.dir())? {
-            // If the sync fails, the next claim repeats it.
-            *self.claimed = None;
-            files::sync_dir(disk, topic.dir())?;
-            *self.claimed = Some(id);
-        }
-        match files::kind(disk, paths.dir())? {
-            Some(FileKind::Directory) => {}
-            _ => return Err(not_a_directory(&paths)),
-        }
-        presence::begin(disk, &paths, history.start)?;
-        Ok(paths)
-    }
-
     /// Makes sure that the topic's directory exists, durably, and belongs to this incarnation: see
     /// [`incarnation::claim`].
     ///
     /// # Errors
-    /// As [`prepare`](Self::prepare).
+    /// As [`PartitionGuard::prepare`].
     pub(super) fn claim(&mut self, store: &Inner, id: Incarnation) -> Result<()> {
         let name = &self.directory.name;
         if self.directory.is_retired(id) {
@@ -194,74 +164,23 @@ impl Guarded<'_> {
         if is_here { Ok(()) } else { Err(Error::Missing { dir: paths.dir().to_owned() }) }
     }
 
-    /// Returns the partition's directory if it exists and belongs to this incarnation or has no owner yet. Creates
-    /// nothing.
-    ///
-    /// # Errors
-    /// `Missing` when the partition had messages that are not on disk.
+    /// Like [`PartitionGuard::existing`], for any partition.
     pub(super) fn existing(
         &self,
         store: &Inner,
         id: Incarnation,
         partition: PartitionId,
     ) -> Result<Option<PartitionPaths>> {
-        let history = self.directory.remembered(id, partition);
-        let paths = store.layout.topic(&self.directory.name)?.partition(partition);
-        let is_here = match self.owner(store)? {
-            Owner::Of(other) if other != id => history.limit.is_none(),
-            Owner::NoDirectory => history.limit.is_none(),
-            Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {
-                if presence::is_whole(&**store.runtime.disk(), &paths, history)? {
-                    return self.partition(store, partition);
-                }
-                false
-            }
-        };
-        if is_here { Ok(None) } else { Err(Error::Missing { dir: paths.dir().to_owned() }) }
-    }
-
-    /// Returns the partition's directory if it exists and is marked as this incarnation's. Write only to such a
-    /// directory. Creates nothing.
-    pub(super) fn owned(
-        &self,
-        store: &Inner,
-        id: Incarnation,
-        partition: PartitionId,
-    ) -> Result<Option<PartitionPaths>> {
-        if self.directory.is_retired(id) || self.owner(store)? != Owner::Of(id) {
-            return Ok(None);
-        }
-        let found = self.partition(store, partition)?;
-        let history = self.directory.remembered(id, partition);
-        match found {
-            Some(paths) if presence::is_here(&**store.runtime.disk(), &paths, history)? => Ok(Some(paths)),
-            _ => Ok(None),
-        }
+        self.directory.existing(store, self.owner(store)?, id, partition)
     }
 
     /// Returns the owner of the directory.
     pub(super) fn owner(&self, store: &Inner) -> Result<Owner> {
-        match *self.claimed {
-            Some(id) => Ok(Owner::Of(id)),
-            None => incarnation::owner(&**store.runtime.disk(), &store.layout.topic(&self.directory.name)?),
-        }
+        self.directory.owner(store, *self.claimed)
     }
 
     /// Forgets the owner of the directory; the next use checks it again.
     pub(super) fn look_again(&mut self) {
         *self.claimed = None;
     }
-
-    fn partition(&self, store: &Inner, partition: PartitionId) -> Result<Option<PartitionPaths>> {
-        let paths = store.layout.topic(&self.directory.name)?.partition(partition);
-        match files::kind(&**store.runtime.disk(), paths.dir())? {
-            None => Ok(None),
-            Some(FileKind::Directory) => Ok(Some(paths)),
-            Some(_) => Err(not_a_directory(&paths)),
-        }
-    }
-}
-
-fn not_a_directory(paths: &PartitionPaths) -> Error {
-    files::unusable(paths.dir(), "a partition is a directory, and links are not followed")
 }

@@ -1,7 +1,7 @@
 //! Cursors of a topic's children: one small file for each partition and child. It lies in the partition's directory, so
 //! that it is deleted with the topic.
 //!
-//! A file is opened under the topic's guard, while the directory is known to belong to this incarnation, and is
+//! A file is opened under the partition's guard, while the directory is known to belong to this incarnation, and is
 //! overwritten in place. Even after a failed write, the file holds a cursor that was valid at some time.
 
 use std::io;
@@ -33,8 +33,8 @@ impl Store {
         store.check_open()?;
         spec.check(partition)?;
         let topic = store.topics.get_or_create(&spec.name)?;
-        let guarded = topic.directory.lock();
-        let Some(paths) = guarded.existing(store, spec.incarnation, partition)? else { return Ok(None) };
+        let guarded = topic.directory.lock_partition(partition);
+        let Some(paths) = guarded.existing(store, spec.incarnation)? else { return Ok(None) };
         let (disk, path) = (&**store.runtime.disk(), paths.fanout_cursor(child)?);
         match files::kind(disk, &path)? {
             None => return Ok(None),
@@ -64,8 +64,8 @@ impl Store {
         spec.check(partition)?;
         let topic = store.topics.get_or_create(&spec.name)?;
         let disk = &**store.runtime.disk();
-        let guarded = topic.directory.lock();
-        let Some(paths) = guarded.owned(store, spec.incarnation, partition)? else {
+        let guarded = topic.directory.lock_partition(partition);
+        let Some(paths) = guarded.owned(store, spec.incarnation)? else {
             let reason = format!("{} of topic {} has no such partition here", spec.incarnation, spec.name);
             return Err(Error::InvalidArgument { name: "partition", reason });
         };
@@ -112,8 +112,8 @@ impl Store {
         let store = &*self.inner;
         store.check_open()?;
         let topic = store.topics.get_or_create(&spec.name)?;
-        let guarded = topic.directory.lock();
-        let Some(paths) = guarded.owned(store, spec.incarnation, partition)? else { return Ok(()) };
+        let guarded = topic.directory.lock_partition(partition);
+        let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(()) };
         let (disk, path) = (&**store.runtime.disk(), paths.fanout_cursor(child)?);
         if files::kind(disk, &path)? != Some(FileKind::File) {
             return Ok(());

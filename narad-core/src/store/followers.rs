@@ -110,8 +110,8 @@ impl Store {
         {
             return Ok(());
         }
-        let (guarded, disk) = (topic.directory.lock(), Arc::clone(store.runtime.disk()));
-        let Some(paths) = guarded.owned(store, spec.incarnation, partition)? else { return Ok(()) };
+        let (guarded, disk) = (topic.directory.lock_partition(partition), Arc::clone(store.runtime.disk()));
+        let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(()) };
         files::open_or_create(&*disk, &paths.consumer_offset())?;
         drop(guarded);
         // Nothing waits for this. If it fails, the first ack makes the name durable.

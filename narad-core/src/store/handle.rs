@@ -166,7 +166,7 @@ impl Store {
         }
     }
 
-    /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: one per core, at most 8).
+    /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: up to 8).
     /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
     pub fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {
         self.inner.open_all(specs, parallelism)

@@ -50,7 +50,7 @@ impl TopicFrames<'_> {
         let Self { store, spec } = *self;
         store.check_open()?;
         let topic = store.topics.get_or_create(&spec.name)?;
-        let paths = topic.directory.lock().existing(store, spec.incarnation, partition)?;
+        let paths = topic.directory.lock_partition(partition).existing(store, spec.incarnation)?;
         let Some(paths) = paths else { return Ok(()) };
         let log = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);
         let number = spec.codec.number();

@@ -1,13 +1,10 @@
 //! Manages the store's open logs: opens them on first use, reports statistics without opening, and closes them all.
 //!
-//! Nothing here holds the map's lock across file I/O, or one topic's guard while waiting for another's.
+//! Nothing here holds the map's lock across file I/O, or one guard while waiting for another.
 
 use std::{
     num::NonZero,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::Ordering},
     thread,
     time::Duration,
 };
@@ -16,11 +13,9 @@ use parking_lot::Mutex;
 
 use super::{
     Ailment, Inner, OpenFailure, PartitionStats, TopicSpec,
-    directory::Guarded,
     incarnation::Owner,
-    layout::PartitionPaths,
     open_log::OpenLog,
-    topic::{Mark, Topic},
+    side_by_side::{MOST_SYNCING, side_by_side},
 };
 use crate::{
     Error, Result,
@@ -29,16 +24,8 @@ use crate::{
     log::{self, Log},
 };
 
-/// The default number of logs opened, or topics closed, at the same time.
-const MOST_AT_ONCE: usize = 8;
-
-/// A partition whose topic's guard is held.
-enum Prepared {
-    /// Its log is open.
-    Open(Log),
-    /// It is closed, and its files are here.
-    Closed(PartitionPaths, Mark),
-}
+/// The most logs that are opened at the same time by default.
+const MOST_OPENING: usize = 8;
 
 impl Inner {
     /// Returns the log if it is open. Touches no file and takes no guard.
@@ -64,45 +51,20 @@ impl Inner {
             return Ok(open.log.clone());
         }
         let topic = self.topics.get_or_create(&spec.name)?;
-        let mut guarded = topic.directory.lock();
-        match self.prepare(&topic, &mut guarded, spec, partition)? {
-            Prepared::Open(log) => Ok(log),
-            Prepared::Closed(paths, mark) => self.open_prepared(&topic, spec, partition, &paths, mark),
-        }
-    }
-
-    fn prepare(
-        &self,
-        topic: &Topic,
-        guarded: &mut Guarded<'_>,
-        spec: &TopicSpec,
-        partition: PartitionId,
-    ) -> Result<Prepared> {
+        let mut guarded = topic.directory.lock_partition(partition);
         // Another thread may have opened it, or closed the store, while this one waited for the guard.
         if let Some(open) = self.open_log(spec, partition)? {
-            return Ok(Prepared::Open(open.log.clone()));
+            return Ok(open.log.clone());
         }
         let mark = topic.mark();
-        let prepared = guarded.prepare(self, spec.incarnation, partition);
+        let prepared = guarded.prepare(self, spec.incarnation);
         if matches!(prepared, Err(Error::Missing { .. })) {
             topic.missing.lock().insert(partition);
             self.has_missing.store(true, Ordering::Release);
         } else {
             topic.missing.lock().remove(&partition);
         }
-        Ok(Prepared::Closed(prepared?, mark))
-    }
-
-    /// Opens a prepared partition's log. The guard must be held by this thread, or by one that waits for this thread.
-    fn open_prepared(
-        &self,
-        topic: &Topic,
-        spec: &TopicSpec,
-        partition: PartitionId,
-        paths: &PartitionPaths,
-        mark: Mark,
-    ) -> Result<Log> {
-        let log = Log::open(&self.runtime, paths.dir(), spec.log_options(partition))?;
+        let log = Log::open(&self.runtime, prepared?.dir(), spec.log_options(partition))?;
         let history = topic.directory.history(spec.incarnation).of(partition);
         if history.limit.is_some() && log.next_offset() <= history.start {
             tracing::warn!(topic = %spec.name, %partition, "the partition is empty, but it had messages; they are lost, unless the broker was killed while it wrote the first one");
@@ -134,11 +96,11 @@ impl Inner {
             return Ok(open.log.stats().into());
         }
         // A log that is being closed is half written. The thread that closes it holds the guard.
-        let guarded = topic.directory.lock();
+        let guarded = topic.directory.lock_partition(partition);
         if let Some(open) = topic.find(spec.incarnation, partition) {
             return Ok(open.log.stats().into());
         }
-        match guarded.existing(self, spec.incarnation, partition)? {
+        match guarded.existing(self, spec.incarnation)? {
             Some(paths) => Ok(log::peek(&self.runtime, paths.dir())?.into()),
             None => {
                 let start = topic.directory.remembered(spec.incarnation, partition).start;
@@ -153,60 +115,25 @@ impl Inner {
                 topic.learn(spec);
             }
         }
+        let mut partitions: Vec<_> =
+            specs.iter().flat_map(|spec| spec.partitions_here().map(move |one| (spec, one))).collect();
+        // Topics take turns, because the first open of each delays its others.
+        partitions.sort_by_key(|&(_, partition)| partition);
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        let threads = parallelism.map_or(cores.min(MOST_OPENING)..=MOST_OPENING, |given| given..=given);
         let failures = Mutex::new(Vec::new());
-        side_by_side(specs, parallelism, |spec, idle| {
-            let failed = |partition: PartitionId, error: Error| {
-                // Nothing is wrong with the partitions of a store that was closed meanwhile.
-                if !matches!(error, Error::Closed) {
-                    tracing::error!(topic = %spec.name, %partition, %error, "could not open a partition");
-                    self.count_error("open");
-                }
-                failures.lock().push(OpenFailure { topic: spec.name.clone(), partition, error });
-            };
-            let mut left: Vec<_> = spec.partitions_here().collect();
-            while !left.is_empty() {
-                let helpers = idle.take(left.len() - 1);
-                let some: Vec<_> = left.drain(..=helpers).collect();
-                self.open_some(spec, &some, &failed);
-                idle.give(helpers);
+        side_by_side(&**self.runtime.clock(), &partitions, threads, |&(spec, partition)| {
+            let Err(error) = self.log(spec, partition) else { return };
+            // Nothing is wrong with the partitions of a store that was closed meanwhile.
+            if !matches!(error, Error::Closed) {
+                tracing::error!(topic = %spec.name, %partition, %error, "could not open a partition");
+                self.count_error("open");
             }
+            failures.lock().push(OpenFailure { topic: spec.name.clone(), partition, error });
         });
         let mut failures = failures.into_inner();
         failures.sort_by(|one, other| (&one.topic, one.partition.0).cmp(&(&other.topic, other.partition.0)));
         failures
-    }
-
-    /// Opens these partitions, in parallel if there are several. The guard is held for these only, so other callers do
-    /// not wait for all partitions of the topic.
-    fn open_some(
-        &self,
-        spec: &TopicSpec,
-        partitions: &[PartitionId],
-        failed: &(impl Fn(PartitionId, Error) + Sync),
-    ) {
-        let topic = self.topics.get_or_create(&spec.name);
-        let (Ok(topic), [_, _, ..]) = (topic, partitions) else {
-            for &partition in partitions {
-                _ = self.log(spec, partition).map_err(|error| failed(partition, error));
-            }
-            return;
-        };
-        let mut guarded = topic.directory.lock();
-        thread::scope(|scope| {
-            let topic = &topic;
-            for &partition in partitions {
-                match self.prepare(topic, &mut guarded, spec, partition) {
-                    Ok(Prepared::Open(_)) => {}
-                    Ok(Prepared::Closed(paths, mark)) => {
-                        on_a_thread(scope, move || {
-                            let opened = self.open_prepared(topic, spec, partition, &paths, mark);
-                            _ = opened.map_err(|error| failed(partition, error));
-                        });
-                    }
-                    Err(error) => failed(partition, error),
-                }
-            }
-        });
     }
 
     /// Returns how many logs are open.
@@ -230,28 +157,30 @@ impl Inner {
         found
     }
 
-    /// Closes every log, several topics at a time. Returns the first failure; each is logged.
+    /// Closes every log, several at a time. Returns the first failure; each is logged.
     pub(super) fn close_all(&self) -> Result<()> {
-        let topics = self.topics.all();
-        let outcome = Mutex::new(Ok(()));
-        side_by_side(&topics, None, |topic, _| {
-            let _guarded = topic.directory.lock();
-            for open in topic.open_logs() {
-                match topic.close_log(&open) {
-                    Ok(()) | Err(Error::Closed) => {}
-                    Err(error) => {
-                        tracing::error!(topic = %topic.name(), partition = %open.partition, %error,
-                            "could not close a partition");
-                        self.count_error("close");
-                        let mut first = outcome.lock();
-                        if first.is_ok() {
-                            *first = Err(error);
-                        }
-                    }
+        let (topics, mut partitions) = (self.topics.all(), Vec::new());
+        for topic in &topics {
+            partitions.extend(topic.directory.used_partitions().into_iter().map(|one| (topic, one)));
+        }
+        // A log that hangs must not keep those of other topics open.
+        let threads = topics.len().min(MOST_SYNCING)..=MOST_SYNCING;
+        let failure = OnceLock::new();
+        side_by_side(&**self.runtime.clock(), &partitions, threads, |&(topic, partition)| {
+            let _guarded = topic.directory.lock_partition(partition);
+            let Some(open) = topic.log_of(partition) else { return };
+            match topic.close_log(&open) {
+                Ok(()) | Err(Error::Closed) => {}
+                Err(error) => {
+                    tracing::error!(topic = %topic.name(), %partition, %error, "could not close a partition");
+                    self.count_error("close");
+                    _ = failure.set(error);
                 }
             }
         });
-        outcome.into_inner()
+        // Wait for work on whole topics, such as a delete.
+        topics.iter().for_each(|topic| drop(topic.directory.lock()));
+        failure.into_inner().map_or(Ok(()), Err)
     }
 }
 
@@ -263,56 +192,5 @@ impl DescriptorHolder for Inner {
         let without = logs.filter(|open| open.log.release_files()).count();
         tracing::warn!(without, "out of file descriptors; closed those of idle logs");
         true
-    }
-}
-
-/// The number of unused thread slots.
-struct Idle(AtomicUsize);
-
-impl Idle {
-    /// Takes up to `wanted` slots, and returns how many it got.
-    fn take(&self, wanted: usize) -> usize {
-        let left = |idle: usize| Some(idle.saturating_sub(wanted));
-        let before = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
-        before.unwrap_or_else(|idle| idle).min(wanted)
-    }
-
-    fn give(&self, threads: usize) {
-        self.0.fetch_add(threads, Ordering::Relaxed);
-    }
-}
-
-/// Runs `work` for each item on a few threads. When no item is left for a thread, it counts as idle, and the remaining
-/// `work` calls may start another thread in its place.
-fn side_by_side<T: Sync>(items: &[T], parallelism: Option<usize>, work: impl Fn(&T, &Idle) + Sync) {
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    let most = parallelism.unwrap_or(cores.min(MOST_AT_ONCE)).max(1);
-    let threads = most.min(items.len()).max(1);
-    let (next, idle) = (AtomicUsize::new(0), Idle(AtomicUsize::new(most - threads)));
-    let run = || {
-        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
-            work(item, &idle);
-        }
-        idle.give(1);
-    };
-    thread::scope(|scope| {
-        for _ in 1..threads {
-            on_a_thread(scope, run);
-        }
-        run();
-    });
-}
-
-/// Runs `work` on a new thread of the scope, or in this one if the system cannot create a thread.
-fn on_a_thread<'scope>(scope: &'scope thread::Scope<'scope, '_>, work: impl FnOnce() + Send + 'scope) {
-    let work = Arc::new(Mutex::new(Some(work)));
-    let taken = Arc::clone(&work);
-    let run = move || {
-        let work = taken.lock().take();
-        work.map(|work| work())
-    };
-    if thread::Builder::new().spawn_scoped(scope, run).is_err() {
-        let work = work.lock().take();
-        _ = work.map(|work| work());
     }
 }

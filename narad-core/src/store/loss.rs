@@ -38,8 +38,8 @@ impl Store {
         store.check_open()?;
         spec.check(partition)?;
         let topic = store.topics.get_or_create(&spec.name)?;
-        let mut guarded = topic.directory.lock();
-        let paths = guarded.prepare(store, spec.incarnation, partition)?;
+        let mut guarded = topic.directory.lock_partition(partition);
+        let paths = guarded.prepare(store, spec.incarnation)?;
         presence::leave_trace(&**store.runtime.disk(), &paths)
     }
 

@@ -32,8 +32,8 @@
 //! Get the log from the store at each use, as above. The store may close a [`Log`](crate::log::Log) that is kept for
 //! longer (reads do not count as use); it then returns `Closed`.
 //!
-//! Lock order, outermost first: a log's produce lock, the topic's guard, the maps. File I/O happens under the guard
-//! only, so opening or closing a log blocks callers of its own topic and no others.
+//! Lock order, outermost first: a log's produce lock, a partition's guard or the topic's, the maps. File I/O happens
+//! under a guard only, so opening or closing a log never blocks callers of another topic.
 
 mod background;
 mod backoff;
@@ -61,6 +61,7 @@ mod plugin_place;
 mod presence;
 mod quarantine;
 mod reaper;
+mod side_by_side;
 mod snapshot;
 mod spec;
 mod stored_bytes;

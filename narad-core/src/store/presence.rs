@@ -1,6 +1,6 @@
 //! Detects missing partition files, and starts a new log once their loss is accepted.
 //!
-//! Called with the topic's guard held. Removes nothing: segments from before the start are moved aside.
+//! Called with the partition's guard held. Removes nothing: segments from before the start are moved aside.
 
 use std::{ffi::OsString, io};
 

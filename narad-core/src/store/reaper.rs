@@ -1,8 +1,8 @@
 //! Periodic maintenance of open logs: applies retention, closes idle logs, reopens poisoned ones, and releases file
 //! descriptors.
 //!
-//! One reaper serves all logs of the store. It never waits for a topic's guard: if another thread has it, that thread
-//! is opening or closing a log, and the reaper skips the log until the next step. If a reaper hangs on a log, its
+//! One reaper serves all logs of the store. It never waits for a partition's guard: if another thread has it, that thread
+//! is using its files, and the reaper skips the log until the next step. If a reaper hangs on a log, its
 //! replacement skips that log.
 
 use std::{
@@ -92,7 +92,7 @@ impl Reaper {
     }
 }
 
-/// Calls `work` for each open log of `topics`. Returns true if it returned true for all.
+/// Calls `work` for each open log of `topics`, until the store closes. Returns true if it returned true for all.
 fn each_log(
     store: &Inner,
     topics: Vec<Arc<Topic>>,
@@ -101,6 +101,9 @@ fn each_log(
     let mut all = true;
     for topic in topics {
         for open in topic.open_logs() {
+            if store.check_open().is_err() {
+                return all;
+            }
             store.reaper.beat.at_work(store.now());
             let Some(_turn) = Turn::take(&open.reaping) else { continue };
             all &= work(&topic, &open);
@@ -133,7 +136,7 @@ fn heal(store: &Inner, topic: &Topic, open: &OpenLog, now: Duration) -> bool {
     if backoff.waits_until(now).is_some() {
         return false;
     }
-    let Some(_guarded) = topic.directory.try_lock() else { return false };
+    let Some(_guarded) = topic.directory.try_lock_partition(open.partition) else { return false };
     store.count_error("reopen_try");
     match open.log.reopen() {
         Ok(()) => {
@@ -189,7 +192,7 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
     if store.options.cold_walk.is_none() && ages && open.log.stats().bytes > 0 {
         return true;
     }
-    let Some(_guarded) = topic.directory.try_lock() else { return true };
+    let Some(_guarded) = topic.directory.try_lock_partition(open.partition) else { return true };
     let cold = ColdPartition::closed(open.log.segments(), open.known_frontier());
     match topic.close_log(open) {
         Ok(()) | Err(Error::Closed) => {

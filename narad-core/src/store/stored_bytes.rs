@@ -20,12 +20,12 @@ impl Inner {
     }
 
     fn look_at_files(&self, topic: &Topic, spec: &TopicSpec, partition: PartitionId) -> Result<u64> {
-        // While the guard is held, no log of the topic is opened or closed.
-        let guarded = topic.directory.lock();
+        // While the guard is held, the log is neither opened nor closed.
+        let guarded = topic.directory.lock_partition(partition);
         if let Some(held) = known(topic, spec, partition) {
             return Ok(held);
         }
-        let Some(paths) = guarded.owned(self, spec.incarnation, partition)? else { return Ok(0) };
+        let Some(paths) = guarded.owned(self, spec.incarnation)? else { return Ok(0) };
         let segments = peek_segments(&self.runtime, paths.dir())?;
         let held = sum(&segments);
         topic.cold.lock().entry(partition).or_default().segments = Some(segments);

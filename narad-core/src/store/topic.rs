@@ -1,6 +1,6 @@
 //! The state of one topic: its directory, its open logs, cached facts about its closed ones, its consumers.
 //!
-//! Lock order: the directory's guard, then any of the maps. The maps are never locked across file I/O.
+//! Lock order: a guard of the directory, then any of the maps. The maps are never locked across file I/O.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -16,6 +16,7 @@ use super::{
     consumer_state::TopicPositions,
     directory::{Directory, Tenant},
     open_log::OpenLog,
+    side_by_side::{MOST_SYNCING, side_by_side},
 };
 use crate::{
     Result,
@@ -112,6 +113,11 @@ impl Topic {
         logs.get(&partition).filter(|open| open.serves(incarnation)).cloned()
     }
 
+    /// Returns the partition's log, of any incarnation, if it is in the map.
+    pub(super) fn log_of(&self, partition: PartitionId) -> Option<Arc<OpenLog>> {
+        self.logs.read().get(&partition).cloned()
+    }
+
     /// Returns the high watermark of each of `partitions` whose log is open, and counts these as used at `now`.
     pub(super) fn ends(
         &self,
@@ -166,12 +172,13 @@ impl Topic {
             let mut logs = self.logs.write();
             logs.extract_if(|_, open| which(open)).map(|(_, open)| open).collect()
         };
-        for open in closing {
+        let Some(first) = closing.first() else { return };
+        side_by_side(first.log.clock(), &closing, 1..=MOST_SYNCING, |open| {
             if let Err(error) = open.log.close() {
                 // Its content is deleted with the topic.
                 tracing::debug!(topic = %self.name(), partition = %open.partition, %error, "closed a retired log");
             }
-        }
+        });
     }
 
     /// Returns the current change counts. Call it before an open; see [`install`](Self::install).

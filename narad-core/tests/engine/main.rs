@@ -71,6 +71,7 @@ mod store_lock;
 mod store_logs;
 mod store_no_sync_is_idle;
 mod store_retention;
+mod store_slow_disk;
 mod store_snapshot;
 mod wr_02_sync_policy;
 mod wr_03_timers;

@@ -50,7 +50,7 @@ fn st_01_a_log_is_opened_once_and_is_there_after_a_restart() {
 }
 
 #[test]
-fn st_01_a_topic_that_is_slow_to_open_stalls_no_other() {
+fn st_01_a_partition_that_is_slow_to_open_stalls_no_other() {
     let bench = Bench::new(1);
     let store = bench.open();
     commit(&store.log(&topic("slow", 1), p(0)).unwrap(), "x");
@@ -60,23 +60,26 @@ fn st_01_a_topic_that_is_slow_to_open_stalls_no_other() {
     bench.disk.inject(Fault::hold(CallKind::List, &gate).named("p00000"));
     let (done, opened) = mpsc::channel();
     std::thread::scope(|scope| {
-        for partition in [0, 1] {
+        for _ in 0..2 {
             let (store, done) = (store.clone(), done.clone());
-            scope.spawn(move || done.send(store.log(&topic("slow", 1), p(partition)).is_ok()).unwrap());
+            scope.spawn(move || done.send(store.log(&topic("slow", 1), p(0)).is_ok()).unwrap());
             gate.wait_for(1);
         }
         commit(&store.log(&topic("quick", 2), p(1)).unwrap(), "x");
+        commit(&store.log(&topic("slow", 1), p(1)).unwrap(), "x");
+        store.record_position(&topic("slow", 1), p(0), position(0, &[]));
         store.record_position(&topic("slow", 1), p(2), position(1, &[]));
         store.record_position(&topic("quick", 2), p(2), position(1, &[]));
         bench.ticks(&store, 2);
         assert!(bench.disk.contents("/data/topics/quick/p00002/consumer.ahead").is_some());
+        assert!(bench.disk.contents("/data/topics/slow/p00002/consumer.ahead").is_some());
         store.set_retention("slow", topic("slow", 1).retention);
-        assert!(opened.try_recv().is_err(), "the slow topic's callers still wait");
+        assert!(opened.try_recv().is_err(), "the slow partition's callers still wait");
         gate.open();
     });
     assert!(opened.try_iter().all(|opened| opened));
     bench.ticks(&store, 2);
-    assert!(bench.disk.contents("/data/topics/slow/p00002/consumer.ahead").is_some());
+    assert!(bench.disk.contents("/data/topics/slow/p00000/consumer.ahead").is_some());
 }
 
 #[test]
@@ -122,7 +125,7 @@ fn st_03_partitions_of_one_topic_are_opened_at_once_and_no_more_of_them_than_ask
     std::thread::scope(|scope| {
         let opening = scope.spawn(|| store.open_all(std::slice::from_ref(&spec), Some(2)));
         gate.wait_for(2);
-        // These two hold the guard together, and the third partition is not opened before they are done.
+        // The third partition is not opened before one of these two is done.
         assert!(store.opened(&spec, p(0)).is_none() && store.opened(&spec, p(1)).is_none());
         assert!(bench.disk.take_calls().iter().all(|call| !call.path.ends_with("p00002")));
         gate.open();

@@ -2,8 +2,8 @@
 
 use std::{
     sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicU32, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -18,8 +18,14 @@ use super::{
 use crate::{
     Result,
     identity::{Incarnation, PartitionId},
-    store::Inner,
+    store::{
+        Inner,
+        side_by_side::{MOST_SYNCING, side_by_side},
+    },
 };
+
+/// The most threads of a pass that no caller waits for. More would take a throttled disk away from commits.
+const MOST_IN_BACKGROUND: usize = 4;
 
 /// Tracks the partitions whose position in memory is newer than their files.
 #[derive(Debug, Default)]
@@ -59,37 +65,47 @@ impl Committer {
     ) -> (Option<Duration>, Result<()>) {
         let mut allowance = self.turn.lock();
         let work = std::mem::take(&mut *self.trailing.lock());
-        let most_held = store.options.held_position_files.max(1);
-        let (mut still, mut due, mut outcome) = (Vec::new(), None::<Duration>, Ok(()));
-        let mut held = work.iter().map(|(_, tracked)| tracked.held_files()).sum::<usize>();
-        for (topic, tracked) in work {
-            let held_before = tracked.held_files();
+        let held = AtomicUsize::new(work.iter().map(|(_, tracked)| tracked.held_files()).sum());
+        let (due, failure) = (Mutex::new(None::<Duration>), OnceLock::new());
+        let most = if exact { MOST_SYNCING } else { MOST_IN_BACKGROUND };
+        side_by_side(&**store.runtime.clock(), &work, 1..=most, |(topic, tracked)| {
             let step = Step { store, directory: &topic.directory, allowance: &allowance, now, exact };
-            let (next, mut result) = tracked.step(step);
-            held = held + tracked.held_files() - held_before;
-            if held > most_held && result.is_ok() {
-                // The next write opens the files again.
-                let before = tracked.held_files();
-                result = tracked.release_files();
-                held -= before - tracked.held_files();
-            }
+            let (next, result) = step_within_limit(tracked, step, &held);
             if let Err(error) = result {
                 store.count_error("consumer_state");
                 if !tracked.keeps_failing() {
                     tracing::error!(topic = %topic.directory.name, partition = %tracked.partition, %error,
                         "could not write a consumer's position; it will be tried again");
                 }
-                outcome = outcome.and(Err(error));
+                _ = failure.set(error);
             }
-            if next.is_none() && topic.forget_if_written(&tracked) {
-                continue;
+            if next.is_none() && topic.forget_if_written(tracked) {
+                return;
             }
-            let next = next.unwrap_or(now.saturating_add(TICK));
-            due = Some(due.map_or(next, |due| due.min(next)));
-            still.push((topic, tracked));
-        }
+            self.trailing.lock().push((Arc::clone(topic), Arc::clone(tracked)));
+            let (next, mut due) = (next.unwrap_or(now.saturating_add(TICK)), due.lock());
+            *due = Some(due.map_or(next, |due| due.min(next)));
+        });
         allowance.end_pass(now);
-        self.trailing.lock().extend(still);
-        (due, outcome)
+        (due.into_inner(), failure.into_inner().map_or(Ok(()), Err))
     }
+}
+
+/// Runs a position's step. Then closes its files if all positions together have too many `held`.
+fn step_within_limit(
+    tracked: &TrackedPosition,
+    step: Step<'_>,
+    held: &AtomicUsize,
+) -> (Option<Duration>, Result<()>) {
+    let before = tracked.held_files();
+    let (next, mut result) = tracked.step(step);
+    let after = tracked.held_files();
+    held.fetch_add(after, Ordering::Relaxed);
+    let all = held.fetch_sub(before, Ordering::Relaxed) - before;
+    if all > step.store.options.held_position_files.max(1) && result.is_ok() {
+        // The next write opens the files again.
+        result = tracked.release_files();
+        held.fetch_sub(after - tracked.held_files(), Ordering::Relaxed);
+    }
+    (next, result)
 }

@@ -20,8 +20,8 @@ impl Store {
         spec.check(partition)?;
         let topic = store.topics.get_or_create(&spec.name)?;
         let stated = {
-            let guarded = topic.directory.lock();
-            let Some(paths) = guarded.existing(store, spec.incarnation, partition)? else { return Ok(false) };
+            let guarded = topic.directory.lock_partition(partition);
+            let Some(paths) = guarded.existing(store, spec.incarnation)? else { return Ok(false) };
             recover(&**store.runtime.disk(), &paths)?.position
         };
         if stated.frontier.max(stated.acked.last().copied()) < Some(end) {

@@ -4,7 +4,15 @@
 //! One file is the anchor, which is known to be durable. The other is the window, which is overwritten. The anchor is
 //! never written to, so the newest durable details survive every crash.
 
-use std::{cell::Cell, fmt::Debug, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fmt::Debug,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use super::{Files, Step, TICK, TrackedPosition, topic::Change};
 use crate::{
@@ -31,12 +39,13 @@ const SMALL: u64 = 4096;
 pub(super) struct Allowance {
     due: Duration,
     /// The bytes of the running pass.
-    written: Cell<u64>,
+    written: AtomicU64,
 }
 
 impl Allowance {
     pub(super) fn end_pass(&mut self, now: Duration) {
-        self.due = self.due.max(now.saturating_add(time_for(self.written.take(), STORE_BYTES_PER_SECOND)));
+        let written = std::mem::take(self.written.get_mut());
+        self.due = self.due.max(now.saturating_add(time_for(written, STORE_BYTES_PER_SECOND)));
     }
 }
 
@@ -74,8 +83,8 @@ impl Store {
         store.check_open()?;
         spec.check(partition)?;
         let topic = store.topics.get_or_create(&spec.name)?;
-        let guarded = topic.directory.lock();
-        let Some(paths) = guarded.existing(store, spec.incarnation, partition)? else {
+        let guarded = topic.directory.lock_partition(partition);
+        let Some(paths) = guarded.existing(store, spec.incarnation)? else {
             return Ok(Vec::new());
         };
         let newest = newest(read(&**store.runtime.disk(), &paths)?);
@@ -143,7 +152,7 @@ impl DetailsFiles {
 }
 
 impl TrackedPosition {
-    /// Writes `details`, if given. Returns `false` if they must be written later: the topic's guard was taken, or large
+    /// Writes `details`, if given. Returns `false` if they must be written later: the partition's guard was taken, or large
     /// details were written a short time ago.
     pub(super) fn write_details(
         &self,
@@ -182,7 +191,7 @@ impl TrackedPosition {
         files.details_due = Some(step.now.saturating_add(time_for(len, BYTES_PER_SECOND).max(TICK)));
         files.has_large_details = len > SMALL;
         if files.has_large_details {
-            step.allowance.written.update(|written| written.saturating_add(len));
+            step.allowance.written.fetch_add(len, Ordering::Relaxed);
         }
         Ok(true)
     }

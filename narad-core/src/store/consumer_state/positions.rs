@@ -32,12 +32,12 @@ impl Inner {
             return Ok(from_start(position));
         }
         let mut position = {
-            let guarded = topic.directory.lock();
+            let guarded = topic.directory.lock_partition(partition);
             // Another thread may have recorded it while this one waited for the guard.
             if let Some(position) = topic.consumers.recorded(spec.incarnation, partition) {
                 return Ok(from_start(position));
             }
-            match guarded.existing(self, spec.incarnation, partition)? {
+            match guarded.existing(self, spec.incarnation)? {
                 Some(paths) => self.recovered_position(&paths)?,
                 None => return Ok(from_start(ConsumerPosition::default())),
             }
@@ -62,8 +62,8 @@ impl Inner {
         if let Some(position) = topic.consumers.recorded(spec.incarnation, partition) {
             return Ok(position.frontier);
         }
-        let guarded = topic.directory.lock();
-        let Some(paths) = guarded.existing(self, spec.incarnation, partition)? else { return Ok(None) };
+        let guarded = topic.directory.lock_partition(partition);
+        let Some(paths) = guarded.existing(self, spec.incarnation)? else { return Ok(None) };
         Ok(recover(&**self.runtime.disk(), &paths)?.position.frontier)
     }
 

@@ -95,7 +95,7 @@ pub(super) struct Step<'a> {
     pub(super) directory: &'a Directory,
     pub(super) allowance: &'a Allowance,
     pub(super) now: Duration,
-    /// True to write and sync everything now, and to wait for the topic's guard.
+    /// True to write and sync everything now, and to wait for the partition's guard.
     pub(super) exact: bool,
 }
 
@@ -185,8 +185,8 @@ impl TrackedPosition {
         }
     }
 
-    /// Writes `position`, if given, to the window. Returns `false` if the topic's guard was taken and the file could
-    /// not be opened: other topics must not wait for this one.
+    /// Writes `position`, if given, to the window. Returns `false` if the partition's guard was taken and the file could
+    /// not be opened: other partitions must not wait for this one.
     fn write_ahead(
         &self,
         files: &mut Files,
@@ -230,20 +230,24 @@ impl TrackedPosition {
         Ok(())
     }
 
-    /// Opens a file of the partition under the topic's guard, once the directory is known to belong to this
+    /// Opens a file of the partition under the partition's guard, once the directory is known to belong to this
     /// incarnation. Returns `None` if the guard is taken, or the position is retired.
     pub(super) fn access<T>(
         &self,
         step: Step<'_>,
         open: impl FnOnce(&PartitionPaths) -> Result<T>,
     ) -> Result<Option<T>> {
-        let guarded = if step.exact { Some(step.directory.lock()) } else { step.directory.try_lock() };
+        let guarded = if step.exact {
+            Some(step.directory.lock_partition(self.partition))
+        } else {
+            step.directory.try_lock_partition(self.partition)
+        };
         let Some(mut guarded) = guarded else { return Ok(None) };
+        let paths = guarded.prepare(step.store, self.incarnation)?;
         // The topic may have been deleted since the step began, and restored with the same incarnation.
         if self.memory.lock().retired {
             return Ok(None);
         }
-        let paths = guarded.prepare(step.store, self.incarnation, self.partition)?;
         open(&paths).map(Some)
     }
 

@@ -1,0 +1,156 @@
+//! On a slow disk, the partitions of a topic wait for their fsyncs together. Work on the whole topic still waits for each.
+
+use std::{
+    path::Path,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
+
+use narad_core::{
+    clock::Clock,
+    format::Batch,
+    runtime::Runtime,
+    store::{Store, StoreOptions, TopicSpec},
+    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival, seed},
+};
+
+use crate::store_support::{DATA, at, p, position, topic};
+
+const PARTITIONS: u32 = 64;
+
+/// A clock by which everything takes at least a millisecond.
+#[derive(Debug)]
+struct Racing(ManualClock);
+
+impl Clock for Racing {
+    fn unix_ms(&self) -> i64 {
+        self.0.unix_ms()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.0.advance(Duration::from_millis(1));
+        self.0.monotonic()
+    }
+}
+
+fn open(disk: &SimDisk) -> Store {
+    let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(Racing(ManualClock::new())));
+    Store::open(&runtime, Path::new(DATA), StoreOptions::default()).unwrap()
+}
+
+fn wide() -> TopicSpec {
+    let mut spec = topic("wide", 1);
+    spec.partitions = PARTITIONS;
+    spec
+}
+
+/// Returns a store with a committed and settled record in each partition. The positions are only in memory.
+fn used() -> (SimDisk, Store) {
+    let disk = SimDisk::new(seed());
+    let store = open(&disk);
+    for partition in (0..PARTITIONS).map(p) {
+        store.log(&wide(), partition).unwrap().commit(Batch::of(b"", b"x")).unwrap();
+        store.record_position(&wide(), partition, position(0, &[]));
+    }
+    (disk, store)
+}
+
+/// Runs `work`, and fails unless `together` of its later fsyncs of `files` overlap.
+fn overlapping(disk: &SimDisk, files: &str, together: usize, work: impl FnOnce() + Send) {
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(files).at(48).onwards());
+    thread::scope(|scope| {
+        scope.spawn(work);
+        gate.wait_for(together);
+        let waiting = gate.arrived();
+        gate.open();
+        assert_eq!(waiting, together);
+    });
+}
+
+fn assert_settled(store: &Store) {
+    for partition in (0..PARTITIONS).map(p) {
+        assert_eq!(store.log(&wide(), partition).unwrap().high_watermark(), at(1));
+        assert_eq!(store.consumer_position(&wide(), partition).unwrap(), position(0, &[]));
+    }
+}
+
+#[test]
+fn a_close_overlaps_logs_and_positions() {
+    for files in ["hwm", "consumer.offset"] {
+        let (disk, store) = used();
+
+        overlapping(&disk, files, 16, || store.close().unwrap());
+
+        assert_eq!(disk.open_files(), 0);
+        disk.power_loss_keeping(Survival::Nothing);
+        assert_settled(&open(&disk));
+    }
+}
+
+#[test]
+fn a_tick_overlaps_a_few_positions() {
+    let (disk, store) = used();
+
+    overlapping(&disk, "consumer.ahead", 4, || store.tick());
+
+    disk.crash_process();
+    assert_settled(&open(&disk));
+}
+
+#[test]
+fn a_start_after_a_crash_overlaps_recoveries() {
+    let (disk, _crashed) = used();
+    disk.crash_process();
+    let store = open(&disk);
+
+    overlapping(&disk, "*.log", 8, || assert!(store.open_all(&[wide()], None).is_empty()));
+}
+
+#[test]
+fn a_delete_overlaps_closes() {
+    let (disk, store) = used();
+
+    overlapping(&disk, "hwm", 16, || store.delete_topic("wide", wide().incarnation).unwrap());
+
+    assert!(!store.has_files("wide").unwrap());
+}
+
+#[test]
+fn a_close_and_a_delete_wait_for_an_open_and_close_its_log() {
+    let ends: [fn(&Store) -> narad_core::Result<()>; 2] =
+        [Store::close, |store| store.delete_topic("wide", wide().incarnation)];
+    for end in ends {
+        let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+        let store = open(&disk);
+        let (done, ended) = mpsc::channel();
+        disk.inject(Fault::hold(CallKind::List, &gate).named("p00000"));
+        thread::scope(|scope| {
+            let opening = scope.spawn(|| store.log(&wide(), p(0)).unwrap());
+            gate.wait_for(1);
+
+            scope.spawn(|| done.send(end(&store)).unwrap());
+            let early = ended.recv_timeout(Duration::from_millis(50));
+            gate.open();
+
+            assert!(early.is_err(), "it did not wait");
+            ended.recv().unwrap().unwrap();
+            assert!(opening.join().unwrap().is_closed());
+        });
+    }
+}
+
+#[test]
+fn the_name_of_a_partition_is_synced_again_after_a_failure() {
+    let disk = SimDisk::new(seed());
+    let store = open(&disk);
+    store.log(&wide(), p(0)).unwrap();
+    disk.inject(Fault::fail(CallKind::SyncDir, Failure::Io).named("wide"));
+    store.leave_trace(&wide(), p(1)).unwrap_err();
+
+    store.leave_trace(&wide(), p(1)).unwrap();
+
+    disk.power_loss_keeping(Survival::Nothing);
+    assert!(disk.contents("/data/topics/wide/p00001/hwm").is_some());
+}
