@@ -16,7 +16,7 @@ use std::{
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 pub(super) use self::partition::PartitionGuard;
-use self::partition::PartitionLock;
+use self::partition::PartitionState;
 use super::{
     Inner,
     history::{PartitionHistory, TopicHistory},
@@ -47,7 +47,7 @@ pub(super) struct Directory {
     tenant: Weak<dyn Tenant>,
     /// The incarnation that owns the directory, once this process has checked and durably marked it.
     claimed: RwLock<Option<Incarnation>>,
-    partitions: Mutex<BTreeMap<PartitionId, PartitionLock>>,
+    partitions: Mutex<BTreeMap<PartitionId, Arc<Mutex<PartitionState>>>>,
     retired: Mutex<VecDeque<Incarnation>>,
     histories: Mutex<HashMap<Incarnation, Arc<TopicHistory>>>,
 }
@@ -146,6 +146,12 @@ impl Guarded<'_> {
             *self.claimed = Some(id);
         }
         Ok(())
+    }
+
+    /// Like [`claim`](Self::claim), but does not trust an earlier claim of `id`: its directory may have been removed.
+    fn claim_again(&mut self, store: &Inner, id: Incarnation) -> Result<()> {
+        self.claimed.take_if(|former| *former == id);
+        self.claim(store, id)
     }
 
     /// Fails if the topic has messages whose directory is missing. A new directory would be in the way when the old one

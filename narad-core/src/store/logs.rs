@@ -16,6 +16,7 @@ use super::{
     incarnation::Owner,
     open_log::OpenLog,
     side_by_side::{MOST_SYNCING, side_by_side},
+    topic::Topic,
 };
 use crate::{
     Error, Result,
@@ -24,8 +25,8 @@ use crate::{
     log::{self, Log},
 };
 
-/// The most logs that are opened at the same time by default.
-const MOST_OPENING: usize = 8;
+/// The default number of logs opened, or topics closed, at the same time.
+const MOST_AT_ONCE: usize = 8;
 
 impl Inner {
     /// Returns the log if it is open. Touches no file and takes no guard.
@@ -58,7 +59,8 @@ impl Inner {
         }
         let mark = topic.mark();
         let prepared = guarded.prepare(self, spec.incarnation);
-        if matches!(prepared, Err(Error::Missing { .. })) {
+        // A delete can come between a failed claim and this check.
+        if matches!(prepared, Err(Error::Missing { .. })) && !topic.directory.is_retired(spec.incarnation) {
             topic.missing.lock().insert(partition);
             self.has_missing.store(true, Ordering::Release);
         } else {
@@ -117,10 +119,10 @@ impl Inner {
         }
         let mut partitions: Vec<_> =
             specs.iter().flat_map(|spec| spec.partitions_here().map(move |one| (spec, one))).collect();
-        // Topics take turns, because the first open of each delays its others.
+        // Interleave the topics: a topic's first open claims its directory, and blocks its other opens.
         partitions.sort_by_key(|&(_, partition)| partition);
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        let threads = parallelism.map_or(cores.min(MOST_OPENING)..=MOST_OPENING, |given| given..=given);
+        let threads = parallelism.map_or(cores.min(MOST_AT_ONCE)..=MOST_AT_ONCE, |given| given..=given);
         let failures = Mutex::new(Vec::new());
         side_by_side(&**self.runtime.clock(), &partitions, threads, |&(spec, partition)| {
             let Err(error) = self.log(spec, partition) else { return };
@@ -159,14 +161,8 @@ impl Inner {
 
     /// Closes every log, several at a time. Returns the first failure; each is logged.
     pub(super) fn close_all(&self) -> Result<()> {
-        let (topics, mut partitions) = (self.topics.all(), Vec::new());
-        for topic in &topics {
-            partitions.extend(topic.directory.used_partitions().into_iter().map(|one| (topic, one)));
-        }
-        // A log that hangs must not keep those of other topics open.
-        let threads = topics.len().min(MOST_SYNCING)..=MOST_SYNCING;
-        let failure = OnceLock::new();
-        side_by_side(&**self.runtime.clock(), &partitions, threads, |&(topic, partition)| {
+        let (clock, failure) = (&**self.runtime.clock(), OnceLock::new());
+        let close = |topic: &Topic, partition| {
             let _guarded = topic.directory.lock_partition(partition);
             let Some(open) = topic.log_of(partition) else { return };
             match topic.close_log(&open) {
@@ -177,9 +173,14 @@ impl Inner {
                     _ = failure.set(error);
                 }
             }
+        };
+        // Each topic has its own threads, so one that hangs keeps no other open.
+        side_by_side(clock, &self.topics.all(), MOST_AT_ONCE..=MOST_AT_ONCE, |topic| {
+            let partitions = topic.directory.used_partitions();
+            side_by_side(clock, &partitions, 1..=MOST_SYNCING, |&partition| close(topic, partition));
+            // Wait for work on the whole topic, such as a delete.
+            drop(topic.directory.lock());
         });
-        // Wait for work on whole topics, such as a delete.
-        topics.iter().for_each(|topic| drop(topic.directory.lock()));
         failure.into_inner().map_or(Ok(()), Err)
     }
 }

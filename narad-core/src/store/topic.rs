@@ -211,7 +211,7 @@ impl Topic {
         self.cold.lock().remove(&open.partition);
         // Its directory may have been away.
         self.consumed.lock().take_if(|consumed| !*consumed);
-        let (policy, codec, (partitions, has_grown)) = {
+        let (policy, codec) = {
             let mut settings = self.settings.lock();
             let (policy, codec) =
                 (settings.retention.since(mark.retention), settings.codec.since(mark.codec));
@@ -220,7 +220,11 @@ impl Topic {
             let before = settings.spec.as_ref().filter(|before| before.incarnation == spec.incarnation);
             let before = before.map(|before| before.partitions);
             spec.partitions = before.unwrap_or(0).max(spec.partitions);
-            let partitions = (spec.partitions, before.is_some_and(|before| before < spec.partitions));
+            // Under the lock, so that an open beside this one cannot set an older number afterwards.
+            open.log.set_partitions(spec.partitions);
+            if before.is_some_and(|before| before < spec.partitions) {
+                self.open_logs().iter().for_each(|open| open.log.set_partitions(spec.partitions));
+            }
             if let Some(policy) = &policy {
                 spec.retention = policy.clone();
             }
@@ -228,17 +232,13 @@ impl Topic {
                 (spec.codec, spec.readable) = (codec.clone(), readable.clone());
             }
             settings.spec = Some(spec);
-            (policy, codec, partitions)
+            (policy, codec)
         };
         if let Some(policy) = policy {
             open.set_retention(policy);
         }
         if let Some((codec, readable)) = codec {
             set_codec(&open, &codec, &readable);
-        }
-        open.log.set_partitions(partitions);
-        if has_grown {
-            self.open_logs().iter().for_each(|open| open.log.set_partitions(partitions));
         }
         open
     }

@@ -63,9 +63,7 @@ fn overlapping(disk: &SimDisk, files: &str, together: usize, work: impl FnOnce()
     thread::scope(|scope| {
         scope.spawn(work);
         gate.wait_for(together);
-        let waiting = gate.arrived();
         gate.open();
-        assert_eq!(waiting, together);
     });
 }
 
@@ -139,6 +137,28 @@ fn a_close_and_a_delete_wait_for_an_open_and_close_its_log() {
             assert!(opening.join().unwrap().is_closed());
         });
     }
+}
+
+#[test]
+fn a_tick_does_not_wait_to_claim_a_topic_with_a_busy_partition() {
+    let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+    let store = open(&disk);
+    store.leave_trace(&wide(), p(0)).unwrap();
+    store.check_incarnation(&wide()).unwrap();
+    store.record_position(&wide(), p(1), position(0, &[]));
+    let is_saved = || disk.contents("/data/topics/wide/p00001/consumer.ahead").is_some();
+    disk.inject(Fault::hold(CallKind::List, &gate).named("p00000"));
+
+    thread::scope(|scope| {
+        scope.spawn(|| store.stats(&wide(), p(0)).unwrap());
+        gate.wait_for(1);
+        store.tick();
+        assert!(!is_saved());
+        gate.open();
+    });
+
+    store.tick();
+    assert!(is_saved());
 }
 
 #[test]

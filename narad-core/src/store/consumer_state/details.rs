@@ -55,8 +55,8 @@ fn time_for(bytes: u64, per_second: u64) -> Duration {
 
 /// Encodes consumer state beyond a [`ConsumerPosition`](super::ConsumerPosition), such as delivery counts.
 pub trait ConsumerDetails: Debug + Send + Sync + 'static {
-    /// Returns the current details, or nothing if there are none. Called by a background thread of the store. Must not
-    /// do I/O.
+    /// Returns the current details, or nothing if there are none. Called by threads of the store, for several
+    /// partitions at once. Must not do I/O.
     fn encode(&self) -> Vec<u8>;
 }
 

@@ -1,7 +1,7 @@
 //! Saves and restores the positions of a partition's consumers. `consumer.ahead` is written at every tick and
 //! `consumer.offset` less often; both are exact after a close.
 //!
-//! Files are opened under the topic's guard, while the directory is known to belong to this incarnation. So positions
+//! Files are opened under the partition's guard, while the directory is known to belong to this incarnation. So positions
 //! of a deleted topic never reach a new topic of the same name.
 
 mod ahead;

@@ -237,18 +237,21 @@ impl TrackedPosition {
         step: Step<'_>,
         open: impl FnOnce(&PartitionPaths) -> Result<T>,
     ) -> Result<Option<T>> {
-        let guarded = if step.exact {
-            Some(step.directory.lock_partition(self.partition))
+        let Step { store, directory, exact, .. } = step;
+        let is_retired = || self.memory.lock().retired;
+        let guarded = if exact {
+            Some(directory.lock_partition(self.partition))
         } else {
-            step.directory.try_lock_partition(self.partition)
+            directory.try_lock_partition(self.partition)
+        };
+        let guarded = match guarded.filter(|_| !is_retired()) {
+            Some(guarded) if !exact => guarded.try_claim(store, self.incarnation)?,
+            guarded => guarded,
         };
         let Some(mut guarded) = guarded else { return Ok(None) };
-        let paths = guarded.prepare(step.store, self.incarnation)?;
-        // The topic may have been deleted since the step began, and restored with the same incarnation.
-        if self.memory.lock().retired {
-            return Ok(None);
-        }
-        open(&paths).map(Some)
+        let paths = guarded.prepare(store, self.incarnation)?;
+        // The topic may have been deleted just before the claim, and restored with the same incarnation.
+        if is_retired() { Ok(None) } else { open(&paths).map(Some) }
     }
 
     /// Returns how many files are open.

@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use parking_lot::{ArcMutexGuard, Mutex, RawMutex, RwLockReadGuard, RwLockUpgradableReadGuard};
+use parking_lot::{
+    ArcMutexGuard, Mutex, RawMutex, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard,
+};
 
 use super::{Directory, Guarded};
 use crate::{
@@ -14,28 +16,32 @@ use crate::{
     store::{Inner, files, incarnation::Owner, layout::PartitionPaths, presence},
 };
 
-/// A partition's own lock. Holds true from the creation of its directory until that name is durable.
-pub(super) type PartitionLock = Arc<Mutex<bool>>;
+/// What a partition's own lock protects in memory.
+#[derive(Debug, Default)]
+pub(super) struct PartitionState {
+    /// True from the creation of its directory until that name is durable.
+    is_unsynced: bool,
+}
 
 /// A partition's directory, with its guard held.
 pub(in crate::store) struct PartitionGuard<'a> {
     directory: &'a Directory,
     partition: PartitionId,
     claimed: RwLockReadGuard<'a, Option<Incarnation>>,
-    is_unsynced: ArcMutexGuard<RawMutex, bool>,
+    own: ArcMutexGuard<RawMutex, PartitionState>,
 }
 
 impl Directory {
     /// Takes a partition's guard. Waits while its log is being opened or closed.
     pub(in crate::store) fn lock_partition(&self, partition: PartitionId) -> PartitionGuard<'_> {
-        let is_unsynced = self.lock_of(partition).lock_arc();
-        PartitionGuard { directory: self, partition, claimed: self.claimed.read(), is_unsynced }
+        let own = self.lock_of(partition).lock_arc();
+        PartitionGuard { directory: self, partition, claimed: self.claimed.read(), own }
     }
 
     /// Takes a partition's guard if it is free.
     pub(in crate::store) fn try_lock_partition(&self, partition: PartitionId) -> Option<PartitionGuard<'_>> {
-        let is_unsynced = self.lock_of(partition).try_lock_arc()?;
-        Some(PartitionGuard { directory: self, partition, claimed: self.claimed.try_read()?, is_unsynced })
+        let own = self.lock_of(partition).try_lock_arc()?;
+        Some(PartitionGuard { directory: self, partition, claimed: self.claimed.try_read()?, own })
     }
 
     /// Returns the partitions whose guard was ever taken. No other one is open or being opened.
@@ -43,7 +49,7 @@ impl Directory {
         self.partitions.lock().keys().copied().collect()
     }
 
-    fn lock_of(&self, partition: PartitionId) -> PartitionLock {
+    fn lock_of(&self, partition: PartitionId) -> Arc<Mutex<PartitionState>> {
         Arc::clone(self.partitions.lock().entry(partition).or_default())
     }
 
@@ -56,14 +62,13 @@ impl Directory {
 
     /// Claims the topic's directory, unless another thread has changed the claim that the caller has `seen`.
     fn claim_once(&self, store: &Inner, seen: Option<Incarnation>, id: Incarnation) -> Result<()> {
-        // A write lock would wait for the partition of a thread that was first.
+        // Check before the upgrade, which waits for every partition's guard.
         let claimed = self.claimed.upgradable_read();
         if *claimed != seen {
             return Ok(());
         }
         let mut guarded = Guarded { directory: self, claimed: RwLockUpgradableReadGuard::upgrade(claimed) };
-        guarded.claimed.take_if(|former| *former == id);
-        guarded.claim(store, id)
+        guarded.claim_again(store, id)
     }
 
     /// See [`PartitionGuard::existing`].
@@ -91,6 +96,18 @@ impl Directory {
 }
 
 impl PartitionGuard<'_> {
+    /// Claims the topic's directory ahead of [`prepare`](Self::prepare). Returns `None` if that would wait for a guard.
+    pub(in crate::store) fn try_claim(self, store: &Inner, id: Incarnation) -> Result<Option<Self>> {
+        if self.directory.is_claimed(store, *self.claimed, id)? {
+            return Ok(Some(self));
+        }
+        drop(self.claimed);
+        let Some(claimed) = self.directory.claimed.try_write() else { return Ok(None) };
+        let mut guarded = Guarded { directory: self.directory, claimed };
+        guarded.claim_again(store, id)?;
+        Ok(Some(Self { claimed: RwLockWriteGuard::downgrade(guarded.claimed), ..self }))
+    }
+
     /// Makes sure that the partition's directory exists, durably, and belongs to this incarnation. If the topic's
     /// directory must be claimed first, another thread can take the topic's guard in between.
     ///
@@ -109,10 +126,10 @@ impl PartitionGuard<'_> {
         if !presence::is_whole(disk, &paths, history)? {
             return Err(Error::Missing { dir: paths.dir().to_owned() });
         }
-        *self.is_unsynced |= files::create_dir(disk, paths.dir())?;
-        if *self.is_unsynced {
+        self.own.is_unsynced |= files::create_dir(disk, paths.dir())?;
+        if self.own.is_unsynced {
             files::sync_dir(disk, topic.dir())?;
-            *self.is_unsynced = false;
+            self.own.is_unsynced = false;
         }
         if !exists(disk, &paths)? {
             return Err(not_a_directory(&paths));
