@@ -223,7 +223,7 @@ impl Inner {
             self.cache_written(base, batch);
         }
         // Release the watermark before the write. After a crash between the two, a stale watermark would hide the new
-        // records until the next commit exposed them.
+        // records until the next commit exposed them. A replica also relies on this order: it waits only for the write.
         writer.watermark.release(context.disk).map_err(Failure::Clean)?;
         self.write(writer, context)?;
         self.sync(writer).map_err(Failure::Poison)?;

@@ -393,7 +393,7 @@ impl Store {
         self.inner.background.start(&self.inner)
     }
 
-    /// Closes every log, flushes every consumer position, and releases the directory. Idempotent.
+    /// Flushes every consumer position, closes every log, and releases the directory. Idempotent.
     ///
     /// # Errors
     /// Returns the first failure. Everything else is closed anyway.
@@ -403,8 +403,9 @@ impl Store {
             return Ok(());
         }
         store.background.stop();
-        let logs = store.close_all();
+        // Positions go first. If the process ends halfway, an open log only needs a recovery, but an ack would be lost.
         let (_, positions) = store.committer.pass(store, store.now(), true);
+        let logs = store.close_all();
         store.lock.lock().take();
         logs.and(positions)
     }

@@ -1,6 +1,7 @@
 //! On a slow disk, the partitions of a topic wait for their fsyncs together. Work on the whole topic still waits for each.
 
 use std::{
+    collections::BTreeSet,
     path::Path,
     sync::{Arc, mpsc},
     thread,
@@ -59,7 +60,7 @@ fn used() -> (SimDisk, Store) {
 /// Runs `work`, and fails unless `together` of its later fsyncs of `files` overlap.
 fn overlapping(disk: &SimDisk, files: &str, together: usize, work: impl FnOnce() + Send) {
     let gate = Gate::new();
-    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(files).at(48).onwards());
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(files).at(20).onwards());
     thread::scope(|scope| {
         scope.spawn(work);
         gate.wait_for(together);
@@ -92,9 +93,48 @@ fn a_tick_overlaps_a_few_positions() {
     let (disk, store) = used();
 
     overlapping(&disk, "consumer.ahead", 4, || store.tick());
+}
 
-    disk.crash_process();
-    assert_settled(&open(&disk));
+#[test]
+fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them() {
+    let (disk, store) = used();
+    let ack_all = |frontier| {
+        (0..PARTITIONS).for_each(|one| store.record_position(&wide(), p(one), position(frontier, &[])))
+    };
+    let frontiers = |disk: SimDisk| {
+        let store = open(&disk);
+        BTreeSet::from_iter(
+            (0..PARTITIONS).map(|one| store.consumer_position(&wide(), p(one)).unwrap().frontier),
+        )
+    };
+    store.tick();
+    assert_eq!(frontiers(disk.fork()), [None, Some(at(0))].into(), "some files are not open yet");
+    (0..10).for_each(|_| store.tick());
+
+    ack_all(1);
+    store.tick();
+    assert_eq!(frontiers(disk.fork()), [Some(at(1))].into());
+    (0..20).for_each(|_| store.tick());
+
+    disk.power_loss_keeping(Survival::Nothing);
+    assert_eq!(frontiers(disk), [Some(at(1))].into());
+}
+
+#[test]
+fn a_close_that_is_cut_short_at_a_log_has_saved_the_acks() {
+    let ((disk, store), gate) = (used(), Gate::new());
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("hwm"));
+
+    let left = thread::scope(|scope| {
+        scope.spawn(|| store.close().unwrap());
+        gate.wait_for(1);
+        let left = disk.fork();
+        gate.open();
+        left
+    });
+
+    left.power_loss_keeping(Survival::Nothing);
+    assert_settled(&open(&left));
 }
 
 #[test]

@@ -57,6 +57,9 @@ impl Committer {
     }
 
     /// Writes the positions that are due. Returns when the next pass is due and, with `exact`, the first failure.
+    ///
+    /// Without `exact`, a pass begins fsyncs only for one tick, so that a slow disk does not delay the writes to open
+    /// files. The positions that were late for it come first in the next pass.
     pub(in crate::store) fn pass(
         &self,
         store: &Inner,
@@ -67,9 +70,12 @@ impl Committer {
         let work = std::mem::take(&mut *self.trailing.lock());
         let held = AtomicUsize::new(work.iter().map(|(_, tracked)| tracked.held_files()).sum());
         let (due, failure) = (Mutex::new(None::<Duration>), OnceLock::new());
+        let late = Mutex::new(Vec::new());
         let most = if exact { MOST_SYNCING } else { MOST_IN_BACKGROUND };
         side_by_side(&**store.runtime.clock(), &work, 1..=most, |(topic, tracked)| {
-            let step = Step { store, directory: &topic.directory, allowance: &allowance, now, exact };
+            let is_late = !exact && store.now().saturating_sub(now) > TICK;
+            let step =
+                Step { store, directory: &topic.directory, allowance: &allowance, now, exact, is_late };
             let (next, result) = step_within_limit(tracked, step, &held);
             if let Err(error) = result {
                 store.count_error("consumer_state");
@@ -82,11 +88,17 @@ impl Committer {
             if next.is_none() && topic.forget_if_written(tracked) {
                 return;
             }
-            self.trailing.lock().push((Arc::clone(topic), Arc::clone(tracked)));
-            let (next, mut due) = (next.unwrap_or(now.saturating_add(TICK)), due.lock());
+            let (list, next) = if is_late {
+                (&late, now)
+            } else {
+                (&self.trailing, next.unwrap_or(now.saturating_add(TICK)))
+            };
+            list.lock().push((Arc::clone(topic), Arc::clone(tracked)));
+            let mut due = due.lock();
             *due = Some(due.map_or(next, |due| due.min(next)));
         });
         allowance.end_pass(now);
+        self.trailing.lock().splice(..0, late.into_inner());
         (due.into_inner(), failure.into_inner().map_or(Ok(()), Err))
     }
 }
@@ -102,7 +114,7 @@ fn step_within_limit(
     let after = tracked.held_files();
     held.fetch_add(after, Ordering::Relaxed);
     let all = held.fetch_sub(before, Ordering::Relaxed) - before;
-    if all > step.store.options.held_position_files.max(1) && result.is_ok() {
+    if all > step.store.options.held_position_files.max(1) && result.is_ok() && !step.is_late {
         // The next write opens the files again.
         result = tracked.release_files();
         held.fetch_sub(after - tracked.held_files(), Ordering::Relaxed);

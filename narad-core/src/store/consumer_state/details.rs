@@ -152,7 +152,7 @@ impl DetailsFiles {
 }
 
 impl TrackedPosition {
-    /// Writes `details`, if given. Returns `false` if they must be written later: the partition's guard was taken, or large
+    /// Writes `details`, if given. Returns `false` if they must be written later: the files cannot be opened now, or large
     /// details were written a short time ago.
     pub(super) fn write_details(
         &self,
@@ -162,7 +162,7 @@ impl TrackedPosition {
     ) -> Result<bool> {
         let Some(details) = details else { return Ok(true) };
         let due = files.details_due.max(files.has_large_details.then_some(step.allowance.due));
-        if due > Some(step.now) && !step.exact {
+        if (due > Some(step.now) && !step.exact) || (step.is_late && files.details.is_none()) {
             return Ok(false);
         }
         let content = details.encode();

@@ -97,6 +97,8 @@ pub(super) struct Step<'a> {
     pub(super) now: Duration,
     /// True to write and sync everything now, and to wait for the partition's guard.
     pub(super) exact: bool,
+    /// True to write only to files that are open, and to sync nothing.
+    pub(super) is_late: bool,
 }
 
 impl TrackedPosition {
@@ -128,7 +130,7 @@ impl TrackedPosition {
     pub(super) fn step(&self, step: Step<'_>) -> (Option<Duration>, Result<()>) {
         let now = step.now;
         let mut files = self.files.lock();
-        if let Some(later) = files.retry_at.filter(|&at| at > now && !step.exact) {
+        if let Some(later) = files.retry_at.filter(|&at| (at > now && !step.exact) || step.is_late) {
             return (Some(later), Ok(()));
         }
         let (position, dirty, details) = {
@@ -185,8 +187,8 @@ impl TrackedPosition {
         }
     }
 
-    /// Writes `position`, if given, to the window. Returns `false` if the partition's guard was taken and the file could
-    /// not be opened: other partitions must not wait for this one.
+    /// Writes `position`, if given, to the window. Returns `false` if opening the file now would delay other
+    /// partitions.
     fn write_ahead(
         &self,
         files: &mut Files,
@@ -231,13 +233,13 @@ impl TrackedPosition {
     }
 
     /// Opens a file of the partition under the partition's guard, once the directory is known to belong to this
-    /// incarnation. Returns `None` if the guard is taken, or the position is retired.
+    /// incarnation. Returns `None` if the step is late, the guard is taken, or the position is retired.
     pub(super) fn access<T>(
         &self,
         step: Step<'_>,
         open: impl FnOnce(&PartitionPaths) -> Result<T>,
     ) -> Result<Option<T>> {
-        let Step { store, directory, exact, .. } = step;
+        let Step { store, directory, exact, is_late: false, .. } = step else { return Ok(None) };
         let is_retired = || self.memory.lock().retired;
         let guarded = if exact {
             Some(directory.lock_partition(self.partition))
@@ -285,7 +287,7 @@ impl TrackedPosition {
 impl Files {
     /// Syncs what was written, if that is due.
     pub(super) fn sync(&mut self, step: Step<'_>) -> Result<()> {
-        if self.sync_due.is_some_and(|due| step.exact || due <= step.now) {
+        if !step.is_late && self.sync_due.is_some_and(|due| step.exact || due <= step.now) {
             self.sync_written()?;
             self.sync_due = None;
         }
