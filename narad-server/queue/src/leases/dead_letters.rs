@@ -19,7 +19,12 @@ use narad_produce_log::partitions::with_open_log;
 use super::{Group, QueueError, Queues, Receipt, consume::detach, shared::Shared, topic::TopicQueue};
 
 /// How many messages of one queue are copied at a time.
-const BATCH: usize = 64;
+const BATCH: usize = 1024;
+/// Up to this many messages are copied apart from each other, so that one that fails holds up only its key. No more are
+/// taken after a failure.
+const FEW: usize = 64;
+/// How many messages are copied together if there are more than a few.
+const LINE: usize = 128;
 /// About this many bytes of messages share a commit.
 const BATCH_BYTES: usize = 4 << 20;
 /// How long to wait before retrying a failed copy to the dead-letter topic.
@@ -72,6 +77,19 @@ pub(super) struct Dead {
     pub(super) key: Option<u64>,
 }
 
+/// Splits messages into lines that move side by side. A run of one key stays in one line, so that it keeps its order.
+fn lines(dead: &[Dead]) -> Vec<Vec<Dead>> {
+    let enough = if dead.len() > FEW { LINE } else { 1 };
+    let mut lines: Vec<Vec<Dead>> = Vec::new();
+    for run in dead.chunk_by(|one, next| one.key.is_some() && one.key == next.key) {
+        match lines.last_mut().filter(|line| line.len() < enough) {
+            Some(line) => line.extend_from_slice(run),
+            None => lines.push(run.to_vec()),
+        }
+    }
+    lines
+}
+
 /// The result of reading a dead message.
 enum Read {
     Letter(DeadLetter),
@@ -118,8 +136,10 @@ impl Shared {
                 let Some(shared) = shared.upgrade() else { return };
                 let running = shared.moves_stopped.subscribe();
                 let is_stopped = *running.borrow() || shared.is_closed();
-                let most = if is_stopped { 0 } else { BATCH };
-                let dead = queue.with(|state| state.take_dead(most, &shared.store));
+                let dead = queue.with(|state| {
+                    let most = if state.move_fails { FEW } else { BATCH };
+                    state.take_dead(if is_stopped { 0 } else { most }, &shared.store)
+                });
                 let is_done = dead.is_empty();
                 let fails = !shared.move_all(&queue, dead).await;
                 drop((running, shared));
@@ -137,13 +157,11 @@ impl Shared {
 
     /// Moves messages. Returns false if one remains in its queue.
     async fn move_all(self: &Arc<Self>, queue: &Arc<TopicQueue>, dead: Vec<Dead>) -> bool {
-        // A run of one key can die at once. It must keep its order.
-        let lines = dead.chunk_by(|one, next| one.key.is_some() && one.key == next.key);
-        let moves = lines.map(|line| async move {
+        let moves = lines(&dead).into_iter().map(|line| async move {
             let mut moved = Vec::new();
             // The rest of a long run could outlast the deadline of a stop.
             while moved.len() < line.len() && !moved.contains(&false) && !*self.moves_stopped.borrow() {
-                self.move_next(queue, line, &mut moved).await;
+                self.move_next(queue, &line, &mut moved).await;
             }
             for dead in line.iter().skip(moved.len()) {
                 queue.with(|state| state.moved(dead.partition, dead.offset, false, &self.store));

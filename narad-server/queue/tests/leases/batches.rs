@@ -6,8 +6,9 @@ use async_trait::async_trait;
 use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, seed};
 use narad_queue::leases::{Consume, DeadLetter, DeadLetters, QueueError, Receipt, Runs, Settle};
 use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
 
-use crate::support::{Bed, HOUR, wait};
+use crate::support::{BOUND, Bed, HOUR, wait};
 
 async fn lease(bed: &Bed, partition: u32, text: &str) -> Receipt {
     bed.put(partition, &[text]);
@@ -117,6 +118,31 @@ async fn no_dead_letter_overtakes_one_of_its_key_that_cannot_be_read() {
     die_in_a_run(bed, "x", harm).await;
 
     assert_eq!(*batches.0.lock(), [[0u64; 0]]);
+}
+
+#[tokio::test]
+async fn many_dead_letters_share_a_batch_and_go_apart_after_a_failure() {
+    let (mut bed, batches) = with_batches();
+    bed.topic.max_deliveries = 1;
+    bed.put(0, &["x"; 200]);
+    let leased = bed.consume(Consume { max: 200, ..wait(HOUR) }).await.unwrap();
+    let receipts = Vec::from_iter(leased.iter().map(|delivery| delivery.receipt));
+    let release = Settle::Release { after: Duration::ZERO };
+
+    for half in receipts.chunks(100) {
+        bed.queues.settle_each(&bed.topic, half, release, drop).unwrap();
+        bed.queues.dead_moved(bed.topic.spec.incarnation).await;
+    }
+    let retried = async {
+        while batches.0.lock().len() < 2 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(BOUND, retried).await.unwrap();
+
+    let batches = batches.0.lock();
+    assert_eq!(batches[0], Vec::from_iter(0..100));
+    assert_eq!(batches[1].len(), 1);
 }
 
 /// Like [`Batches`], for one message at a time.
