@@ -1,11 +1,16 @@
-//! Runs work off the executor, to completion, within a time, or again and again.
+//! Runs work off the executor, to completion, within a time, a few at a time, or again and again.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+use narad_core::identity::PartitionId;
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span};
 
 use crate::BrokerError;
+
+/// How many partitions are handled at a time. A topic gets this many workers, and more jobs would queue ahead of its commits.
+const PARTITIONS_AT_ONCE: usize = 8;
 
 /// Runs blocking work off the executor, to completion even if the caller disconnects.
 pub(crate) async fn blocking<T: Send + 'static>(
@@ -36,6 +41,15 @@ pub(crate) async fn within<T>(
         Some(patience) => Box::pin(timeout(patience, work)).await.map_err(|_| BrokerError::Unconfirmed),
         None => Ok(work.await),
     }
+}
+
+/// Runs `work` for each partition, a few at a time, because opening one can wait for an fsync. Returns the results in
+/// order, or the first error.
+pub(crate) async fn for_partitions<T, E, F: Future<Output = Result<T, E>>>(
+    partitions: impl IntoIterator<Item = PartitionId>,
+    work: impl Fn(PartitionId) -> F,
+) -> Result<Vec<T>, E> {
+    stream::iter(partitions).map(work).buffered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
 /// Runs `work` after `first`, and from then on with a `pause` in between, until `owner` is dropped.

@@ -26,6 +26,7 @@ use super::{
 use crate::{
     BrokerError,
     shard::{Hosted, ShardApi},
+    tasks::for_partitions,
     topics::TopicEntry,
 };
 
@@ -104,13 +105,14 @@ impl Messages {
         };
         // A message that was just rejected may still be in the produce log.
         self.shards.arrived(&entry.hosted).await;
-        let mut ends = Vec::new();
-        for partition in entry.hosted.partitions() {
+        let hosted = &entry.hosted;
+        let end_of = |partition: PartitionId| async move {
             let given = before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
             // A partition that cannot be opened fails the redrive only when its turn comes.
-            let end = self.shards.end(&entry.hosted, partition).await.unwrap_or(Offset::MAX);
-            ends.extend(given.map(|given| (partition, end.min(given))));
-        }
+            let end = self.shards.end(hosted, partition).await.unwrap_or(Offset::MAX);
+            Ok::<_, BrokerError>(given.map(|given| (partition, end.min(given))))
+        };
+        let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
         let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
         // Report a failure only if nothing was moved. The caller repeats the call anyway.
         match redrive {

@@ -8,7 +8,7 @@ use narad_queue::leases::{
 };
 
 use super::{Hosted, Shard, demand::reading, groups::InUse, reads};
-use crate::BrokerError;
+use crate::{BrokerError, tasks::for_partitions};
 
 /// How long a purge waits for accepted messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(10);
@@ -62,9 +62,7 @@ pub(super) async fn purge(shard: &Shard, hosted: &Hosted, group: Option<&str>) -
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
     let arrived = tokio::time::timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
     arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
-    for partition in hosted.partitions_here() {
-        shard.queues.purge(&queue, partition).await?;
-    }
+    for_partitions(hosted.partitions_here(), |one| shard.queues.purge(&queue, one)).await?;
     Ok(())
 }
 
@@ -74,15 +72,15 @@ pub(super) async fn backlog(
     since_ms: Option<i64>,
 ) -> Result<Backlog, BrokerError> {
     let _reading = reading(shard, hosted).await;
-    let mut sum = Backlog::default();
-    for partition in hosted.partitions_here() {
+    let count = |partition| async move {
         let from = match since_ms {
             Some(since_ms) => reads::offset_at(shard, hosted, partition, since_ms).await?.offset,
             None => Offset::ZERO,
         };
-        sum = sum + shard.queues.backlog(hosted.queue()?, partition, from).await?;
-    }
-    Ok(sum)
+        Ok::<_, BrokerError>(shard.queues.backlog(hosted.queue()?, partition, from).await?)
+    };
+    let counts = for_partitions(hosted.partitions_here(), count).await?;
+    Ok(counts.into_iter().fold(Backlog::default(), |sum, one| sum + one))
 }
 
 pub(super) fn is_at_limit(shard: &Shard, hosted: &Hosted, group: Option<&str>) -> bool {

@@ -14,7 +14,7 @@ use narad_produce_log::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Hosted, Shard, demand::reading, stats};
-use crate::BrokerError;
+use crate::{BrokerError, tasks::for_partitions};
 
 /// How long a caller that needs the ends of a topic waits for the writes that began before it.
 const WRITES_WAIT: Duration = Duration::from_secs(10);
@@ -139,10 +139,7 @@ pub(super) async fn arrived(shard: &Shard, hosted: &Hosted) {
 }
 
 pub(super) async fn ends(shard: &Shard, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
-    let mut offsets = Vec::new();
-    for partition in hosted.partitions_here() {
-        offsets.push(end(shard, hosted, partition).await?);
-    }
+    let offsets = for_partitions(hosted.partitions_here(), |one| end(shard, hosted, one)).await?;
     // A message can be in its partition before it is acknowledged.
     timeout(WRITES_WAIT, hosted.state.writes.settled()).await.map_err(|_| BrokerError::Overloaded)?;
     Ok(offsets.into())
@@ -166,11 +163,12 @@ pub(super) async fn starts(
             ends(shard, hosted).await
         }
         GroupStart::At(unix_ms) => {
-            let mut offsets = Vec::new();
-            for partition in hosted.partitions_here() {
-                offsets.push(offset_at(shard, hosted, partition, unix_ms).await?.offset);
-            }
-            Ok(offsets.into())
+            let find = |partition| offset_at(shard, hosted, partition, unix_ms);
+            Ok(for_partitions(hosted.partitions_here(), find)
+                .await?
+                .iter()
+                .map(|found| found.offset)
+                .collect())
         }
     }
 }
