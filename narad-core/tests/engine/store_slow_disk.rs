@@ -10,7 +10,7 @@ use std::{
 
 use narad_core::{
     clock::Clock,
-    format::Batch,
+    format::{Batch, Offset},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
     testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival, seed},
@@ -68,6 +68,16 @@ fn overlapping(disk: &SimDisk, files: &str, together: usize, work: impl FnOnce()
     });
 }
 
+fn ack_all(store: &Store, frontier: u64) {
+    (0..PARTITIONS).for_each(|one| store.record_position(&wide(), p(one), position(frontier, &[])));
+}
+
+/// Returns the different frontiers that a new process finds.
+fn frontiers(disk: &SimDisk) -> BTreeSet<Option<Offset>> {
+    let store = open(&disk.fork());
+    (0..PARTITIONS).map(|one| store.consumer_position(&wide(), p(one)).unwrap().frontier).collect()
+}
+
 fn assert_settled(store: &Store) {
     for partition in (0..PARTITIONS).map(p) {
         assert_eq!(store.log(&wide(), partition).unwrap().high_watermark(), at(1));
@@ -98,43 +108,51 @@ fn a_tick_overlaps_a_few_positions() {
 #[test]
 fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them() {
     let (disk, store) = used();
-    let ack_all = |frontier| {
-        (0..PARTITIONS).for_each(|one| store.record_position(&wide(), p(one), position(frontier, &[])))
-    };
-    let frontiers = |disk: SimDisk| {
-        let store = open(&disk);
-        BTreeSet::from_iter(
-            (0..PARTITIONS).map(|one| store.consumer_position(&wide(), p(one)).unwrap().frontier),
-        )
-    };
     store.tick();
-    assert_eq!(frontiers(disk.fork()), [None, Some(at(0))].into(), "some files are not open yet");
+    assert_eq!(frontiers(&disk), [None, Some(at(0))].into(), "some files are not open yet");
     (0..10).for_each(|_| store.tick());
 
-    ack_all(1);
+    ack_all(&store, 1);
     store.tick();
-    assert_eq!(frontiers(disk.fork()), [Some(at(1))].into());
+    assert_eq!(frontiers(&disk), [Some(at(1))].into());
     (0..20).for_each(|_| store.tick());
 
     disk.power_loss_keeping(Survival::Nothing);
-    assert_eq!(frontiers(disk), [Some(at(1))].into());
+    assert_eq!(frontiers(&disk), [Some(at(1))].into());
 }
 
-#[test]
-fn a_close_that_is_cut_short_at_a_log_has_saved_the_acks() {
-    let ((disk, store), gate) = (used(), Gate::new());
-    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("hwm"));
-
-    let left = thread::scope(|scope| {
+/// Returns the disk as it is when a close first syncs one of `files`.
+fn cut_short(disk: &SimDisk, store: &Store, files: &str) -> SimDisk {
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(files));
+    thread::scope(|scope| {
         scope.spawn(|| store.close().unwrap());
         gate.wait_for(1);
         let left = disk.fork();
         gate.open();
         left
-    });
+    })
+}
+
+#[test]
+fn a_close_that_is_cut_short_at_a_log_has_synced_the_acks() {
+    let (disk, store) = used();
+
+    let left = cut_short(&disk, &store, "hwm");
 
     left.power_loss_keeping(Survival::Nothing);
     assert_settled(&open(&left));
+}
+
+#[test]
+fn a_close_that_is_cut_short_at_a_position_has_written_to_all_open_files() {
+    let (disk, store) = used();
+    (0..10).for_each(|_| store.tick());
+    ack_all(&store, 1);
+
+    let left = cut_short(&disk, &store, "consumer.offset");
+
+    assert_eq!(frontiers(&left), [Some(at(1))].into());
 }
 
 #[test]
