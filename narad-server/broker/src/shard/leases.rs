@@ -62,8 +62,10 @@ pub(super) async fn purge(shard: &Shard, hosted: &Hosted, group: Option<&str>) -
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
     let arrived = tokio::time::timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
     arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
-    for_partitions(hosted.partitions_here(), |one| shard.queues.purge(&queue, one)).await?;
-    Ok(())
+    match for_partitions(hosted.partitions_here(), |one| shard.queues.purge(&queue, one)).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(failed(shard, hosted, error).await),
+    }
 }
 
 pub(super) async fn backlog(
@@ -77,7 +79,10 @@ pub(super) async fn backlog(
             Some(since_ms) => reads::offset_at(shard, hosted, partition, since_ms).await?.offset,
             None => Offset::ZERO,
         };
-        Ok::<_, BrokerError>(shard.queues.backlog(hosted.queue()?, partition, from).await?)
+        match shard.queues.backlog(hosted.queue()?, partition, from).await {
+            Ok(count) => Ok(count),
+            Err(error) => Err(failed(shard, hosted, error).await),
+        }
     };
     let counts = for_partitions(hosted.partitions_here(), count).await?;
     Ok(counts.into_iter().fold(Backlog::default(), |sum, one| sum + one))
@@ -90,6 +95,10 @@ pub(super) fn is_at_limit(shard: &Shard, hosted: &Hosted, group: Option<&str>) -
 async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
     match error {
         QueueError::Storage(error) => reads::failed(shard, hosted, error).await,
+        QueueError::Gone => match shard.catalog.same(&hosted.topic).await {
+            Err(deleted @ BrokerError::NoTopic(_)) => deleted,
+            _ => error.into(),
+        },
         error => error.into(),
     }
 }

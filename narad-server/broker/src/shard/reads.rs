@@ -14,12 +14,17 @@ use narad_produce_log::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Hosted, Shard, demand::reading, stats};
-use crate::{BrokerError, tasks::for_partitions};
+use crate::{
+    BrokerError,
+    tasks::{for_partitions, while_shrinking},
+};
 
 /// How long a caller that needs the ends of a topic waits for the writes that began before it.
 const WRITES_WAIT: Duration = Duration::from_secs(10);
 /// How long a new group or a redrive waits for earlier messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(1);
+/// A new group waits up to this many times as long, while the backlog of the produce log shrinks.
+const ARRIVAL_ROUNDS: u32 = 8;
 
 /// What a replay found at an offset.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -131,7 +136,10 @@ pub(super) async fn end(
     partition: PartitionId,
 ) -> Result<Offset, BrokerError> {
     let _reading = reading(shard, hosted).await;
-    Ok(shard.store.log_async(hosted.spec()?, partition).await?.high_watermark())
+    match shard.store.log_async(hosted.spec()?, partition).await {
+        Ok(log) => Ok(log.high_watermark()),
+        Err(error) => Err(failed(shard, hosted, error).await),
+    }
 }
 
 pub(super) async fn arrived(shard: &Shard, hosted: &Hosted) {
@@ -159,7 +167,8 @@ pub(super) async fn starts(
         }
         GroupStart::Latest => {
             // The group must not get messages that were accepted earlier, so wait for them to reach their partitions.
-            arrived(shard, hosted).await;
+            let logs = &shard.produce_logs;
+            while_shrinking(logs.clear_of(hosted.topic.id), || logs.backlog(), ARRIVAL, ARRIVAL_ROUNDS).await;
             ends(shard, hosted).await
         }
         GroupStart::At(unix_ms) => {
