@@ -37,7 +37,10 @@ impl Clock for Racing {
 
 fn open(disk: &SimDisk) -> Store {
     let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(Racing(ManualClock::new())));
-    Store::open(&runtime, Path::new(DATA), StoreOptions::default()).unwrap()
+    let mut options = StoreOptions::default();
+    // The fsync of each write is due at the next tick.
+    options.consumer_commit_interval = Duration::from_millis(10);
+    Store::open(&runtime, Path::new(DATA), options).unwrap()
 }
 
 fn wide() -> TopicSpec {
@@ -115,7 +118,10 @@ fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them
     ack_all(&store, 1);
     store.tick();
     assert_eq!(frontiers(&disk), [Some(at(1))].into());
-    (0..20).for_each(|_| store.tick());
+    disk.take_calls();
+    store.tick();
+    assert!((1..PARTITIONS as usize).contains(&disk.count(CallKind::SyncData)));
+    (0..10).for_each(|_| store.tick());
 
     disk.power_loss_keeping(Survival::Nothing);
     assert_eq!(frontiers(&disk), [Some(at(1))].into());
