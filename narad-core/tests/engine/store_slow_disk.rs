@@ -102,13 +102,6 @@ fn a_close_overlaps_logs_and_positions() {
 }
 
 #[test]
-fn a_tick_overlaps_a_few_positions() {
-    let (disk, store) = used();
-
-    overlapping(&disk, "consumer.ahead", 4, || store.tick());
-}
-
-#[test]
 fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them() {
     let (disk, store) = used();
     store.tick();

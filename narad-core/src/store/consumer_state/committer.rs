@@ -24,9 +24,6 @@ use crate::{
     },
 };
 
-/// The most threads of a pass that no caller waits for. More would take a throttled disk away from commits.
-const MOST_IN_BACKGROUND: usize = 4;
-
 /// Tracks the partitions whose position in memory is newer than their files.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Committer {
@@ -71,7 +68,8 @@ impl Committer {
         let held = AtomicUsize::new(work.iter().map(|(_, tracked)| tracked.held_files()).sum());
         let (due, failure) = (Mutex::new(None::<Duration>), OnceLock::new());
         let late = Mutex::new(Vec::new());
-        let most = if exact { MOST_SYNCING } else { MOST_IN_BACKGROUND };
+        // In the background, more threads would take the disk and the processor away from commits.
+        let most = if exact { MOST_SYNCING } else { 1 };
         side_by_side(&**store.runtime.clock(), &work, 1..=most, |(topic, tracked)| {
             let is_late = !exact && store.now().saturating_sub(now) > TICK;
             let step =
