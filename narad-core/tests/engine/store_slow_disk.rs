@@ -120,6 +120,21 @@ fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them
     assert_eq!(frontiers(&disk), [Some(at(1))].into());
 }
 
+#[test]
+fn files_that_were_late_stay_open_for_another_interval() {
+    let (disk, store) = used();
+    let open_after = |levels| {
+        let reached = (0..5_000).any(|_| {
+            store.tick();
+            disk.count_on(CallKind::SyncData, "p00063/consumer.offset") == levels
+        });
+        assert!(reached);
+        disk.open_files()
+    };
+
+    assert!(open_after(1) > open_after(2));
+}
+
 /// Returns the disk as it is when a close first syncs one of `files`.
 fn cut_short(disk: &SimDisk, store: &Store, files: &str) -> SimDisk {
     let gate = Gate::new();

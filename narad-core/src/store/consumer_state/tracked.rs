@@ -82,6 +82,8 @@ pub(super) struct Files {
     pub(super) has_large_details: bool,
     pub(super) sync_due: Option<Duration>,
     level_due: Option<Duration>,
+    /// True if a late step found new acks since `consumer.offset` was written.
+    was_late: bool,
     /// When to retry a failed step.
     retry_at: Option<Duration>,
     /// Failures since the last success.
@@ -142,6 +144,7 @@ impl TrackedPosition {
         };
         if dirty {
             files.level_due.get_or_insert(now.saturating_add(LEVEL_INTERVAL));
+            files.was_late |= step.is_late;
         }
         // Write the details first: a position may omit settled offsets that the details contain.
         let detailed = self.write_details(&mut files, step, details.as_deref());
@@ -228,7 +231,9 @@ impl TrackedPosition {
         let bytes = if position.frontier == Some(Offset::ZERO) { &[][..] } else { &bytes };
         overwrite(&*file, bytes, &paths.consumer_offset())?;
         files::sync_dir(disk, paths.dir())?;
-        files.level_due = None;
+        // While the disk is behind, closed files would wait long to be opened again. Another interval keeps them open.
+        let stays_open = std::mem::take(&mut files.was_late) && !step.exact;
+        files.level_due = stays_open.then(|| step.now.saturating_add(LEVEL_INTERVAL));
         Ok(())
     }
 
