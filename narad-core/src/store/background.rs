@@ -238,7 +238,7 @@ impl Signal {
         let mut state = self.state.lock();
         let woken = |state: &State| state.stop || (positions && state.moved);
         self.changed.wait_while_for(&mut state, |state| !woken(state), wait.min(LONGEST_SLEEP));
-        // Positions that move within one tick share a write. A pass that has left work undone has taken a tick already.
+        // Positions that move within one tick share a write. A `wait` of zero follows a pass that took a whole tick.
         if positions && std::mem::take(&mut state.moved) && !state.stop && !wait.is_zero() {
             self.changed.wait_while_for(&mut state, |state| !state.stop, TICK);
             state.moved = false;

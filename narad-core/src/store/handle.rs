@@ -404,7 +404,7 @@ impl Store {
         }
         store.background.stop();
         // Positions go first. If the process ends halfway, an open log only needs a recovery, but an ack would be lost.
-        // The first pass is brief, and writes to all open files. The second one retries what has failed.
+        // The first pass is brief, and writes to all open files. The second writes the rest, and syncs everything.
         _ = store.committer.pass(store, store.now(), false);
         let (_, positions) = store.committer.pass(store, store.now(), true);
         let logs = store.close_all();

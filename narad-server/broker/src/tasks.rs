@@ -43,7 +43,7 @@ pub(crate) async fn within<T>(
     }
 }
 
-/// Waits for `work` in up to `rounds` of a `round` each. Gives up after a round in which `left` has not shrunk.
+/// Waits for `work`, for at most `rounds` times `round`. Gives up after a round in which `left` has not shrunk.
 pub(crate) async fn while_shrinking(work: impl Future, left: impl Fn() -> u64, round: Duration, rounds: u32) {
     let mut work = pin!(work);
     for _ in 0..rounds {

@@ -101,7 +101,7 @@ impl Committer {
     }
 }
 
-/// Runs a position's step. Then closes its files if all positions together have too many `held`.
+/// Runs a position's step. Then closes its files if `held`, the open files of all positions, is over the limit.
 fn step_within_limit(
     tracked: &TrackedPosition,
     step: Step<'_>,

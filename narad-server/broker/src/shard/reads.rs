@@ -23,7 +23,7 @@ use crate::{
 const WRITES_WAIT: Duration = Duration::from_secs(10);
 /// How long a new group or a redrive waits for earlier messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(1);
-/// A new group waits up to this many times as long, while the backlog of the produce log shrinks.
+/// A new group waits up to this many times `ARRIVAL`, while the backlog of the produce log shrinks.
 const ARRIVAL_ROUNDS: u32 = 8;
 
 /// What a replay found at an offset.
