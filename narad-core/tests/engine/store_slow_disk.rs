@@ -121,18 +121,24 @@ fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them
 }
 
 #[test]
-fn files_that_were_late_stay_open_for_another_interval() {
-    let (disk, store) = used();
-    let open_after = |levels| {
-        let reached = (0..5_000).any(|_| {
-            store.tick();
-            disk.count_on(CallKind::SyncData, "p00063/consumer.offset") == levels
-        });
-        assert!(reached);
-        disk.open_files()
+fn position_files_close_30_seconds_after_the_last_ack() {
+    let (disk, clock) = (SimDisk::new(seed()), Arc::new(ManualClock::new()));
+    let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), clock.clone());
+    let store = Store::open(&runtime, Path::new(DATA), StoreOptions::default()).unwrap();
+    let idle = disk.open_files();
+    let open_after = |seconds| {
+        store.tick();
+        clock.advance(Duration::from_secs(seconds));
+        store.tick();
+        disk.open_files() - idle
     };
 
-    assert!(open_after(1) > open_after(2));
+    for frontier in 1..4 {
+        store.record_position(&wide(), p(0), position(frontier, &[]));
+        assert_eq!(open_after(29), 1, "after ack {frontier}");
+    }
+
+    assert_eq!(open_after(1), 0);
 }
 
 /// Returns the disk as it is when a close first syncs one of `files`.

@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    Step, TICK, TopicPositions, TrackedPosition,
+    Effort, Step, TICK, TopicPositions, TrackedPosition,
     details::Allowance,
     topic::{Change, Recorded},
 };
@@ -71,9 +71,14 @@ impl Committer {
         // In the background, more threads would take the disk and the processor away from commits.
         let most = if exact { MOST_SYNCING } else { 1 };
         side_by_side(&**store.runtime.clock(), &work, 1..=most, |(topic, tracked)| {
-            let is_late = !exact && store.now().saturating_sub(now) > TICK;
-            let step =
-                Step { store, directory: &topic.directory, allowance: &allowance, now, exact, is_late };
+            let effort = if exact {
+                Effort::Everything
+            } else if store.now().saturating_sub(now) > TICK {
+                Effort::WritesOnly
+            } else {
+                Effort::Due
+            };
+            let step = Step { store, directory: &topic.directory, allowance: &allowance, now, effort };
             let (next, result) = step_within_limit(tracked, step, &held);
             if let Err(error) = result {
                 store.count_error("consumer_state");
@@ -86,7 +91,7 @@ impl Committer {
             if next.is_none() && topic.forget_if_written(tracked) {
                 return;
             }
-            let (list, next) = if is_late {
+            let (list, next) = if effort == Effort::WritesOnly {
                 (&late, now)
             } else {
                 (&self.trailing, next.unwrap_or(now.saturating_add(TICK)))
@@ -112,7 +117,7 @@ fn step_within_limit(
     let after = tracked.held_files();
     held.fetch_add(after, Ordering::Relaxed);
     let all = held.fetch_sub(before, Ordering::Relaxed) - before;
-    if all > step.store.options.held_position_files.max(1) && result.is_ok() && !step.is_late {
+    if all > step.store.options.held_position_files.max(1) && result.is_ok() && step.may_sync() {
         // The next write opens the files again.
         result = tracked.release_files();
         held.fetch_sub(after - tracked.held_files(), Ordering::Relaxed);

@@ -162,7 +162,7 @@ impl TrackedPosition {
     ) -> Result<bool> {
         let Some(details) = details else { return Ok(true) };
         let due = files.details_due.max(files.has_large_details.then_some(step.allowance.due));
-        if (due > Some(step.now) && !step.exact) || (step.is_late && files.details.is_none()) {
+        if due.is_some_and(|due| !step.has_reached(due)) || (!step.may_sync() && files.details.is_none()) {
             return Ok(false);
         }
         let content = details.encode();

@@ -24,5 +24,5 @@ pub use self::{
 };
 use self::{
     recover::{Fitted, fit, recover, skip_to},
-    tracked::{Files, Step},
+    tracked::{Effort, Files, Step},
 };

@@ -21,6 +21,8 @@ use crate::{
 pub(in crate::store) const TICK: Duration = Duration::from_millis(100);
 /// How far `consumer.offset` may lag while the store is open.
 const LEVEL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the files stay open after the last ack. Opening them again takes two fsyncs.
+const STAY_OPEN: Duration = Duration::from_secs(30);
 /// The delay before a failed write of a position is retried. It is constant: once the disk works again, a crash loses
 /// no more progress than usual, however long the disk was failing.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,8 +84,7 @@ pub(super) struct Files {
     pub(super) has_large_details: bool,
     pub(super) sync_due: Option<Duration>,
     level_due: Option<Duration>,
-    /// True if a late step found new acks since `consumer.offset` was written.
-    was_late: bool,
+    close_due: Option<Duration>,
     /// When to retry a failed step.
     retry_at: Option<Duration>,
     /// Failures since the last success.
@@ -97,10 +98,29 @@ pub(super) struct Step<'a> {
     pub(super) directory: &'a Directory,
     pub(super) allowance: &'a Allowance,
     pub(super) now: Duration,
-    /// True to write and sync everything now, and to wait for the partition's guard.
-    pub(super) exact: bool,
-    /// True to write only to files that are open, and to sync nothing.
-    pub(super) is_late: bool,
+    pub(super) effort: Effort,
+}
+
+/// How much a step does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effort {
+    /// Write only to files that are open, and sync nothing.
+    WritesOnly,
+    /// Do what is due, without waiting for the partition's guard.
+    Due,
+    /// Write and sync everything now.
+    Everything,
+}
+
+impl Step<'_> {
+    /// Returns true if work that is due at `time` need not wait any longer.
+    pub(super) fn has_reached(&self, time: Duration) -> bool {
+        self.effort == Effort::Everything || time <= self.now
+    }
+
+    pub(super) fn may_sync(&self) -> bool {
+        self.effort != Effort::WritesOnly
+    }
 }
 
 impl TrackedPosition {
@@ -132,7 +152,7 @@ impl TrackedPosition {
     pub(super) fn step(&self, step: Step<'_>) -> (Option<Duration>, Result<()>) {
         let now = step.now;
         let mut files = self.files.lock();
-        if let Some(later) = files.retry_at.filter(|&at| (at > now && !step.exact) || step.is_late) {
+        if let Some(later) = files.retry_at.filter(|&at| !step.has_reached(at) || !step.may_sync()) {
             return (Some(later), Ok(()));
         }
         let (position, dirty, details) = {
@@ -144,8 +164,9 @@ impl TrackedPosition {
         };
         if dirty {
             files.level_due.get_or_insert(now.saturating_add(LEVEL_INTERVAL));
-            files.was_late |= step.is_late;
+            files.close_due = Some(now.saturating_add(STAY_OPEN));
         }
+        files.close_due.take_if(|due| step.has_reached(*due));
         // Write the details first: a position may omit settled offsets that the details contain.
         let detailed = self.write_details(&mut files, step, details.as_deref());
         let written = self.write_ahead(&mut files, step, position.as_ref().filter(|_| dirty));
@@ -171,7 +192,10 @@ impl TrackedPosition {
                 let soon = now.saturating_add(TICK);
                 let rewrite = memory.dirty.then_some(soon);
                 let details = memory.details.is_some().then(|| files.details_due.unwrap_or(soon).max(soon));
-                let next = [rewrite, details, files.sync_due, files.level_due].into_iter().flatten().min();
+                let next = [rewrite, details, files.sync_due, files.level_due, files.close_due]
+                    .into_iter()
+                    .flatten()
+                    .min();
                 if next.is_none() {
                     files.close();
                 }
@@ -216,7 +240,7 @@ impl TrackedPosition {
 
     /// Writes the frontier to `consumer.offset` if that is due.
     fn level(&self, files: &mut Files, step: Step<'_>, position: Option<&ConsumerPosition>) -> Result<()> {
-        let is_due = files.level_due.is_some_and(|due| step.exact || due <= step.now);
+        let is_due = files.level_due.is_some_and(|due| step.has_reached(due));
         let Some(position) = position.filter(|_| is_due) else { return Ok(()) };
         let disk = &**step.store.runtime.disk();
         let open = |paths: &PartitionPaths| {
@@ -231,29 +255,26 @@ impl TrackedPosition {
         let bytes = if position.frontier == Some(Offset::ZERO) { &[][..] } else { &bytes };
         overwrite(&*file, bytes, &paths.consumer_offset())?;
         files::sync_dir(disk, paths.dir())?;
-        // While the disk is behind, closed files would wait long to be opened again. Another interval keeps them open.
-        let stays_open = std::mem::take(&mut files.was_late) && !step.exact;
-        files.level_due = stays_open.then(|| step.now.saturating_add(LEVEL_INTERVAL));
+        files.level_due = None;
         Ok(())
     }
 
     /// Opens a file of the partition under the partition's guard, once the directory is known to belong to this
-    /// incarnation. Returns `None` if the step is late, the guard is taken, or the position is retired.
+    /// incarnation. Returns `None` if the step may not sync, the guard is taken, or the position is retired.
     pub(super) fn access<T>(
         &self,
         step: Step<'_>,
         open: impl FnOnce(&PartitionPaths) -> Result<T>,
     ) -> Result<Option<T>> {
-        let Step { store, directory, exact, is_late: false, .. } = step else { return Ok(None) };
+        let Step { store, directory, .. } = step;
         let is_retired = || self.memory.lock().retired;
-        let guarded = if exact {
-            Some(directory.lock_partition(self.partition))
-        } else {
-            directory.try_lock_partition(self.partition)
-        };
-        let guarded = match guarded.filter(|_| !is_retired()) {
-            Some(guarded) if !exact => guarded.try_claim(store, self.incarnation)?,
-            guarded => guarded,
+        let guarded = match step.effort {
+            Effort::WritesOnly => None,
+            Effort::Due => match directory.try_lock_partition(self.partition) {
+                Some(guarded) if !is_retired() => guarded.try_claim(store, self.incarnation)?,
+                _ => None,
+            },
+            Effort::Everything => Some(directory.lock_partition(self.partition)).filter(|_| !is_retired()),
         };
         let Some(mut guarded) = guarded else { return Ok(None) };
         let paths = guarded.prepare(store, self.incarnation)?;
@@ -292,7 +313,7 @@ impl TrackedPosition {
 impl Files {
     /// Syncs what was written, if that is due.
     pub(super) fn sync(&mut self, step: Step<'_>) -> Result<()> {
-        if !step.is_late && self.sync_due.is_some_and(|due| step.exact || due <= step.now) {
+        if step.may_sync() && self.sync_due.is_some_and(|due| step.has_reached(due)) {
             self.sync_written()?;
             self.sync_due = None;
         }
