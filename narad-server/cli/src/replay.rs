@@ -6,16 +6,13 @@ use clap::Args;
 use narad_core::units::{duration, time};
 
 use crate::{
-    client::{Client, Replayed, model::PartitionStats},
+    client::{Client, model::PartitionStats},
+    cursor::{Cursor, MAX_RUN},
     error::{CliError, Outcome},
-    gaps::Gaps,
     output::Output,
     retry::Retry,
     style::Style,
 };
-
-/// How many messages to ask for at once.
-const MAX_RUN: u64 = 1000;
 
 /// What to read.
 #[derive(Debug, Args)]
@@ -46,7 +43,7 @@ pub struct ReplayArgs {
 /// Runs the command.
 pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
     let style = Style::choose(args.raw, out)?;
-    let mut gaps = Gaps::default();
+    let mut complete = true;
     for stats in client.topic(&args.topic, args.partition).await?.partition_stats {
         let from = first_offset(&args, &stats, client).await?;
         let to = args.to.unwrap_or(i64::MAX as u64);
@@ -59,11 +56,13 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
                 "nothing is at offset {from} yet: the end of partition {partition} is {end}"
             ));
         }
-        let (gaps, out) = (&mut gaps, &mut *out);
-        let mut reader = Reader { client, topic: &args.topic, partition: stats.index, gaps, out };
-        reader.read(from, to, style).await?;
+        let mut cursor = Cursor::new(client, &args.topic, stats.index, from..to.saturating_add(1));
+        while let Some(message) = cursor.next(MAX_RUN, out).await? {
+            style.write(&message, out)?;
+        }
+        complete &= !cursor.has_skipped();
     }
-    Ok(Outcome::of(gaps.is_empty()))
+    Ok(Outcome::of(complete))
 }
 
 /// Returns the offset at which to begin in a partition.
@@ -75,53 +74,6 @@ async fn first_offset(args: &ReplayArgs, stats: &PartitionStats, client: &Client
             Ok(found.0?)
         }
         (None, None) => Ok(stats.oldest_offset.unwrap_or(0)),
-    }
-}
-
-/// Writes the messages of a partition.
-struct Reader<'a> {
-    client: &'a Client,
-    topic: &'a str,
-    partition: u32,
-    gaps: &'a mut Gaps,
-    out: &'a mut Output,
-}
-
-impl Reader<'_> {
-    /// Writes the messages from `next` to `to`, inclusive.
-    async fn read(&mut self, mut next: u64, to: u64, style: Style) -> Result<(), CliError> {
-        while next <= to {
-            let max = (to - next).saturating_add(1).min(MAX_RUN);
-            let run = Retry::BUSY.run(|| self.client.read_run(self.topic, self.partition, next, max)).await;
-            let run = run.0?;
-            let is_at_end = run.messages.is_empty();
-            for message in run.messages.into_iter().take_while(|message| message.offset <= to) {
-                self.pass_over(next, message.offset).await?;
-                style.write(&message, self.out)?;
-                next = message.offset + 1;
-            }
-            let reached = run.next_offset.min(to.saturating_add(1));
-            self.pass_over(next, reached).await?;
-            if is_at_end {
-                break;
-            }
-            next = reached.max(next);
-        }
-        Ok(())
-    }
-
-    /// Reports that the broker skipped the offsets from `first` up to `end`, exclusive. Asks the broker for the reason.
-    async fn pass_over(&mut self, first: u64, end: u64) -> Result<(), CliError> {
-        if first >= end {
-            return Ok(());
-        }
-        let found = Retry::BUSY.run(|| self.client.replay(self.topic, self.partition, first)).await;
-        let why = match found.0? {
-            Replayed::Gone(why) => why,
-            Replayed::Record(_) | Replayed::End => "left out by the broker".to_owned(),
-        };
-        self.gaps.pass_over_all(first, end - 1, why, self.out);
-        Ok(())
     }
 }
 

@@ -333,6 +333,27 @@ async fn a_replay_from_beyond_the_end_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn peek_asks_for_several_messages_at_once() {
+    let stub = partition().await;
+    stub.narad(&["sub", "t", "--peek"], b"").await;
+    let asked = stub.asked();
+    let reads: Vec<_> =
+        asked.iter().filter_map(|asked| Some(asked.request.split_once("offset=")?.1)).collect();
+    assert_eq!(reads, ["2&max=3", "3"], "the messages, and the reason for the gap");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peek_and_replay_read_from_a_broker_that_returns_only_single_messages() {
+    for command in [&["sub", "t", "--peek"][..], &["replay", "t"]] {
+        let stub = partition().await;
+        stub.script("max=", (0..3).map(|_| Answer::body(400, r#"{"error":"max: not with offset"}"#)));
+        let ran = stub.narad(command, b"").await;
+        assert_eq!(ran.stdout, b"hello\n\0\xFF\n");
+        assert_eq!(ran.stderr, "narad: offset 3: passed over: record 3 cannot be read\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn peek_shows_what_waits_and_leases_nothing() {
     let stub = partition().await;
     let ran = stub.narad(&["sub", "t", "--peek"], b"").await;

@@ -1,0 +1,88 @@
+//! Reads the messages of a partition in order, without leases. Reports skipped offsets as ranges, so that a damaged
+//! segment takes one line and not a million.
+
+use std::{collections::VecDeque, ops::Range};
+
+use crate::{
+    client::{Client, ClientError, Message, Replayed},
+    output::Output,
+    retry::Retry,
+};
+
+/// The most messages that a broker returns for one request.
+pub(super) const MAX_RUN: u64 = 1000;
+
+pub(super) struct Cursor<'a> {
+    client: &'a Client,
+    topic: &'a str,
+    partition: u32,
+    /// The offsets that were neither returned nor skipped yet.
+    left: Range<u64>,
+    /// What remains of the last answer.
+    fetched: VecDeque<Message>,
+    /// The offset after those that the last answer covers.
+    fetched_to: u64,
+    has_skipped: bool,
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) fn new(client: &'a Client, topic: &'a str, partition: u32, offsets: Range<u64>) -> Self {
+        Self {
+            client,
+            topic,
+            partition,
+            left: offsets,
+            fetched: VecDeque::new(),
+            fetched_to: 0,
+            has_skipped: false,
+        }
+    }
+
+    /// Returns the next message, or `None` at the end of the offsets or of the partition. If it must ask the broker, it
+    /// asks for up to `most` messages.
+    pub(super) async fn next(&mut self, most: u64, out: &Output) -> Result<Option<Message>, ClientError> {
+        while !self.left.is_empty() {
+            let resume = self.fetched.front().map_or(self.fetched_to, |message| message.offset);
+            if resume > self.left.start {
+                self.skip_to(resume.min(self.left.end), out).await?;
+            } else if let Some(message) = self.fetched.pop_front() {
+                self.left.start += 1;
+                return Ok(Some(message));
+            } else {
+                self.fetch(most).await?;
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn has_skipped(&self) -> bool {
+        self.has_skipped
+    }
+
+    async fn fetch(&mut self, most: u64) -> Result<(), ClientError> {
+        let Range { start, end } = self.left;
+        let read = || self.client.read_run(self.topic, self.partition, start, most.min(end - start));
+        let run = Retry::BUSY.run(read).await.0?;
+        if run.messages.is_empty() {
+            self.left.end = end.min(run.next_offset);
+        }
+        (self.fetched, self.fetched_to) = (run.messages.into(), run.next_offset);
+        Ok(())
+    }
+
+    /// Reports that the broker left out the offsets before `resume`. Asks the broker for the reason.
+    async fn skip_to(&mut self, resume: u64, out: &Output) -> Result<(), ClientError> {
+        let (first, last) = (self.left.start, resume - 1);
+        let why = match Retry::BUSY.run(|| self.client.replay(self.topic, self.partition, first)).await.0? {
+            Replayed::Gone(why) => why,
+            Replayed::Record(_) | Replayed::End => "left out by the broker".to_owned(),
+        };
+        if first == last {
+            out.complain(format_args!("offset {first}: passed over: {why}"));
+        } else {
+            out.complain(format_args!("offsets {first} to {last}: passed over: {why}"));
+        }
+        (self.left.start, self.has_skipped) = (resume, true);
+        Ok(())
+    }
+}
