@@ -18,6 +18,9 @@ use crate::sync::{Condvar, Mutex};
 
 /// Bytes read at a time during commits. A commit waits for at most one such read.
 const STEP: usize = 32 << 10;
+/// Bytes read at a time after a wait of [`SLOW_COMMIT`]. With small steps, such waits would leave a few MB a second.
+const LARGE_STEP: usize = 256 << 10;
+const SLOW_COMMIT: Duration = Duration::from_millis(1);
 /// The longest wait for a commit, so that a hung commit does not hang a recovery.
 const LONGEST_WAIT: Duration = Duration::from_millis(5);
 
@@ -39,18 +42,22 @@ impl ReadThrottle {
         CommitGuard(self)
     }
 
-    /// Waits for a running commit to end, if there is one.
-    fn give_way(&self) {
+    /// Waits for a running commit to end, if there is one. Returns how many bytes to read then.
+    fn give_way(&self) -> usize {
         if self.committing.load(Relaxed) == 0 {
-            return;
+            return STEP;
         }
         self.waiting.fetch_add(1, Relaxed);
         let mut held = self.lock.lock();
-        if self.committing.load(Relaxed) > 0 {
-            self.ended.wait_for(&mut held, LONGEST_WAIT);
+        let mut outlasts =
+            |limit| self.committing.load(Relaxed) > 0 && self.ended.wait_for(&mut held, limit).timed_out();
+        let is_slow = outlasts(SLOW_COMMIT);
+        if is_slow {
+            outlasts(LONGEST_WAIT.saturating_sub(SLOW_COMMIT));
         }
         drop(held);
         self.waiting.fetch_sub(1, Relaxed);
+        if is_slow { LARGE_STEP } else { STEP }
     }
 }
 
@@ -128,8 +135,7 @@ impl File for ThrottledFile {
         if !gently {
             return self.file.read_at(buf, offset);
         }
-        self.beside.give_way();
-        let step = buf.len().min(STEP);
+        let step = buf.len().min(self.beside.read_throttle.give_way());
         self.file.read_at(buf.get_mut(..step).unwrap_or_default(), offset)
     }
 
@@ -200,14 +206,14 @@ mod tests {
     fn a_long_read_takes_small_steps_beside_commits_and_large_ones_without() {
         let (noting, read_throttle) = (Arc::new(Noting::default()), Arc::new(ReadThrottle::default()));
         let file = ThrottledFile::new(Arc::<Noting>::clone(&noting), Arc::clone(&read_throttle));
-        let mut buf = vec![0; 256 << 10];
+        let mut buf = vec![0; 1 << 20];
         let mut read = || file.read_at(&mut buf, 0).unwrap();
-        assert_eq!(read(), 256 << 10);
+        assert_eq!(read(), 1 << 20);
         let commit = read_throttle.commit();
-        assert_eq!(read(), STEP, "the commit under way ends after the wait's limit at the latest");
+        assert_eq!(read(), LARGE_STEP, "the commit is slow, and the wait for it has a limit");
         drop(commit);
         assert_eq!(read(), STEP, "a commit has ended since the last read");
-        assert_eq!(read(), 256 << 10);
+        assert_eq!(read(), 1 << 20);
         assert_eq!(*noting.advice.lock(), [Access::Random, Access::Sequential]);
         read_throttle.commit();
         read();
