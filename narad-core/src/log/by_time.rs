@@ -8,6 +8,7 @@ use super::{Inner, Log, read::At};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
+    runtime::Scan,
     segment::{READ_CHUNK, ReadWindow, Segment},
 };
 
@@ -43,7 +44,8 @@ impl Log {
 
     /// Like [`offset_at`](Self::offset_at), on the runtime's workers.
     pub fn offset_at_async(&self, unix_ms: i64) -> impl Future<Output = Result<OffsetAt>> + Send + use<> {
-        self.on_a_worker_unless(None, move |log| log.offset_at(unix_ms))
+        let (log, scan) = (self.clone(), Scan(self.0.cache_id, None));
+        self.0.runtime.run(Arc::clone(&self.0.group), Some(scan), move || log.offset_at(unix_ms))
     }
 }
 

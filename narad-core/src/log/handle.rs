@@ -162,7 +162,7 @@ impl Log {
 
     /// Like [`read`](Self::read), answered at once from the cache, otherwise on the runtime's workers.
     pub fn read_async(&self, offset: Offset) -> impl Future<Output = Result<Record>> + Send + use<> {
-        self.on_a_worker_unless(self.0.read_cached(offset), move |log| log.read(offset))
+        self.on_a_worker_unless(self.0.read_cached(offset), offset, move |log| log.read(offset))
     }
 
     /// Reads the records from `from` on: at most `max_records`, and no more than `max_bytes` of keys, payloads and
@@ -183,7 +183,7 @@ impl Log {
         max_bytes: usize,
     ) -> impl Future<Output = Result<ReadBatch>> + Send + use<> {
         let cached = self.0.read_batch_cached(from, max_records, max_bytes);
-        self.on_a_worker_unless(cached, move |log| log.read_batch(from, max_records, max_bytes))
+        self.on_a_worker_unless(cached, from, move |log| log.read_batch(from, max_records, max_bytes))
     }
 
     /// Drops the frames whose last record lies in `range` from the cache. Call it after reading records that will not
@@ -192,10 +192,12 @@ impl Log {
         self.0.runtime.cache().forget_ending_in(self.0.cache_id, range);
     }
 
-    /// Returns `known` at once if there is one, or else the result of `read`, which runs on a worker.
-    pub(super) fn on_a_worker_unless<T, F>(
+    /// Returns `known` at once if there is one, or else the result of `read`, which runs on a worker and begins at
+    /// `from`.
+    fn on_a_worker_unless<T, F>(
         &self,
         known: Option<Result<T>>,
+        from: Offset,
         read: F,
     ) -> impl Future<Output = Result<T>> + Send + use<T, F>
     where
@@ -205,8 +207,8 @@ impl Log {
         let reading = match known {
             Some(answer) => Err(answer),
             None => {
-                let log = self.clone();
-                Ok(self.0.runtime.run_blocking(&self.0.group, move || read(&log)))
+                let (log, scan) = (self.clone(), self.0.scan_for(from));
+                Ok(self.0.runtime.run(Arc::clone(&self.0.group), scan, move || read(&log)))
             }
         };
         async move {

@@ -6,6 +6,7 @@ use super::{Inner, ReadBatch, codecs::Codecs};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
+    runtime::Scan,
     segment::{DecodedFrame, Found, Joining, READ_CHUNK, ReadContext, ReadWindow, Unreadable},
     sync::atomic::Ordering,
 };
@@ -143,6 +144,12 @@ impl Inner {
             }
         }
         Ok(batch)
+    }
+
+    /// Returns the scan that a read at `offset` would have to make or wait for.
+    pub(super) fn scan_for(&self, offset: Offset) -> Option<Scan> {
+        let (segment, is_active) = self.view.read().find(offset)?;
+        (!is_active && !segment.is_indexed_to(offset)).then(|| Scan(self.cache_id, Some(segment.base())))
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -9,7 +9,14 @@ use std::{
     time::Duration,
 };
 
-use super::{Due, RuntimeOptions, TimerEntry, notify::Notifications, pool::Pool, promise, timer::Timer};
+use super::{
+    Due, RuntimeOptions, TimerEntry,
+    notify::Notifications,
+    pool::Pool,
+    promise,
+    shares::{Label, Scan},
+    timer::Timer,
+};
 use crate::{
     clock::Clock,
     disk::{DescriptorHolder, Disk, ReadThrottle, Reclaimer, RetryingDisk, Snapshot, SnapshotDisk},
@@ -141,9 +148,23 @@ impl Runtime {
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
     {
+        self.run(group.into(), None, work)
+    }
+
+    /// Like [`run_blocking`](Self::run_blocking). A `scan` gets a smaller share of the workers.
+    pub(crate) fn run<T, W>(
+        &self,
+        group: Arc<str>,
+        scan: Option<Scan>,
+        work: W,
+    ) -> impl Future<Output = T> + Send + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
         let (deliver, promise) = promise();
         let span = tracing::Span::current();
-        self.spawn(&Arc::from(group), move || {
+        self.spawn_as(Label { name: group, scan }, move || {
             deliver.deliver(span.in_scope(|| catch_unwind(AssertUnwindSafe(work))));
         });
         async move {
@@ -167,8 +188,12 @@ impl Runtime {
     }
 
     pub(crate) fn spawn(&self, group: &Arc<str>, job: impl FnOnce() + Send + 'static) {
+        self.spawn_as(Label { name: Arc::clone(group), scan: None }, job);
+    }
+
+    fn spawn_as(&self, label: Label, job: impl FnOnce() + Send + 'static) {
         match &self.0.common.pool {
-            Some(pool) => pool.spawn(group, Box::new(job)),
+            Some(pool) => pool.spawn(label, Box::new(job)),
             None => job(),
         }
     }

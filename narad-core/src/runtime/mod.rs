@@ -6,11 +6,13 @@ mod notify;
 mod options;
 mod pool;
 mod promise;
+mod shares;
 mod timer;
 
 pub use self::{handle::Runtime, options::RuntimeOptions};
 pub(crate) use self::{
     promise::{Deliver, promise},
+    shares::Scan,
     timer::{Due, TimerEntry},
 };
 pub use crate::segment::CacheStats;

@@ -1,15 +1,12 @@
-//! The workers for blocking file I/O. The number of threads is limited, and so is the share of each group of jobs, so
-//! that one slow disk or topic cannot take all of them.
+//! The workers for blocking file I/O.
 
 use std::{
-    collections::{HashMap, VecDeque},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
 
-use crate::sync::{Condvar, Mutex, thread};
-
-type Job = Box<dyn FnOnce() + Send>;
+use super::shares::{Job, Label, Shares};
+use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 
 /// The pool. Threads start when there is work and end with the pool.
 #[derive(Debug)]
@@ -20,24 +17,15 @@ pub(crate) struct Pool {
 struct Shared {
     state: Mutex<State>,
     threads: usize,
-    per_group: usize,
 }
 
-#[derive(Default)]
 struct State {
-    ready: VecDeque<(Arc<str>, Job)>,
-    groups: HashMap<Arc<str>, Group>,
+    jobs: Shares,
     started: usize,
     /// The idle workers, as a stack. The most recently idle one gets the next job, so that under a light load few
     /// threads do all the work, with warm caches. A worker that is woken is removed from the list.
     idle: Vec<Arc<Condvar>>,
     ended: bool,
-}
-
-#[derive(Default)]
-struct Group {
-    running: usize,
-    waiting: VecDeque<Job>,
 }
 
 impl std::fmt::Debug for Shared {
@@ -47,36 +35,18 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Pool {
-    /// Creates a pool of at most `threads` threads. One group can take at most half of them, and at least one.
+    /// Creates a pool of at most `threads` threads.
     pub(crate) fn new(threads: usize) -> Self {
         let threads = threads.max(1);
-        let shared = Shared { state: Mutex::default(), threads, per_group: threads.div_ceil(2) };
-        Self { shared: Arc::new(shared) }
+        let state = State { jobs: Shares::of(threads), started: 0, idle: Vec::new(), ended: false };
+        Self { shared: Arc::new(Shared { state: Mutex::new(state), threads }) }
     }
 
-    /// Queues a job. The jobs of a group start in the order in which they were queued.
-    pub(crate) fn spawn(&self, group: &Arc<str>, job: Job) {
+    /// Queues a job. Jobs with equal labels start in the order in which they were queued.
+    pub(super) fn spawn(&self, label: Label, work: Box<dyn FnOnce() + Send>) {
         let mut state = self.shared.state.lock();
-        let slot = state.groups.entry(Arc::clone(group)).or_default();
-        if slot.running >= self.shared.per_group {
-            slot.waiting.push_back(job);
-            return;
-        }
-        slot.running += 1;
-        state.ready.push_back((Arc::clone(group), job));
-        if let Some(worker) = state.idle.pop() {
-            drop(state);
-            worker.notify_one();
-        } else if state.started < self.shared.threads {
-            let shared = Arc::clone(&self.shared);
-            let name = format!("narad-io-{}", state.started);
-            if thread::Builder::new().name(name).spawn(move || shared.work()).is_ok() {
-                state.started += 1;
-            } else if state.started == 0 {
-                // If no thread could be created, the job waits for a running one. If there is none, it runs here.
-                drop(state);
-                self.shared.run_here();
-            }
+        if state.jobs.add(Job { label, work }) {
+            self.shared.call_worker(state);
         }
     }
 }
@@ -92,15 +62,37 @@ impl Drop for Pool {
 }
 
 impl Shared {
-    fn work(&self) {
+    /// Wakes or starts a worker for a job that is ready.
+    fn call_worker(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        if let Some(worker) = state.idle.pop() {
+            drop(state);
+            worker.notify_one();
+        } else if state.started < self.threads {
+            let shared = Arc::clone(self);
+            let name = format!("narad-io-{}", state.started);
+            if thread::Builder::new().name(name).spawn(move || shared.work()).is_ok() {
+                state.started += 1;
+            } else if state.started == 0 {
+                // If no thread could be created, the job waits for a running one. If there is none, it runs here.
+                drop(state);
+                self.run_here();
+            }
+        }
+    }
+
+    fn work(self: &Arc<Self>) {
         let woken = Arc::new(Condvar::new());
         let mut state = self.state.lock();
         loop {
-            if let Some((group, job)) = state.ready.pop_front() {
+            if let Some(Job { label, work }) = state.jobs.take() {
                 drop(state);
-                run(job);
+                run(work);
                 state = self.state.lock();
-                finish(&mut state, group);
+                // This worker takes one of the jobs itself.
+                for _ in 1..state.jobs.finish(&label) {
+                    self.call_worker(state);
+                    state = self.state.lock();
+                }
             } else if state.ended {
                 return;
             } else {
@@ -114,30 +106,16 @@ impl Shared {
 
     fn run_here(&self) {
         loop {
-            let Some((group, job)) = self.state.lock().ready.pop_front() else { return };
-            run(job);
-            finish(&mut self.state.lock(), group);
+            let Some(Job { label, work }) = self.state.lock().jobs.take() else { return };
+            run(work);
+            self.state.lock().jobs.finish(&label);
         }
     }
 }
 
-fn run(job: Job) {
-    if catch_unwind(AssertUnwindSafe(job)).is_err() {
+fn run(work: impl FnOnce()) {
+    if catch_unwind(AssertUnwindSafe(work)).is_err() {
         tracing::error!("a job of the storage pool panicked");
-    }
-}
-
-/// Starts the group's next job in place of the one that ended.
-fn finish(state: &mut State, group: Arc<str>) {
-    let Some(slot) = state.groups.get_mut(&group) else { return };
-    match slot.waiting.pop_front() {
-        Some(job) => state.ready.push_back((group, job)),
-        None => {
-            slot.running -= 1;
-            if slot.running == 0 {
-                state.groups.remove(&group);
-            }
-        }
     }
 }
 
@@ -146,19 +124,38 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+    use crate::{runtime::Scan, segment::FrameCache};
+
+    fn group(name: &str) -> Label {
+        Label { name: name.into(), scan: None }
+    }
+
+    #[test]
+    fn two_jobs_that_waited_for_the_same_one_get_a_worker_each() {
+        let (pool, cache) = (Pool::new(2), FrameCache::new(0));
+        let scan = |name| Label { scan: Some(Scan(cache.new_id(), None)), ..group(name) };
+        let ((release, held), (second, first), (done, finished)) =
+            (mpsc::channel(), mpsc::channel(), mpsc::channel());
+        pool.spawn(scan("a"), Box::new(move || held.recv().unwrap()));
+        pool.spawn(group("a"), Box::new(move || done.send(first.recv()).unwrap()));
+        pool.spawn(scan("b"), Box::new(move || second.send(()).unwrap()));
+
+        release.send(()).unwrap();
+
+        finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap().unwrap();
+    }
 
     #[test]
     fn one_group_cannot_take_every_worker() {
         let pool = Pool::new(4);
-        let (slow, fast): (Arc<str>, Arc<str>) = ("slow".into(), "fast".into());
         let (release, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
         for _ in 0..8 {
             let gate = Arc::clone(&gate);
-            pool.spawn(&slow, Box::new(move || _ = gate.lock().recv()));
+            pool.spawn(group("slow"), Box::new(move || _ = gate.lock().recv()));
         }
         let (done, finished) = mpsc::channel();
-        pool.spawn(&fast, Box::new(move || done.send(()).unwrap()));
+        pool.spawn(group("fast"), Box::new(move || done.send(()).unwrap()));
         finished.recv_timeout(std::time::Duration::from_secs(10)).expect("the other group got a worker");
         for _ in 0..8 {
             release.send(()).unwrap();
@@ -168,17 +165,16 @@ mod tests {
     #[test]
     fn a_job_does_not_wait_for_a_worker_that_was_woken_for_another() {
         let pool = Pool::new(2);
-        let group = |name: &str| -> Arc<str> { name.into() };
         for round in 0..200 {
             let (done, finished) = mpsc::channel();
             // One worker is idle again, or about to be. If the first job gets it, that job blocks until the second one
             // has run.
-            pool.spawn(&group("warm"), Box::new(move || done.send(()).unwrap()));
+            pool.spawn(group("warm"), Box::new(move || done.send(()).unwrap()));
             finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap();
             let (second, first) = mpsc::channel();
             let (done, finished) = mpsc::channel();
-            pool.spawn(&group("first"), Box::new(move || done.send(first.recv()).unwrap()));
-            pool.spawn(&group("second"), Box::new(move || second.send(()).unwrap()));
+            pool.spawn(group("first"), Box::new(move || done.send(first.recv()).unwrap()));
+            pool.spawn(group("second"), Box::new(move || second.send(()).unwrap()));
             let ended = finished.recv_timeout(std::time::Duration::from_secs(10));
             ended
                 .unwrap_or_else(|_| panic!("round {round}: the second job waits for the first one"))
@@ -189,10 +185,9 @@ mod tests {
     #[test]
     fn a_panic_takes_no_worker_with_it() {
         let pool = Pool::new(1);
-        let group: Arc<str> = "g".into();
-        pool.spawn(&group, Box::new(|| panic!("on purpose")));
+        pool.spawn(group("g"), Box::new(|| panic!("on purpose")));
         let (done, finished) = mpsc::channel();
-        pool.spawn(&group, Box::new(move || done.send(()).unwrap()));
+        pool.spawn(group("g"), Box::new(move || done.send(()).unwrap()));
         finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap();
     }
 }

@@ -23,7 +23,7 @@ const SMALL: usize = 8 << 10;
 const MOST_MISSED: usize = 4096;
 
 /// Distinguishes the frames of one open log from those of all others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct CacheId(u64);
 
 /// The cache. It drops the least recently used frame first.

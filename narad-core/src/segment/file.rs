@@ -116,6 +116,11 @@ impl Segment {
         self.nav.lock().index.place()
     }
 
+    /// Returns true if the index reaches `offset`. Returns false if a read holds the lock, because that may be a scan.
+    pub(crate) fn is_indexed_to(&self, offset: Offset) -> bool {
+        self.nav.try_lock().is_some_and(|nav| nav.complete || nav.index.place().expected >= offset)
+    }
+
     fn limit(&self) -> Offset {
         Offset::new(self.limit.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
     }

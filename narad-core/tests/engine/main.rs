@@ -51,6 +51,7 @@ mod rc_05_sealed_damage;
 mod rc_06_offsets_never_step_back;
 mod rc_07_arbitrary_bytes;
 mod rd_reads;
+mod rd_scans;
 mod recovery_gives_way;
 mod registry;
 mod rt_02_reaper;
