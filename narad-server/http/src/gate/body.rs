@@ -79,7 +79,8 @@ pub(crate) async fn whole<B: Body<Data = Bytes> + Unpin>(
         return Ok((first, Held::default()));
     }
     let reading = read(first, body, limit, announced, memory, session);
-    let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time").closing();
+    let why = "the body did not arrive in time; send less at once, or raise http.read_timeout";
+    let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, why).closing();
     Box::pin(tokio::time::timeout(time, reading)).await.map_err(late)?
 }
 
