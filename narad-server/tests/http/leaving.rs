@@ -117,6 +117,34 @@ async fn a_client_that_leaves_before_it_reads_its_answer_gives_the_messages_back
     narad.stop().await;
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_download_that_breaks_off_is_no_delivery() {
+    const SIZE: usize = 600_000;
+    let narad = Narad::start().await;
+    narad.create("t").await;
+    // With `connection: close`, hyper writes the answer.
+    for (connection, read) in [("keep-alive", 0), ("close", 0), ("close", SIZE - 10_000)] {
+        narad.post("/v1/topics/t/produce", "x".repeat(SIZE)).await.is(202);
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(16 << 10).unwrap();
+        let mut stream = socket.connect(narad.server.addr()).await.unwrap();
+        let request = format!(
+            "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\nconnection: {connection}\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.read_u8().await.unwrap();
+
+        tokio::time::sleep(Duration::from_millis(1200)).await;
+        stream.read_exact(&mut vec![0; read]).await.unwrap();
+        drop(stream);
+
+        let again = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
+        assert_eq!(again["deliveries"], 1, "{connection}, {read}");
+    }
+    narad.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_reads_its_answer_and_leaves_keeps_its_message() {
     let narad = Narad::start().await;

@@ -178,7 +178,10 @@ impl<S> TimedIo<S> {
     /// cut off.
     fn timed_write<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         let poll = if poll.is_ready() {
-            self.write = None;
+            if self.write.take().is_some() {
+                // hyper ends a request once it has the response, which can be long before this write.
+                self.activity.link.request_ended();
+            }
             poll
         } else {
             let limit = self.activity.times.write;
@@ -193,8 +196,10 @@ impl<S> TimedIo<S> {
 
     /// Tells the link if the connection broke, because the client may then have missed the last response.
     fn noted<T>(&self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if let Poll::Ready(Err(_)) = poll {
-            self.activity.link.broke();
+        match poll {
+            Poll::Ready(Err(_)) if self.write.is_some() => self.activity.link.cut_off(),
+            Poll::Ready(Err(_)) => self.activity.link.broke(),
+            _ => {}
         }
         poll
     }
@@ -289,7 +294,12 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
             [head, body] if head.len() + body.len() <= JOINED => {
                 Pin::new(&mut self.stream).poll_write(cx, &[&**head, body].concat())
             }
-            _ => Pin::new(&mut self.stream).poll_write_vectored(cx, bufs),
+            _ => {
+                if bufs.iter().any(|buf| buf.len() > socket::MOST_UNSENT as usize) {
+                    self.stream.limit_unsent();
+                }
+                Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+            }
         };
         self.timed_write(cx, poll)
     }

@@ -4,6 +4,9 @@ use tokio::net::TcpStream;
 
 use crate::TlsStream;
 
+/// About one second of a link with 1 Mbit/s. Bytes that are on their way do not count, so a fast link stays full.
+pub(super) const MOST_UNSENT: u32 = 128 << 10;
+
 /// A stream over TCP.
 pub(crate) trait Socket {
     /// True if the stream sends something when it is shut down. A client that has gone refuses that too.
@@ -15,6 +18,10 @@ pub(crate) trait Socket {
     /// Acknowledges at once what has arrived. The system would wait 40 ms for a response to carry the acknowledgement,
     /// and a client with Nagle's algorithm, such as nginx, would hold back the rest of its request for that long.
     fn ask_for_rest(&self) {}
+
+    /// Makes writes wait while more than [`MOST_UNSENT`] bytes have not left. The system would take megabytes at once,
+    /// and a response would count as written long before a slow client has it.
+    fn limit_unsent(&self) {}
 }
 
 impl Socket for TcpStream {
@@ -25,6 +32,11 @@ impl Socket for TcpStream {
     #[cfg(target_os = "linux")]
     fn ask_for_rest(&self) {
         _ = self.set_quickack(true);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn limit_unsent(&self) {
+        _ = socket2::SockRef::from(self).set_tcp_notsent_lowat(MOST_UNSENT);
     }
 }
 
@@ -37,5 +49,9 @@ impl Socket for TlsStream {
 
     fn ask_for_rest(&self) {
         self.get_ref().0.ask_for_rest();
+    }
+
+    fn limit_unsent(&self) {
+        self.get_ref().0.limit_unsent();
     }
 }
