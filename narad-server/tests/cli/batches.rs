@@ -71,6 +71,36 @@ async fn batches_shrink_after_a_rate_limit_has_held_one_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_line_that_the_broker_names_goes_alone_and_leaves_batches_large() {
+    let stub = Stub::start(|asked| match asked.payloads().iter().position(|payload| payload == "50") {
+        Some(index) => Answer::body(400, &format!(r#"{{"error":"message {index}: not this one"}}"#)),
+        None => Answer::status(202),
+    })
+    .await;
+    let mut lines = numbers(200);
+    lines[9].clear();
+
+    let ran = publish(stub.address(), &lines, &[]).await;
+
+    assert_eq!((ran.status, sizes(&stub)), (1, vec![63, 48, 1, 98, 52]), "{}", ran.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_do_not_grow_towards_the_timeout() {
+    let stub = Stub::start(|asked| {
+        if asked.payloads()[0] == "1" {
+            std::thread::sleep(Duration::from_millis(1300));
+        }
+        Answer::status(202)
+    })
+    .await;
+
+    let ran = publish(stub.address(), &numbers(150), &["--wait", "5s"]).await;
+
+    assert_eq!((ran.status, sizes(&stub)), (0, vec![64, 64, 22]), "{}", ran.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn long_lines_and_long_keys_make_smaller_batches() {
     let key = "k".repeat(60_000);
     for (line, options) in [("x".repeat(60_000), &[][..]), ("x".to_owned(), &["--key", &key])] {

@@ -8,6 +8,7 @@ mod batch;
 mod failed;
 mod report;
 mod send;
+mod sizes;
 mod source;
 
 pub(super) use self::{

@@ -1,7 +1,6 @@
 //! Sends the lines in batches, and records the outcome of each line.
 //!
-//! One request is in flight at a time, so no line overtakes another. A broker refuses a batch as a whole. Smaller and
-//! smaller batches then find the line that it objects to, which is sent and reported alone.
+//! One request is in flight at a time, so no line overtakes another.
 
 use std::{
     pin::pin,
@@ -16,6 +15,7 @@ use super::{
     backlog::Backlog,
     batch::Envelope,
     report::{Progress, Stop, Tally},
+    sizes::{Sizes, Went},
     source::Line,
 };
 use crate::{
@@ -28,11 +28,6 @@ use crate::{
 
 /// The largest message that `/v1` accepts.
 pub(crate) const MAX_MESSAGE: usize = 1 << 20;
-/// The most messages that `/v1` accepts in a batch.
-const MAX_BATCH: usize = 1000;
-/// The lines of the first batch. Batches grow only while the broker takes them at once, because a rate limit lets a
-/// batch of any size pass, and then nothing until it is paid back.
-const FIRST_BATCH: usize = 64;
 
 /// How to publish lines.
 #[derive(Debug, Clone, Copy)]
@@ -48,8 +43,7 @@ pub(crate) struct Options {
 /// A request after its last attempt.
 struct Sent {
     repeated: u32,
-    /// True if the broker did not answer in time.
-    timed_out: bool,
+    took: Duration,
     result: Result<(), ClientError>,
 }
 
@@ -85,13 +79,12 @@ pub(crate) async fn publish(
 impl Publisher<'_> {
     async fn send_all(&mut self, mut backlog: Backlog<'_>) {
         let mut interrupted = pin!(interrupted());
-        let largest = self.options.in_flight.clamp(1, MAX_BATCH);
-        let mut size = FIRST_BATCH.min(largest);
+        let mut sizes = Sizes::up_to(self.options.in_flight);
         while !self.tally.is_stopped() {
             let lines = tokio::select! {
                 biased;
                 () = &mut interrupted => return self.tally.stop(Stop::Interrupted),
-                lines = backlog.oldest(size) => lines,
+                lines = backlog.oldest(sizes.next()) => lines,
             };
             let count = lines.len();
             if count == 0 {
@@ -100,16 +93,17 @@ impl Publisher<'_> {
             let payloads: Vec<&Bytes> = lines.iter().filter_map(Line::payload).collect();
             let sent = self.send(&payloads).await;
             self.tally.repeated(sent.repeated);
-            let smaller = (count / 2).max(1);
-            if payloads.len() > 1 && sent.result.as_ref().is_err_and(may_pass_in_parts) {
-                size = smaller;
-                continue;
+            match &sent.result {
+                Err(error) if payloads.len() > 1 && may_pass_in_parts(error) => {
+                    sizes.split(count, named_line(error, lines));
+                    continue;
+                }
+                Ok(()) if sent.repeated == 0 && sent.took < self.client.timeout / 4 => {
+                    sizes.settled(count, Went::Well)
+                }
+                Ok(()) if sent.repeated == 0 => sizes.settled(count, Went::Slowly),
+                _ => sizes.settled(count, Went::Badly),
             }
-            size = if sent.result.is_ok() && sent.repeated == 0 {
-                size.max(2 * count).min(largest)
-            } else {
-                smaller
-            };
             self.settle(backlog.take(count), &sent);
         }
     }
@@ -131,17 +125,16 @@ impl Publisher<'_> {
                 retry.request(self.client, call).await
             }
         };
-        let timed_out =
-            result.as_ref().is_err_and(ClientError::is_lost) && begun.elapsed() >= self.client.timeout;
-        Sent { repeated, timed_out, result }
+        Sent { repeated, took: begun.elapsed(), result }
     }
 
     /// Records the outcome of `lines`, whose messages were the request `sent`.
     fn settle(&mut self, lines: Vec<Line>, sent: &Sent) {
-        let Self { tally, progress, failed, .. } = self;
+        let Self { client, tally, progress, failed, .. } = self;
+        let timed_out = |error: &ClientError| error.is_lost() && sent.took >= client.timeout;
         match &sent.result {
             Err(error) if concerns_every_line(error) => tally.stop(Stop::Hopeless),
-            Err(error) if error.is_busy() || error.is_unreachable() || sent.timed_out => {
+            Err(error) if error.is_busy() || error.is_unreachable() || timed_out(error) => {
                 tally.stop(Stop::NothingAccepted);
             }
             _ => {}
@@ -177,6 +170,13 @@ impl Publisher<'_> {
 /// that does not know such a batch.
 fn may_pass_in_parts(error: &ClientError) -> bool {
     matches!(error.status().map(|status| status.as_u16()), Some(400 | 403..=405 | 413 | 415 | 422))
+}
+
+/// Returns the index of the line that a refusal such as `message 3: too large` names. Not every line is a message.
+fn named_line(error: &ClientError, lines: &[Line]) -> Option<usize> {
+    let ClientError::Refused { message, .. } = error else { return None };
+    let named = message.strip_prefix("message ")?.split_once(':')?.0.parse().ok()?;
+    lines.iter().enumerate().filter_map(|(index, line)| line.payload().and(Some(index))).nth(named)
 }
 
 /// Returns true if the next line would be refused for the same reason.
