@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use narad_meta::{Group, GroupStart, is_group_name};
 
 use super::{TopicEntry, Topics};
@@ -11,6 +11,9 @@ use crate::{
     error::check_time,
     shard::{ShardApi, total_lag},
 };
+
+/// How many groups a list describes at a time. In a cluster, each takes two round trips.
+const GROUPS_AT_ONCE: usize = 8;
 
 /// A consumer group of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,11 +94,8 @@ impl Topics {
     /// Returns the groups of a topic, sorted by name.
     pub(crate) async fn groups(&self, topic: &str) -> Result<Vec<ConsumerGroup>, BrokerError> {
         let entry = self.get(topic).await?;
-        let mut groups = Vec::new();
-        for group in self.shards.home.groups(&entry.hosted) {
-            groups.push(self.describe_group(&entry, group).await);
-        }
-        Ok(groups)
+        let groups = stream::iter(self.shards.home.groups(&entry.hosted));
+        Ok(groups.map(|group| self.describe_group(&entry, group)).buffered(GROUPS_AT_ONCE).collect().await)
     }
 
     async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt, stream};
 use hyper::StatusCode;
 use serde::Serialize;
 
@@ -9,6 +10,8 @@ use crate::{
     client::{Client, model::Topic},
     error::CliError,
 };
+
+const TOPICS_AT_ONCE: usize = 8;
 
 /// Says whether a part of the report is known, and if not, why.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -111,8 +114,10 @@ impl Facts {
         let member = client.members().await.ok().and_then(|members| members.members.into_iter().next());
         let (server_version, node) = member.map_or((None, None), |one| (one.version, Some(one.id)));
         let mut topics = Vec::new();
-        for topic in client.all_topics().await? {
-            match client.topic(&topic.name, None).await {
+        let describe = |topic: Topic| async { (client.topic(&topic.name, None).await, topic) };
+        let mut answers = stream::iter(client.all_topics().await?).map(describe).buffered(TOPICS_AT_ONCE);
+        while let Some((answer, topic)) = answers.next().await {
+            match answer {
                 Ok(described) => topics.push(TopicFacts::new(described)),
                 // The topic was deleted meanwhile.
                 Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => {}
