@@ -45,6 +45,10 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
     let style = Style::choose(args.raw, out)?;
     let mut complete = true;
     for stats in client.topic(&args.topic, args.partition).await?.partition_stats {
+        let is_empty = stats.high_watermark.is_some() && stats.high_watermark == stats.oldest_offset;
+        if is_empty && args.partition.is_none() {
+            continue;
+        }
         let from = first_offset(&args, &stats, client).await?;
         let to = args.to.unwrap_or(i64::MAX as u64);
         if from > to {

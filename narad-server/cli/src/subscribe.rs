@@ -15,7 +15,7 @@ use hyper::StatusCode;
 use narad_core::units::{count::counted, duration};
 
 use crate::{
-    client::{Client, ClientError, Group, Message, Poll, Settle},
+    client::{Client, ClientError, Group, Leased, Message, Poll, Settle},
     error::{CliError, Outcome},
     output::{Output, stdout_closed},
     peek,
@@ -34,9 +34,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TIME_TO_ACK: Duration = Duration::from_secs(10);
 /// The maximum number of messages in one consume call or batch ack.
 const LARGEST_BATCH: u64 = 100;
-/// How long the write of a batch should take at most. A slower reader gets smaller batches, so that other consumers
-/// can have the rest.
-const WRITE_TIME: Duration = Duration::from_secs(1);
+/// How long the download and the write of a batch should take at most. A slower link or reader gets smaller batches, so
+/// that other consumers can have the rest.
+const BATCH_TIME: Duration = Duration::from_secs(1);
 const NO_CONTENT: u16 = 204;
 
 /// What to consume, and when to stop.
@@ -49,8 +49,8 @@ const NO_CONTENT: u16 = 204;
         A message is acked once it was written out; a receipt that is gone by then (the lease ran out, so others may \
         get the message too) is reported and makes the exit status 1. What could not be written goes back to the \
         topic at once, and does not count as delivered. Messages come in batches: to take a few and leave the rest, \
-        use --max and not a pipe to `head`. A slow reader gets smaller batches, and the leases of messages that wait for \
-        it are renewed.\n\
+        use --max and not a pipe to `head`. A slow link or reader gets smaller batches, and the leases of messages that wait for \
+        the reader are renewed.\n\
         \n\
         Once the broker has answered, a lost connection is tried again for some six seconds, as when the broker \
         restarts. What was leased and not acked by then is delivered again.\n\
@@ -118,7 +118,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
             // Before the first write, a closed output is noticed by the write itself.
             () = hung_up.as_mut(), if written > 0 => None,
         };
-        let Some((batch, repeated)) = taken else { break };
+        let Some((Leased { batch, since }, repeated)) = taken else { break };
         retry = Retry::RESTART;
         if batch.is_empty() {
             if repeated > 0 {
@@ -134,9 +134,8 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
             continue;
         }
         let renewal = (!args.no_ack).then(|| Renewal::begin(client, &args.topic, &group, &receipts(&batch)));
-        let write_began = Instant::now();
         let wrote = write_out(&batch, style, out);
-        batch_size = next_batch_size(batch_size, batch.len(), write_began.elapsed());
+        batch_size = next_batch_size(batch_size, batch.len(), since.elapsed());
         drop(renewal);
         if let Err(error) = wrote {
             give_back(client, (&args.topic, &group), &batch).await;
@@ -154,10 +153,10 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     Ok(Outcome::of(receipts_gone == 0))
 }
 
-/// Returns how many messages to ask for next, after the write of `count` messages took `took`. The size grows slowly,
+/// Returns how many messages to ask for next, after `count` messages took `took`. The size grows slowly,
 /// because a write into the free room of a pipe says nothing about the reader.
 fn next_batch_size(before: u64, count: usize, took: Duration) -> u64 {
-    let in_time = WRITE_TIME.as_micros() * count as u128 / took.as_micros().max(1);
+    let in_time = BATCH_TIME.as_micros() * count as u128 / took.as_micros().max(1);
     u64::try_from(in_time).unwrap_or(u64::MAX).clamp(1, before.saturating_mul(2).min(LARGEST_BATCH))
 }
 
@@ -195,7 +194,7 @@ async fn take(
     poll: Poll,
     retry: Retry,
     interrupted: Pin<&mut impl Future<Output = ()>>,
-) -> Result<Option<(Vec<Message>, u32)>, ClientError> {
+) -> Result<Option<(Leased, u32)>, ClientError> {
     tokio::select! {
         // A signal that came during the last write ends the command before it asks for more.
         biased;

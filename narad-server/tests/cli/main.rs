@@ -20,6 +20,7 @@ mod log;
 mod plugin;
 mod publish;
 mod server;
+mod slow_link;
 mod stub;
 mod subscribe;
 mod topic;

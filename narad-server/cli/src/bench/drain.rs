@@ -29,7 +29,7 @@ pub(super) async fn connection(
         let began = Instant::now();
         let poll = Poll { wait: QUIET, partition: None, max: LARGEST_BATCH };
         let batch = match client.consume(topic, &Group::default(), poll).await {
-            Ok(batch) if batch.is_empty() => {
+            Ok(leased) if leased.batch.is_empty() => {
                 if began.elapsed() < QUIET / 2 {
                     // A broker that is shutting down answers at once.
                     failures += 1;
@@ -38,7 +38,7 @@ pub(super) async fn connection(
                 }
                 break;
             }
-            Ok(batch) => batch,
+            Ok(leased) => leased.batch,
             Err(error) => {
                 failures += 1;
                 figures.lock().failed(&error);

@@ -1,12 +1,17 @@
 //! Sends requests over HTTP and HTTPS. Connects directly and ignores proxy environment variables.
 
-use std::{error::Error, fmt::Display, time::Duration};
+use std::{
+    error::Error,
+    fmt::Display,
+    time::{Duration, Instant},
+};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{
     HeaderMap, Method, StatusCode,
+    body::Incoming,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT},
 };
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -18,6 +23,7 @@ use narad_core::units::secret::Secret;
 use narad_tls::innermost;
 use rustls::ClientConfig;
 use serde::Serialize;
+use tokio::time::{error::Elapsed, timeout};
 use url::{Position, Url};
 
 use super::ClientError;
@@ -76,10 +82,12 @@ pub(super) struct Response {
     pub(super) body: Bytes,
     /// The path that was asked for.
     pub(super) path: String,
+    /// When its head arrived.
+    pub(super) began: Instant,
 }
 
 impl Request {
-    /// Begins a request whose answer must be complete within `time`.
+    /// Begins a request whose answer must begin within `time`, and must not pause for longer.
     pub(super) fn new(connections: &Connections, method: Method, url: Url, time: Duration) -> Self {
         let agent = HeaderValue::from_static(concat!("narad/", env!("CARGO_PKG_VERSION")));
         let headers = HeaderMap::from_iter([(USER_AGENT, agent)]);
@@ -165,22 +173,30 @@ impl Request {
         *request.uri_mut() =
             self.url.as_str().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
         *request.headers_mut() = self.headers;
-        let exchange = async {
-            let answer = self.connections.request(request).await;
-            let answer = answer.map_err(|error| failure(&error, error.is_connect()))?;
-            let (head, body) = answer.into_parts();
-            let body = match body.collect().await {
-                Ok(body) => body.to_bytes(),
-                // The status says enough.
-                Err(_) if !head.status.is_success() => Bytes::new(),
-                Err(error) => return Err(Failure::Lost(innermost(&error).to_string())),
-            };
-            let path = self.url.path().to_owned();
-            Ok(Response { status: head.status, headers: head.headers, body, path })
+        let answer = timeout(self.time, self.connections.request(request)).await.map_err(timed_out)?;
+        let (head, body) = answer.map_err(|error| failure(&error, error.is_connect()))?.into_parts();
+        let began = Instant::now();
+        let body = match download(body, self.time).await {
+            // The status says enough.
+            Err(_) if !head.status.is_success() => Bytes::new(),
+            body => body?,
         };
-        let timed_out = |_| Err(Failure::Lost("timed out".to_owned()));
-        tokio::time::timeout(self.time, exchange).await.unwrap_or_else(timed_out)
+        let path = self.url.path().to_owned();
+        Ok(Response { status: head.status, headers: head.headers, body, path, began })
     }
+}
+
+/// Reads a whole body. Fails if nothing arrives for `silence`.
+async fn download(mut body: Incoming, silence: Duration) -> Result<Bytes, Failure> {
+    let mut parts = Vec::new();
+    while let Some(frame) = timeout(silence, body.frame()).await.map_err(timed_out)? {
+        parts.extend(frame.map_err(|error| Failure::Lost(innermost(&error).to_string()))?.into_data());
+    }
+    Ok(parts.concat().into())
+}
+
+fn timed_out(_: Elapsed) -> Failure {
+    Failure::Lost("timed out".to_owned())
 }
 
 /// Classifies an error of a connection. `connecting` says that nothing was sent yet.

@@ -1,6 +1,6 @@
 //! The requests for messages: produce, consume, settle and replay.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode, header::CONTENT_TYPE};
@@ -63,6 +63,14 @@ pub(crate) struct Poll {
     pub(crate) partition: Option<u32>,
     /// The maximum number of messages to return, 1 to 100.
     pub(crate) max: usize,
+}
+
+/// The answer to a consume.
+#[derive(Debug)]
+pub(crate) struct Leased {
+    pub(crate) batch: Vec<Message>,
+    /// When the answer began to arrive. Its leases run during the download.
+    pub(crate) since: Instant,
 }
 
 /// The result of a replay request for one offset.
@@ -151,7 +159,7 @@ impl Client {
     }
 
     /// Leases up to `poll.max` messages. Returns none if the wait ended without one.
-    pub(crate) async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Vec<Message>> {
+    pub(crate) async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Leased> {
         let request = self
             .request(Method::GET, &["topics", topic, "consume"])?
             .query(&[("wait", format!("{}ms", poll.wait.as_millis()))])
@@ -160,11 +168,13 @@ impl Client {
             .query(&present(("partition", poll.partition)))
             .timeout(self.poll_timeout(poll.wait));
         let response = self.send(request).await?;
+        let since = response.began;
         if response.status == StatusCode::NO_CONTENT {
-            return Ok(Vec::new());
+            return Ok(Leased { batch: Vec::new(), since });
         }
         let (text, asked) = self.text(response)?;
-        message::parse_batch(&text).map_err(|reason| self.not_understood(asked, reason))
+        let batch = message::parse_batch(&text).map_err(|reason| self.not_understood(asked, reason))?;
+        Ok(Leased { batch, since })
     }
 
     /// Reads one record, without a lease.

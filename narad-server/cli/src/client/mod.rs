@@ -21,7 +21,7 @@ use self::api::{Result, present};
 pub(super) use self::{
     error::ClientError,
     message::Message,
-    messages::{Group, Poll, Replayed, Settle, Target},
+    messages::{Group, Leased, Poll, Replayed, Settle, Target},
     repeat::{Prepared, Repeater},
     tls::TlsFiles,
 };
