@@ -16,7 +16,7 @@ use std::{
 use super::{Access, File, FileId};
 use crate::sync::{Condvar, Mutex};
 
-/// Bytes read at a time during commits. A commit waits for at most one such read.
+/// Bytes read at a time during fast commits. A commit waits for at most one read.
 const STEP: usize = 32 << 10;
 /// Bytes read at a time after a wait of [`SLOW_COMMIT`]. With small steps, such waits would leave a few MB a second.
 const LARGE_STEP: usize = 256 << 10;

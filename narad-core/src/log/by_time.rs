@@ -44,8 +44,9 @@ impl Log {
 
     /// Like [`offset_at`](Self::offset_at), on the runtime's workers.
     pub fn offset_at_async(&self, unix_ms: i64) -> impl Future<Output = Result<OffsetAt>> + Send + use<> {
-        let (log, scan) = (self.clone(), Scan(self.0.cache_id, None));
-        self.0.runtime.run(Arc::clone(&self.0.group), Some(scan), move || log.offset_at(unix_ms))
+        let has_sealed = self.0.view.read().segments.len() > 1;
+        let (log, scan) = (self.clone(), has_sealed.then_some(Scan(self.0.cache_id, None)));
+        self.0.runtime.run(Arc::clone(&self.0.group), scan, move || log.offset_at(unix_ms))
     }
 }
 

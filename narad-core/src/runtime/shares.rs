@@ -47,7 +47,8 @@ impl Group {
             // A second scan would only wait for the lock of the segment's index.
             Self::Segment(_) => 1,
             Self::ScansOf(_) => workers.div_ceil(4),
-            Self::Named(_) | Self::Scans => workers.div_ceil(2),
+            Self::Named(_) => workers.div_ceil(2),
+            Self::Scans => (workers - workers.div_ceil(4)).max(1),
         }
     }
 }
@@ -138,8 +139,9 @@ mod tests {
         assert_eq!(ready_of("a", &[2, 3, 4].map(Some)), 1, "the scans of a topic");
         assert_eq!(ready_of("a", &[None; 3]), 2, "all work of a topic");
         assert_eq!(ready_of("b", &[5, 6, 7].map(Some)), 2);
-        assert_eq!(ready_of("c", &[8, 9, 10].map(Some)), 0, "all scans");
-        assert_eq!(ready_of("c", &[None; 3]), 2);
+        assert_eq!(ready_of("c", &[8, 9].map(Some)), 2);
+        assert_eq!(ready_of("d", &[10, 11, 12].map(Some)), 0, "all scans");
+        assert_eq!(ready_of("d", &[None; 3]), 2);
 
         let mut later = 0;
         while let Some(job) = shares.take() {

@@ -148,7 +148,7 @@ impl TrackedPosition {
         self.files.lock().failures > 1
     }
 
-    /// Runs one step by the clock. Returns when the next one is due, or `None` if the files match memory.
+    /// Runs one step by the clock. Returns when the next one is due, or `None` once the files are written and closed.
     pub(super) fn step(&self, step: Step<'_>) -> (Option<Duration>, Result<()>) {
         let now = step.now;
         let mut files = self.files.lock();
