@@ -184,14 +184,19 @@ impl<S> TimedIo<S> {
             }
             poll
         } else {
-            let limit = self.activity.times.write;
-            let stalled = self.write.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + limit)));
-            stalled.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+            self.poll_stalled(cx).map(Err)
         };
         if let Poll::Ready(Err(_)) = poll {
             self.activity.link.cut_off();
         }
         poll
+    }
+
+    /// Ready once a write has waited too long for the client.
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        let limit = self.activity.times.write;
+        let stalled = self.write.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + limit)));
+        stalled.as_mut().poll(cx).map(|()| io::ErrorKind::TimedOut.into())
     }
 
     /// Tells the link if the connection broke, because the client may then have missed the last response.
@@ -338,7 +343,9 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
                 std::task::ready!(this.poll_taken(cx));
                 this.may_shut_down = true;
             }
-            std::task::ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
+            if Pin::new(&mut this.stream).poll_shutdown(cx)?.is_pending() {
+                return this.poll_stalled(cx).map(Err);
+            }
         } else {
             let shut = Pin::new(&mut this.stream).poll_shutdown(cx);
             std::task::ready!(this.noted(shut))?;
@@ -350,11 +357,19 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, duplex};
 
     use super::*;
 
     impl Socket for tokio::io::DuplexStream {
+        fn is_broken(&self) -> bool {
+            false
+        }
+    }
+
+    impl Socket for BufWriter<tokio::io::DuplexStream> {
+        const SENDS_AT_SHUTDOWN: bool = true;
+
         fn is_broken(&self) -> bool {
             false
         }
@@ -441,6 +456,15 @@ mod tests {
         activity.request_ended();
         activity.body_ended();
         assert!(activity.deadline().is_some(), "a body that is dropped late changes nothing");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_does_not_take_the_last_bytes_of_a_shutdown_is_given_up() {
+        let (_client, server) = duplex(4);
+        let (mut io, _) = TimedIo::new(BufWriter::new(server), TIMES, Link::default());
+        io.write_all(b"more than fits").await.unwrap();
+        let shut = tokio::time::timeout(2 * TIMES.write, io.shutdown()).await.unwrap();
+        assert_eq!(shut.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test(start_paused = true)]
