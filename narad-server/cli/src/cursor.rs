@@ -3,8 +3,10 @@
 
 use std::{collections::VecDeque, ops::Range};
 
+use hyper::StatusCode;
+
 use crate::{
-    client::{Client, ClientError, Message, Replayed},
+    client::{Client, ClientError, Message, Replayed, Run},
     output::Output,
     retry::Retry,
 };
@@ -23,6 +25,8 @@ pub(super) struct Cursor<'a> {
     /// The offset after those that the last answer covers.
     fetched_to: u64,
     has_skipped: bool,
+    /// False for an older broker, which refuses to return several messages.
+    has_runs: bool,
 }
 
 impl<'a> Cursor<'a> {
@@ -35,6 +39,7 @@ impl<'a> Cursor<'a> {
             fetched: VecDeque::new(),
             fetched_to: 0,
             has_skipped: false,
+            has_runs: true,
         }
     }
 
@@ -60,20 +65,51 @@ impl<'a> Cursor<'a> {
     }
 
     async fn fetch(&mut self, most: u64) -> Result<(), ClientError> {
-        let Range { start, end } = self.left;
-        let read = || self.client.read_run(self.topic, self.partition, start, most.min(end - start));
-        let run = Retry::BUSY.run(read).await.0?;
-        if run.messages.is_empty() {
-            self.left.end = end.min(run.next_offset);
+        let run = if self.has_runs { self.read_run(most).await } else { self.read_one().await };
+        match run {
+            Ok(Run { messages, next_offset }) => {
+                if messages.is_empty() {
+                    self.left.end = self.left.end.min(next_offset);
+                }
+                (self.fetched, self.fetched_to) = (messages.into(), next_offset);
+            }
+            Err(error) if self.has_runs && error.status() == Some(StatusCode::BAD_REQUEST) => {
+                self.has_runs = false
+            }
+            Err(error) => return Err(error),
         }
-        (self.fetched, self.fetched_to) = (run.messages.into(), run.next_offset);
         Ok(())
+    }
+
+    async fn read_run(&self, most: u64) -> Result<Run, ClientError> {
+        let Range { start, end } = self.left;
+        Retry::BUSY
+            .run(|| self.client.read_run(self.topic, self.partition, start, most.min(end - start)))
+            .await
+            .0
+    }
+
+    async fn read_one(&self) -> Result<Run, ClientError> {
+        for offset in self.left.clone() {
+            match self.replay(offset).await? {
+                Replayed::Record(message) => {
+                    return Ok(Run { messages: vec![message], next_offset: offset + 1 });
+                }
+                Replayed::End => return Ok(Run { messages: Vec::new(), next_offset: offset }),
+                Replayed::Gone(_) => {}
+            }
+        }
+        Ok(Run { messages: Vec::new(), next_offset: self.left.end })
+    }
+
+    async fn replay(&self, offset: u64) -> Result<Replayed, ClientError> {
+        Retry::BUSY.run(|| self.client.replay(self.topic, self.partition, offset)).await.0
     }
 
     /// Reports that the broker left out the offsets before `resume`. Asks the broker for the reason.
     async fn skip_to(&mut self, resume: u64, out: &Output) -> Result<(), ClientError> {
         let (first, last) = (self.left.start, resume - 1);
-        let why = match Retry::BUSY.run(|| self.client.replay(self.topic, self.partition, first)).await.0? {
+        let why = match self.replay(first).await? {
             Replayed::Gone(why) => why,
             Replayed::Record(_) | Replayed::End => "left out by the broker".to_owned(),
         };

@@ -45,7 +45,8 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
     let style = Style::choose(args.raw, out)?;
     let mut complete = true;
     for stats in client.topic(&args.topic, args.partition).await?.partition_stats {
-        let is_empty = stats.high_watermark.is_some() && stats.high_watermark == stats.oldest_offset;
+        // An older broker reports no messages for a closed partition whose end it does not know, so check the size too.
+        let is_empty = stats.high_watermark == stats.oldest_offset && stats.size_bytes == Some(0);
         if is_empty && args.partition.is_none() {
             continue;
         }

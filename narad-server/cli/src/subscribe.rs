@@ -133,6 +133,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
             }
             continue;
         }
+        let is_one_and_slow = batch.len() == 1 && since.elapsed() > BATCH_TIME;
         let renewal = (!args.no_ack).then(|| Renewal::begin(client, &args.topic, &group, &receipts(&batch)));
         let wrote = write_out(&batch, style, out);
         batch_size = next_batch_size(batch_size, batch.len(), since.elapsed());
@@ -143,7 +144,13 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         }
         written += batch.len() as u64;
         if !args.no_ack {
-            receipts_gone += ack(client, (&args.topic, &group), &batch, args.wait, out).await?;
+            let gone = ack(client, (&args.topic, &group), &batch, args.wait, out).await?;
+            receipts_gone += gone;
+            if gone > 0 && is_one_and_slow {
+                // It would come again for ever.
+                out.complain("the lease of a single message ended during its download; raise the topic's visibility timeout");
+                break;
+            }
         }
         quiet_since = Instant::now();
     }

@@ -86,18 +86,20 @@ async fn a_line_that_the_broker_names_goes_alone_and_leaves_batches_large() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_do_not_grow_towards_the_timeout() {
-    let stub = Stub::start(|asked| {
-        if asked.payloads()[0] == "1" {
-            std::thread::sleep(Duration::from_millis(1300));
-        }
-        Answer::status(202)
-    })
-    .await;
+async fn large_batches_do_not_grow_towards_the_timeout() {
+    for (key, expected) in [("k".repeat(2000), &[64, 64, 22][..]), ("k".to_owned(), &[64, 86])] {
+        let stub = Stub::start(|asked| {
+            if asked.payloads()[0] == "1" {
+                std::thread::sleep(Duration::from_millis(1300));
+            }
+            Answer::status(202)
+        })
+        .await;
 
-    let ran = publish(stub.address(), &numbers(150), &["--wait", "5s"]).await;
+        let ran = publish(stub.address(), &numbers(150), &["--wait", "5s", "--key", &key]).await;
 
-    assert_eq!((ran.status, sizes(&stub)), (0, vec![64, 64, 22]), "{}", ran.stderr);
+        assert_eq!((ran.status, &*sizes(&stub)), (0, expected), "{}", ran.stderr);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,10 +48,16 @@ async fn pass_on(
 }
 
 /// Returns a broker whose topic `t` has one message, in the third of its partitions.
-async fn broker_with(payload: String) -> Narad {
+async fn broker_with(payload: String, lease_ms: u64) -> Narad {
     let broker = Narad::start().await;
     broker.ready().await;
-    broker.post("/v1/topics", json!({"name": "t", "partitions": 6}).to_string()).await.is(201);
+    broker
+        .post(
+            "/v1/topics",
+            json!({"name": "t", "partitions": 6, "visibility_timeout_ms": lease_ms}).to_string(),
+        )
+        .await
+        .is(201);
     broker.post("/v1/topics/t/produce?partition=2", payload).await.is(202);
     broker.get("/v1/topics/t/consume?partition=2&offset=0&max=1&wait=10s").await.is(200);
     broker
@@ -59,7 +65,7 @@ async fn broker_with(payload: String) -> Narad {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_download_may_outlast_the_timeout_and_makes_the_next_batch_smaller() {
-    let broker = broker_with("x".repeat(65_000)).await;
+    let broker = broker_with("x".repeat(65_000), 60_000).await;
     let (address, sent) = slow_link(&broker).await;
 
     let ran = narad(&address, &["sub", "t", "--wait", "1s"], b"").await;
@@ -70,8 +76,20 @@ async fn a_download_may_outlast_the_timeout_and_makes_the_next_batch_smaller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sub_ends_if_one_message_takes_longer_than_its_lease() {
+    let broker = broker_with("x".repeat(25_000), 1000).await;
+    let (address, _) = slow_link(&broker).await;
+
+    let ran = narad(&address, &["sub", "t", "--max", "2"], b"").await;
+
+    assert_eq!((ran.status, ran.stdout.len()), (1, 25_001), "{}", ran.stderr);
+    assert!(ran.stderr.contains("visibility timeout"), "{}", ran.stderr);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replay_does_not_ask_empty_partitions() {
-    let broker = broker_with("x".to_owned()).await;
+    let broker = broker_with("x".to_owned(), 60_000).await;
     let (address, sent) = slow_link(&broker).await;
 
     let ran = narad(&address, &["replay", "t"], b"").await;

@@ -346,10 +346,11 @@ async fn peek_asks_for_several_messages_at_once() {
 async fn peek_and_replay_read_from_a_broker_that_returns_only_single_messages() {
     for command in [&["sub", "t", "--peek"][..], &["replay", "t"]] {
         let stub = partition().await;
-        stub.script("max=", (0..3).map(|_| Answer::body(400, r#"{"error":"max: not with offset"}"#)));
+        stub.script("max=", [Answer::body(400, r#"{"error":"max: not together with offset"}"#)]);
         let ran = stub.narad(command, b"").await;
         assert_eq!(ran.stdout, b"hello\n\0\xFF\n");
         assert_eq!(ran.stderr, "narad: offset 3: passed over: record 3 cannot be read\n");
+        assert_eq!(stub.asked().iter().filter(|asked| asked.request.contains("max=")).count(), 1);
     }
 }
 

@@ -202,27 +202,8 @@ impl Client {
             ("offset", offset),
             ("max", max),
         ]);
-        let response = match self.send(request).await {
-            // An older broker refuses `max` together with `offset`.
-            Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) => {
-                return self.read_run_of_one(topic, partition, offset).await;
-            }
-            response => response?,
-        };
-        let (text, asked) = self.text(response)?;
+        let (text, asked) = self.text(self.send(request).await?)?;
         message::parse_run(&text).map_err(|reason| self.not_understood(asked, reason))
-    }
-
-    async fn read_run_of_one(&self, topic: &str, partition: u32, mut offset: u64) -> Result<Run> {
-        loop {
-            match self.replay(topic, partition, offset).await? {
-                Replayed::Record(message) => {
-                    return Ok(Run { messages: vec![message], next_offset: offset + 1 });
-                }
-                Replayed::End => return Ok(Run { messages: Vec::new(), next_offset: offset }),
-                Replayed::Gone(_) => offset += 1,
-            }
-        }
     }
 
     /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.

@@ -20,7 +20,7 @@ pub(crate) use self::api::{Client, Credentials, DEFAULT_SERVER};
 use self::api::{Result, present};
 pub(super) use self::{
     error::ClientError,
-    message::Message,
+    message::{Message, Run},
     messages::{Group, Leased, Poll, Replayed, Settle, Target},
     repeat::{Prepared, Repeater},
     tls::TlsFiles,

@@ -28,6 +28,8 @@ use crate::{
 
 /// The largest message that `/v1` accepts.
 pub(crate) const MAX_MESSAGE: usize = 1 << 20;
+/// If a body of this size is slow, the cause is the broker and not the link.
+const SMALL_BODY: usize = 64 << 10;
 
 /// How to publish lines.
 #[derive(Debug, Clone, Copy)]
@@ -93,17 +95,14 @@ impl Publisher<'_> {
             let payloads: Vec<&Bytes> = lines.iter().filter_map(Line::payload).collect();
             let sent = self.send(&payloads).await;
             self.tally.repeated(sent.repeated);
-            match &sent.result {
-                Err(error) if payloads.len() > 1 && may_pass_in_parts(error) => {
-                    sizes.split(count, named_line(error, lines));
-                    continue;
-                }
-                Ok(()) if sent.repeated == 0 && sent.took < self.client.timeout / 4 => {
-                    sizes.settled(count, Went::Well)
-                }
-                Ok(()) if sent.repeated == 0 => sizes.settled(count, Went::Slowly),
-                _ => sizes.settled(count, Went::Badly),
+            if let Err(error) = &sent.result
+                && payloads.len() > 1
+                && may_pass_in_parts(error)
+            {
+                sizes.split(count, named_line(error, lines));
+                continue;
             }
+            sizes.settled(count, self.judge(&sent, &payloads));
             self.settle(backlog.take(count), &sent);
         }
     }
@@ -126,6 +125,17 @@ impl Publisher<'_> {
             }
         };
         Sent { repeated, took: begun.elapsed(), result }
+    }
+
+    fn judge(&self, sent: &Sent, payloads: &[&Bytes]) -> Went {
+        let bytes: usize = payloads.iter().map(|payload| self.envelope.size_of(payload)).sum();
+        if sent.result.is_err() || sent.repeated > 0 {
+            Went::Badly
+        } else if bytes > SMALL_BODY && sent.took > self.client.timeout / 4 {
+            Went::Slowly
+        } else {
+            Went::Well
+        }
     }
 
     /// Records the outcome of `lines`, whose messages were the request `sent`.
