@@ -45,7 +45,7 @@ impl Log {
     /// Like [`offset_at`](Self::offset_at), on the runtime's workers.
     pub fn offset_at_async(&self, unix_ms: i64) -> impl Future<Output = Result<OffsetAt>> + Send + use<> {
         let has_sealed = self.0.view.read().segments.len() > 1;
-        let (log, scan) = (self.clone(), has_sealed.then_some(Scan(self.0.cache_id, None)));
+        let (log, scan) = (self.clone(), has_sealed.then_some(Scan::ByTime(self.0.cache_id)));
         self.0.runtime.run(Arc::clone(&self.0.group), scan, move || log.offset_at(unix_ms))
     }
 }

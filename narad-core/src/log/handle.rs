@@ -26,7 +26,7 @@ use crate::{
     identity::LogIdentity,
     metrics::LogMetrics,
     plugin::{Regroup, RetentionPolicy, WakeReason},
-    runtime::{Runtime, TimerEntry},
+    runtime::{Runtime, Scan, TimerEntry},
     segment::CacheId,
     sync::{
         Mutex, RwLock,
@@ -120,7 +120,7 @@ impl Log {
         options: LogOptions,
     ) -> impl Future<Output = Result<Self>> + Send + use<> {
         let (handle, dir, group) = (runtime.clone(), dir.to_owned(), Arc::clone(&options.identity.name));
-        runtime.run_blocking(&group, move || Self::open(&handle, &dir, options))
+        runtime.run(group, Some(Scan::Open), move || Self::open(&handle, &dir, options))
     }
 
     /// Puts records into memory and returns their offsets. They are not durable yet: they are written within 100 ms,

@@ -149,7 +149,7 @@ impl Inner {
     /// Returns the scan that a read at `offset` would have to make or wait for.
     pub(super) fn scan_for(&self, offset: Offset) -> Option<Scan> {
         let (segment, is_active) = self.view.read().find(offset)?;
-        (!is_active && !segment.is_indexed_to(offset)).then(|| Scan(self.cache_id, Some(segment.base())))
+        (!is_active && !segment.is_indexed_to(offset)).then(|| Scan::Sealed(self.cache_id, segment.base()))
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -124,7 +124,7 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::{runtime::Scan, segment::FrameCache};
+    use crate::runtime::Scan;
 
     fn group(name: &str) -> Label {
         Label { name: name.into(), scan: None }
@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn two_jobs_that_waited_for_the_same_one_get_a_worker_each() {
-        let (pool, cache) = (Pool::new(2), FrameCache::new(0));
-        let scan = |name| Label { scan: Some(Scan(cache.new_id(), None)), ..group(name) };
+        let pool = Pool::new(2);
+        let scan = |name| Label { scan: Some(Scan::Open), ..group(name) };
         let ((release, held), (second, first), (done, finished)) =
             (mpsc::channel(), mpsc::channel(), mpsc::channel());
         pool.spawn(scan("a"), Box::new(move || held.recv().unwrap()));

@@ -8,9 +8,16 @@ use std::{
 
 use crate::{format::Offset, segment::CacheId};
 
-/// A read that may have to go through a whole segment: its log, and the segment's first offset if that is known.
+/// Work that may have to read a whole segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Scan(pub(crate) CacheId, pub(crate) Option<Offset>);
+pub(crate) enum Scan {
+    /// Opening a log.
+    Open,
+    /// A search by time in this log.
+    ByTime(CacheId),
+    /// A read in the sealed segment of this log that begins at this offset.
+    Sealed(CacheId, Offset),
+}
 
 /// Says which groups a job belongs to.
 pub(super) struct Label {
@@ -25,6 +32,7 @@ impl Label {
         let name = || Arc::clone(&self.name);
         let groups = match self.scan {
             None => [Some(Group::Named(name())), None, None, None],
+            Some(Scan::Open) => [Some(Group::Named(name())), Some(Group::Scans), None, None],
             Some(scan) => {
                 [Group::Segment(scan), Group::ScansOf(name()), Group::Named(name()), Group::Scans].map(Some)
             }
@@ -46,7 +54,7 @@ impl Group {
         match self {
             // A second scan would only wait for the lock of the segment's index.
             Self::Segment(_) => 1,
-            Self::ScansOf(_) => workers.div_ceil(4),
+            Self::ScansOf(_) => (workers / 3).max(1),
             Self::Named(_) => workers.div_ceil(2),
             Self::Scans => (workers - workers.div_ceil(4)).max(1),
         }
@@ -127,7 +135,7 @@ mod tests {
         let mut ready_of = |name: &str, segments: &[Option<u64>]| {
             let label = |segment: Option<u64>| Label {
                 name: name.into(),
-                scan: segment.map(|base| Scan(log, Offset::new(base))),
+                scan: segment.map(|base| Scan::Sealed(log, Offset::new(base).unwrap())),
             };
             segments
                 .iter()

@@ -26,7 +26,7 @@ use crate::{
     identity::{Incarnation, PartitionId},
     log::Log,
     plugin::{Codec, CodecSet, PluginPlace, RetentionPolicy},
-    runtime::Runtime,
+    runtime::{Runtime, Scan},
 };
 
 /// An open data directory. Cloning it gives another handle. Call [`close`](Self::close) before dropping the last one.
@@ -145,7 +145,7 @@ impl Store {
                 Ok(at_once) => at_once,
                 Err((store, spec)) => {
                     let (runtime, group) = (store.runtime.clone(), spec.name.clone());
-                    runtime.run_blocking(&group, move || store.log(&spec, partition)).await
+                    runtime.run(group, Some(Scan::Open), move || store.log(&spec, partition)).await
                 }
             }
         }

@@ -1,16 +1,21 @@
-//! Readers that wait for the scan of a sealed segment leave workers for commits and for other reads.
+//! Scans of segments, and the readers that wait for them, leave workers for commits and for other reads.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    task::{Context, Waker},
+};
 
 use narad_core::{
     format::Batch,
     log::Log,
-    testkit::{CallKind, Fault, Gate},
+    store::{Store, StoreOptions},
+    testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
 
 use crate::{
     common::{offset, options},
     disk::{DIR, Made, Rig, none, payload},
+    store_support::{DATA, p, topic},
     threads::{runtime, wait},
 };
 
@@ -37,4 +42,25 @@ fn a_crowd_at_one_old_segment_holds_up_no_commit_and_no_indexed_read() {
         assert_eq!(wait(read).unwrap().payload, payload(at, 100));
     }
     assert_eq!((wait(batch).unwrap().records.len(), wait(by_time).unwrap().offset), (2, offset(0)));
+}
+
+#[test]
+fn the_opens_of_many_topics_hold_up_no_commit() {
+    let disk = SimDisk::new(seed());
+    let store =
+        Store::open(&runtime(Arc::new(disk.process()), 4), DATA.as_ref(), StoreOptions::default()).unwrap();
+    let busy = store.log(&topic("busy", 1), p(0)).unwrap();
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::List, &gate).named("idle*/p00000").onwards());
+
+    let mut opens: Vec<_> =
+        (2..8).map(|id| Box::pin(store.log_async(&topic(&format!("idle{id}"), id), p(0)))).collect();
+    assert!(
+        opens.iter_mut().all(|open| open.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending())
+    );
+    gate.wait_for(3);
+
+    wait(busy.commit_async(Batch::of(b"", b"new"))).unwrap();
+    gate.open();
+    assert!(opens.into_iter().all(|open| wait(open).is_ok()));
 }
