@@ -11,9 +11,6 @@ use crate::{
     retry::Retry,
 };
 
-/// The most messages that a broker returns for one request.
-pub(super) const MAX_RUN: u64 = 1000;
-
 pub(super) struct Cursor<'a> {
     client: &'a Client,
     topic: &'a str,
@@ -44,7 +41,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Returns the next message, or `None` at the end of the offsets or of the partition. If it must ask the broker, it
-    /// asks for up to `most` messages.
+    /// asks for up to `most` messages, 1 to 1000.
     pub(super) async fn next(&mut self, most: u64, out: &Output) -> Result<Option<Message>, ClientError> {
         while !self.left.is_empty() {
             let resume = self.fetched.front().map_or(self.fetched_to, |message| message.offset);

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     client::{Client, model::PartitionStats},
-    cursor::{Cursor, MAX_RUN},
+    cursor::Cursor,
     error::{CliError, Outcome},
     output::Output,
     style::Style,
@@ -17,6 +17,8 @@ use crate::{
 
 /// How many messages to show by default.
 const DEFAULT_MAX: u64 = 10;
+/// About how many messages of all partitions are in memory at a time.
+const MOST_FETCHED: u64 = 100;
 
 /// Returns the offsets from the consumers' position to the end of a partition, if there are any.
 fn waiting(stats: &PartitionStats) -> Option<Range<u64>> {
@@ -49,7 +51,7 @@ pub(super) async fn run(
     while shown < max
         && let Some(mut cursor) = cursors.pop_front()
     {
-        let share = (max - shown).min(MAX_RUN).div_ceil(cursors.len() as u64 + 1);
+        let share = (max - shown).min(MOST_FETCHED).div_ceil(cursors.len() as u64 + 1);
         let message = cursor.next(share, out).await?;
         complete &= !cursor.has_skipped();
         if let Some(message) = message {

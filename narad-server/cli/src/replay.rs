@@ -7,12 +7,15 @@ use narad_core::units::{duration, time};
 
 use crate::{
     client::{Client, model::PartitionStats},
-    cursor::{Cursor, MAX_RUN},
+    cursor::Cursor,
     error::{CliError, Outcome},
     output::Output,
     retry::Retry,
     style::Style,
 };
+
+/// How many messages to ask for at once.
+const MAX_RUN: u64 = 1000;
 
 /// What to read.
 #[derive(Debug, Args)]

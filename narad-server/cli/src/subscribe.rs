@@ -34,6 +34,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TIME_TO_ACK: Duration = Duration::from_secs(10);
 /// The maximum number of messages in one consume call or batch ack.
 const LARGEST_BATCH: u64 = 100;
+/// The first batch is small, because the speed of the link is not known yet.
+const FIRST_BATCH: u64 = 16;
 /// How long the download and the write of a batch should take at most. A slower link or reader gets smaller batches, so
 /// that other consumers can have the rest.
 const BATCH_TIME: Duration = Duration::from_secs(1);
@@ -101,7 +103,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let group = Group { name: args.group, start: args.start };
     create(client, &args.topic, &group, out).await?;
     let (mut written, mut receipts_gone) = (0, 0);
-    let mut batch_size = LARGEST_BATCH;
+    let mut batch_size = FIRST_BATCH;
     let mut quiet_since = Instant::now();
     // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
     let mut retry = Retry::BUSY;
