@@ -1,8 +1,8 @@
 //! Retention keeps what is not due, waits for no group that was never used, and leaves no topic full for ever.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, seed};
 use narad_server::broker::{
     BrokerError, Consume, GroupStart, Message, PartitionId, Settle, Topic, TopicEdit,
 };
@@ -436,7 +436,12 @@ async fn ms_40_retention_keeps_what_has_waited_behind_a_delayed_message_of_its_k
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ms_40_what_has_waited_keeps_its_hour_if_an_older_segment_expires_after_the_ack() {
-    let (narad, minutes) = (Simulated::start().await, |count: u32| 60 * count * SECOND);
+    let minutes = |count: u32| 60 * count * SECOND;
+    let clock = ManualClock::new();
+    let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
+    // After a reopen, a segment counts as written until the next one began. Both would expire together.
+    let narad =
+        Simulated::start_with(disk, clock, |settings| settings.storage.idle_log_eviction_ms = 0).await;
     narad.create("t", json!({"ordered": true, "retention_ms": 36_000_000})).await;
     for pause in [590, 11] {
         narad.put("t", message("old")).await;
