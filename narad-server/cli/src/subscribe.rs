@@ -39,6 +39,8 @@ const FIRST_BATCH: u64 = 16;
 /// How long the download and the write of a batch should take at most. A slower link or reader gets smaller batches, so
 /// that other consumers can have the rest.
 const BATCH_TIME: Duration = Duration::from_secs(1);
+/// The command ends after this many single messages in a row have outlasted their lease. They would come for ever.
+const MOST_TOO_SLOW: u32 = 3;
 const NO_CONTENT: u16 = 204;
 
 /// What to consume, and when to stop.
@@ -52,7 +54,8 @@ const NO_CONTENT: u16 = 204;
         get the message too) is reported and makes the exit status 1. What could not be written goes back to the \
         topic at once, and does not count as delivered. Messages come in batches: to take a few and leave the rest, \
         use --max and not a pipe to `head`. A slow link or reader gets smaller batches, and the leases of messages that wait for \
-        the reader are renewed.\n\
+        the reader are renewed. If single messages take longer to download than their lease, \
+        three in a row end the command.\n\
         \n\
         Once the broker has answered, a lost connection is tried again for some six seconds, as when the broker \
         restarts. What was leased and not acked by then is delivered again.\n\
@@ -102,7 +105,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let client = &client.within(args.wait);
     let group = Group { name: args.group, start: args.start };
     create(client, &args.topic, &group, out).await?;
-    let (mut written, mut receipts_gone) = (0, 0);
+    let (mut written, mut receipts_gone, mut too_slow) = (0, 0, 0);
     let mut batch_size = FIRST_BATCH;
     let mut quiet_since = Instant::now();
     // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
@@ -148,9 +151,9 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         if !args.no_ack {
             let gone = ack(client, (&args.topic, &group), &batch, args.wait, out).await?;
             receipts_gone += gone;
-            if gone > 0 && is_one_and_slow {
-                // It would come again for ever.
-                out.complain("the lease of a single message ended during its download; raise the topic's visibility timeout");
+            too_slow = if gone > 0 && is_one_and_slow { too_slow + 1 } else { 0 };
+            if too_slow == MOST_TOO_SLOW {
+                out.complain("leases end before one message is downloaded; raise the visibility timeout");
                 break;
             }
         }

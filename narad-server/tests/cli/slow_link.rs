@@ -80,9 +80,9 @@ async fn sub_ends_if_one_message_takes_longer_than_its_lease() {
     let broker = broker_with("x".repeat(25_000), 1000).await;
     let (address, _) = slow_link(&broker).await;
 
-    let ran = narad(&address, &["sub", "t", "--max", "2"], b"").await;
+    let ran = narad(&address, &["sub", "t", "--max", "4"], b"").await;
 
-    assert_eq!((ran.status, ran.stdout.len()), (1, 25_001), "{}", ran.stderr);
+    assert_eq!((ran.status, ran.stdout.len()), (1, 3 * 25_001), "{}", ran.stderr);
     assert!(ran.stderr.contains("visibility timeout"), "{}", ran.stderr);
     broker.stop().await;
 }
