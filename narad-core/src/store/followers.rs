@@ -130,11 +130,12 @@ impl Inner {
         consumers: Option<Offset>,
     ) -> Result<Swept> {
         let Some(followers) = self.followers.0.read().clone() else { return log.sweep(consumers) };
-        let frontier = self.settled_by_all(topic, incarnation, partition, consumers);
+        let settled = || self.settled_by_all(topic, incarnation, partition, consumers);
+        let frontier = settled();
         let (topic, wanted) = (&**topic.name(), followers.wanted_bytes(topic.name(), incarnation));
         let oldest = log.oldest_offset();
         let swept = log.sweep_for(frontier, wanted, &|segments| {
-            followers.hold(&Expired {
+            let held = followers.hold(&Expired {
                 topic,
                 incarnation,
                 partition,
@@ -142,7 +143,9 @@ impl Inner {
                 frontier,
                 consumers,
                 log: Some(log),
-            })
+            });
+            // A reader has joined since the policy was asked. The next sweep decides with its position.
+            if settled() < frontier { Some(Offset::ZERO) } else { held }
         });
         if log.oldest_offset() > oldest {
             followers.swept(incarnation);

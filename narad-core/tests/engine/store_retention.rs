@@ -6,11 +6,11 @@ use std::{
 };
 
 use narad_core::{
-    format::Batch,
+    format::{Batch, Offset},
     identity::{Incarnation, PartitionId},
     log::Log,
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    store::{Followed, Followers, StoreOptions},
+    store::{Expired, Followed, Followers, StoreOptions},
 };
 
 use crate::store_support::{Bench, TakeAll, TakeSettled, at, p, position, topic};
@@ -112,6 +112,35 @@ impl Followers for Says {
         assert_eq!((topic, incarnation, partition), ("orders", Incarnation::new(1), p(0)));
         *self.0.lock().unwrap()
     }
+}
+
+/// Gets a follower at offset 2 while a sweep asks what must stay.
+#[derive(Debug)]
+struct Joins(Mutex<Followed>);
+
+impl Followers for Joins {
+    fn followed(&self, _: &str, _: Incarnation, _: PartitionId) -> Followed {
+        *self.0.lock().unwrap()
+    }
+    fn hold(&self, _: &Expired<'_>) -> Option<Offset> {
+        *self.0.lock().unwrap() = Followed::Below(at(2));
+        None
+    }
+}
+
+#[test]
+fn rt_02_a_follower_that_joins_during_a_sweep_keeps_its_records() {
+    let bench = Bench::new(1);
+    let (store, mut spec) = (bench.open(), topic("orders", 1));
+    store.set_followers(Arc::new(Joins(Mutex::new(Followed::ByNobody))));
+    (spec.retention, spec.segment_bytes) = (Arc::new(TakeSettled), 1);
+    let log = store.log(&spec, p(0)).unwrap();
+    (0..6).for_each(|_| commit(&log));
+    store.record_position(&spec, p(0), position(5, &[]));
+
+    (0..2).for_each(|_| minute(&bench, &store));
+
+    assert_eq!(log.oldest_offset(), at(2));
 }
 
 #[test]
