@@ -37,7 +37,7 @@ pub(super) enum At {
 impl Inner {
     pub(super) fn read(&self, offset: Offset) -> Result<Record> {
         self.check_visible(offset)?;
-        match self.frame_at(offset, &mut self.window(offset, 1, READ_CHUNK))? {
+        match self.frame_at(offset, offset, &mut self.window(offset, 1, READ_CHUNK))? {
             At::Frame(frame) => self.record(&frame, offset),
             At::Lost(_, error) => Err(error),
         }
@@ -55,7 +55,10 @@ impl Inner {
 
     pub(super) fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
         let mut window = self.window(from, max_records, 4 * READ_CHUNK);
-        self.gather(from, max_records, max_bytes, |offset| self.frame_at(offset, &mut window).map(Some))
+        let until = from.saturating_add(max_records as u64);
+        self.gather(from, max_records, max_bytes, |offset| {
+            self.frame_at(offset, until, &mut window).map(Some)
+        })
     }
 
     /// Returns a window for reading `records` records at `from`. If the record before them is cached, the reader
@@ -172,18 +175,19 @@ impl Inner {
         if offset < oldest { Err(Error::Expired { offset, oldest }) } else { Ok(()) }
     }
 
-    pub(super) fn frame_at(&self, offset: Offset, window: &mut ReadWindow) -> Result<At> {
+    /// Finds the record at `offset`. The caller also wants those after it that lie below `until`.
+    pub(super) fn frame_at(&self, offset: Offset, until: Offset, window: &mut ReadWindow) -> Result<At> {
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         if let Some(frame) = self.runtime.cache().get(self.cache_id, offset) {
             return Ok(At::Frame(frame));
         }
-        self.runtime.cache().count_miss();
+        let part = self.runtime.cache().miss(self.cache_id, offset..until);
         let found = self.view.read().find(offset);
         let Some((segment, is_active)) = found else { return Err(self.gone(offset)) };
         if !is_active {
             self.hot.touch(&segment, self.runtime.clock().monotonic());
         }
-        let found = segment.read(offset, self.read_context(&self.codecs()), window);
+        let found = segment.read(offset, part, self.read_context(&self.codecs()), window);
         match found {
             Ok(Found::Frame(frame)) => {
                 let frame = Arc::new(frame);

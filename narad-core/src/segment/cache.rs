@@ -3,12 +3,13 @@
 //! Readers that take turns on many large frames would push out each other's, and read a whole frame for each record.
 //! So frames that are missed again and again share half of the cache, and keep only their next records there.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use super::DecodedFrame;
+use super::{
+    DecodedFrame,
+    marks::{Marks, Part},
+    missed::Missed,
+};
 use crate::{
     format::Offset,
     sync::{
@@ -19,8 +20,6 @@ use crate::{
 
 /// Frames up to this size are always cached whole, in bytes.
 const SMALL: usize = 8 << 10;
-/// The most entries of [`State::missed`].
-const MOST_MISSED: usize = 4096;
 
 /// Distinguishes the frames of one open log from those of all others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,8 +38,7 @@ struct State {
     frames: BTreeMap<(CacheId, Offset), Entry>,
     /// Frames by last use, oldest first.
     order: BTreeMap<u64, (CacheId, Offset)>,
-    /// The large frames that were missed at a record after their first one. The latest miss comes first.
-    missed: VecDeque<(CacheId, Offset)>,
+    missed: Missed,
     clock: u64,
     bytes: usize,
     hits: u64,
@@ -97,9 +95,18 @@ impl FrameCache {
         self.state.lock().contains(id, offset)
     }
 
-    /// Counts a read that must read the file.
-    pub(crate) fn count_miss(&self) {
-        self.state.lock().misses += 1;
+    /// Counts a read that must get the `wanted` records from the file. Returns a part, if it need not read the whole
+    /// frame.
+    pub(crate) fn miss(&self, id: CacheId, wanted: Range<Offset>) -> Option<Part> {
+        let mut state = self.state.lock();
+        state.misses += 1;
+        let (others, marks) = state.missed.find(id, wanted.start)?;
+        marks?.part(wanted, self.share_beside(others))
+    }
+
+    /// Returns how many bytes a frame may keep that is missed in turn with `others`.
+    fn share_beside(&self, others: usize) -> usize {
+        self.limit / 2 / (others + 1)
     }
 
     /// Returns its counters.
@@ -115,10 +122,12 @@ impl FrameCache {
             if state.contains(id, wanted) {
                 return;
             }
-            let is_within = frame.len() > SMALL && wanted > frame.base();
-            let others = if is_within { state.note_miss((id, frame.base())) } else { None };
-            others.map(|others| self.limit / 2 / (others + 1))
+            state.missed.repeat(id, wanted).map(|others| self.share_beside(others))
         };
+        if share.is_none() && frame.len() > SMALL && wanted > frame.base() {
+            let marks = Marks::of(frame);
+            self.state.lock().missed.add(id, frame, marks);
+        }
         // A frame that `insert` would refuse is cached in part.
         let most = (frame.memory() > self.limit / 2).then_some(self.limit / 4);
         match share.into_iter().chain(most).min().filter(|&share| share < frame.len()) {
@@ -165,7 +174,7 @@ impl FrameCache {
     }
 
     /// Removes the frames whose last record lies in `range`.
-    pub(crate) fn forget_ending_in(&self, id: CacheId, range: std::ops::Range<Offset>) {
+    pub(crate) fn forget_ending_in(&self, id: CacheId, range: Range<Offset>) {
         let mut state = self.state.lock();
         let before = state.frames.range((id, Offset::ZERO)..(id, range.end)).rev();
         let touched = before.take_while(|(_, entry)| entry.frame.end() > range.start);
@@ -193,14 +202,6 @@ impl State {
     fn contains(&self, id: CacheId, offset: Offset) -> bool {
         let nearest = self.frames.range((id, Offset::ZERO)..=(id, offset)).next_back();
         nearest.is_some_and(|(_, entry)| offset < entry.frame.end())
-    }
-
-    /// Notes a miss of a frame. If it was missed before, returns how many other frames were missed since.
-    fn note_miss(&mut self, key: (CacheId, Offset)) -> Option<usize> {
-        let others = self.missed.iter().position(|&other| other == key);
-        self.missed.remove(others.unwrap_or(MOST_MISSED - 1));
-        self.missed.push_front(key);
-        others
     }
 
     fn remove(&mut self, key: (CacheId, Offset)) {
@@ -252,9 +253,6 @@ mod tests {
         assert_eq!(read(700), [true; 4], "the others have ended");
         push_out();
         assert_eq!(read(0), [true; 4], "a new reader");
-
-        (0..MOST_MISSED).for_each(|_| push_out());
-        assert_eq!(cache.state.lock().missed.len(), MOST_MISSED);
     }
 
     #[test]

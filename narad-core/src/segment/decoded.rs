@@ -48,13 +48,15 @@ pub(crate) struct DecodedFrame {
     held: usize,
     /// Start and length of each record in `raw`.
     records: Vec<(u32, u32)>,
+    /// Where the segment's file has `raw` unchanged, if that is known.
+    pos: Option<u64>,
 }
 
 impl DecodedFrame {
     /// Parses the uncompressed payload of a frame.
     pub(crate) fn new(base: Offset, count: u32, raw: Bytes) -> Result<Self, Unreadable> {
         let records = record_starts(&raw, count).map_err(Unreadable::Corrupt)?;
-        Ok(Self { base, held: raw.len(), raw, records })
+        Ok(Self { base, held: raw.len(), raw, records, pos: None })
     }
 
     /// Checks the CRC of a frame (header and stored payload, as read) and decodes it.
@@ -68,18 +70,21 @@ impl DecodedFrame {
             return Err(Unreadable::Corrupt("the checksum does not hold"));
         }
         let (stored, held) = (bytes.slice_ref(stored), bytes.len());
-        Self::decode_checked(&header, stored, held, codecs, log)
+        Self::decode_checked(&header, stored, held, None, codecs, log)
     }
 
     /// Decodes a frame whose CRC is already checked. Its bytes are a part of a buffer of `held` bytes.
+    /// `pos` is where they lie in a segment's file.
     pub(crate) fn decode_checked(
         header: &FrameHeader,
         stored: Bytes,
         held: usize,
+        pos: Option<u64>,
         codecs: &CodecSet,
         log: &LogIdentity,
     ) -> Result<Self, Unreadable> {
         let (raw, codec) = undo(header, &stored, codecs, log)?;
+        let pos = pos.filter(|_| raw.as_ptr_range() == stored.as_ptr_range());
         let is_shared = stored.as_ptr_range().contains(&raw.as_ptr());
         // A small slice would keep the whole buffer in memory: copy it.
         let (raw, held) = match raw.len() {
@@ -90,12 +95,22 @@ impl DecodedFrame {
         let frame = Self::new(header.base, header.count, raw).inspect_err(|_| {
             tracing::error!(%log, codec = codec.name(), base = %header.base, "what a codec gave back are no records");
         })?;
-        Ok(Self { held, ..frame })
+        Ok(Self { held, pos, ..frame })
     }
 
     /// Returns the size of its records in bytes.
     pub(crate) fn len(&self) -> usize {
         self.raw.len()
+    }
+
+    /// Returns the position of its records in the file and their bytes, if the codec has stored them unchanged.
+    pub(super) fn in_file(&self) -> Option<(u64, &[u8])> {
+        Some((self.pos?, &self.raw))
+    }
+
+    /// Returns where each record ends in those bytes.
+    pub(super) fn record_ends(&self) -> impl Iterator<Item = u32> {
+        self.records.iter().map(|&(start, len)| start + len)
     }
 
     /// Starts joining several frames, with this one first. Reserves `room` bytes.
@@ -113,7 +128,7 @@ impl DecodedFrame {
         let moved = rest.iter().map(|&(start, len)| (start - first, len));
         let records: Vec<_> = moved.take_while(|record| end(record) <= bytes).collect();
         let raw = Bytes::copy_from_slice(self.raw.get(first as usize..)?.get(..end(records.last()?))?);
-        Some(Self { base: from, held: raw.len(), raw, records })
+        Some(Self { base: from, held: raw.len(), raw, records, pos: None })
     }
 
     /// The first offset.
@@ -193,7 +208,7 @@ impl Joined {
         if raw.len() < raw.capacity() / 2 {
             raw.shrink_to_fit();
         }
-        DecodedFrame { base, held: raw.capacity(), raw: raw.into(), records }
+        DecodedFrame { base, held: raw.capacity(), raw: raw.into(), records, pos: None }
     }
 }
 

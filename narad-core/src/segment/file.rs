@@ -10,6 +10,7 @@ use std::{
 use super::{
     Bounds, DecodedFrame, Place, ReadWindow, SparseIndex, Step, Unreadable, Walk,
     index::Hole,
+    marks::Part,
     run::{Run, decode_run, frame_at},
     verify,
 };
@@ -215,20 +216,27 @@ impl Segment {
         }
     }
 
-    /// Reads the frame that contains `offset`.
+    /// Reads the frame that contains `offset`, or only its `part` if that is intact.
     ///
     /// # Errors
     /// An I/O error. It says nothing about the record.
     pub(crate) fn read(
         &self,
         offset: Offset,
+        part: Option<Part>,
         context: ReadContext<'_>,
         window: &mut ReadWindow,
     ) -> Result<Found> {
+        let io = |error| Error::io("read", &self.path, error);
+        if let Some(part) = part {
+            let file = self.open(&mut self.nav.lock(), context.disk)?;
+            if let Some(frame) = part.read(&*file).map_err(io)? {
+                return Ok(Found::Frame(frame));
+            }
+        }
         if let Some(found) = self.read_on(offset, context, window)? {
             return Ok(found);
         }
-        let io = |error| Error::io("read", &self.path, error);
         let (file, len, start, holes) = {
             let mut nav = self.nav.lock();
             let file = self.open(&mut nav, context.disk)?;

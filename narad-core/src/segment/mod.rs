@@ -12,6 +12,8 @@ mod encode;
 mod evidence;
 mod file;
 mod index;
+mod marks;
+mod missed;
 mod pages;
 mod reading;
 mod run;

@@ -64,7 +64,8 @@ pub(super) fn decode_run(
     let ReadContext { codecs, log, .. } = context;
     let mut after = Place { pos: pos + header.frame_len(), expected: header.end() };
     let mut frames = vec![(header.base, after)];
-    let first = match DecodedFrame::decode_checked(&header, stored, window.held(), codecs, log) {
+    let stored_at = Some(pos + HEADER_LEN as u64);
+    let first = match DecodedFrame::decode_checked(&header, stored, window.held(), stored_at, codecs, log) {
         Ok(frame) => frame,
         Err(why) => return Run { found: Found::Lost(header.base..header.end(), why), frames, after },
     };

@@ -82,8 +82,9 @@ impl TopicSpec {
             &with_own
         };
         let payload = stored.slice_ref(payload);
-        let record = DecodedFrame::decode_checked(&header, payload, stored.len(), codecs, &self.detached())
-            .and_then(|frame| frame.record(Offset::ZERO));
+        let record =
+            DecodedFrame::decode_checked(&header, payload, stored.len(), None, codecs, &self.detached())
+                .and_then(|frame| frame.record(Offset::ZERO));
         match record {
             Ok(record) => Ok(Record { offset, ..record }),
             Err(Unreadable::Corrupt(reason)) => Err(invalid(reason)),

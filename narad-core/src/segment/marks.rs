@@ -1,0 +1,86 @@
+//! Lets a read get a part of a large frame from its file, and check that part alone.
+//!
+//! A frame has one CRC. Once it has held, the running CRC of the records is noted at some of their ends. The bytes
+//! between two such marks are intact if they lead from the first CRC to the second.
+
+use std::{io, ops::Range};
+
+use super::DecodedFrame;
+use crate::{
+    disk::{File, FileExt},
+    format::{Offset, crc32c_append},
+};
+
+/// The marks divide a frame into at most about this many parts.
+const PARTS: usize = 64;
+
+/// A place between two records of a frame.
+#[derive(Debug, Clone, Copy, Default)]
+struct Mark {
+    /// The number of records before it, their size and their CRC.
+    records: u32,
+    bytes: u32,
+    crc: u32,
+}
+
+/// The marks of one frame, from its start to its end.
+#[derive(Debug)]
+pub(super) struct Marks {
+    base: Offset,
+    /// Where the records begin in the file.
+    pos: u64,
+    marks: Box<[Mark]>,
+}
+
+/// The records between two marks.
+#[derive(Debug)]
+pub(crate) struct Part {
+    base: Offset,
+    pos: u64,
+    marks: Range<Mark>,
+}
+
+impl Marks {
+    /// Returns `None` unless the file has the records of `frame` unchanged.
+    pub(super) fn of(frame: &DecodedFrame) -> Option<Self> {
+        let (pos, raw) = frame.in_file()?;
+        let (mut marks, mut last) = (vec![Mark::default()], Mark::default());
+        for (bytes, records) in frame.record_ends().zip(1..) {
+            let since = raw.get(last.bytes as usize..bytes as usize)?;
+            if since.len() >= raw.len() / PARTS || bytes as usize == raw.len() {
+                last = Mark { records, bytes, crc: crc32c_append(last.crc, since) };
+                marks.push(last);
+            }
+        }
+        Some(Self { base: frame.base(), pos, marks: marks.into() })
+    }
+
+    /// Returns the shortest part that has the `wanted` records and at least `bytes`, as far as the frame reaches.
+    /// Returns `None` if the whole frame fits into `bytes`.
+    pub(super) fn part(&self, wanted: Range<Offset>, bytes: usize) -> Option<Part> {
+        let offset = |mark: &Mark| self.base.saturating_add(mark.records.into());
+        let last = self.marks.last().filter(|last| last.bytes as usize > bytes)?;
+        let (before, after) =
+            self.marks.split_at(self.marks.partition_point(|mark| offset(mark) <= wanted.start));
+        let from = before.last()?;
+        let to =
+            after.iter().find(|to| offset(to) >= wanted.end && (to.bytes - from.bytes) as usize >= bytes);
+        Some(Part {
+            base: offset(from),
+            pos: self.pos + u64::from(from.bytes),
+            marks: *from..*to.unwrap_or(last),
+        })
+    }
+}
+
+impl Part {
+    /// Returns `None` if the bytes have changed.
+    pub(super) fn read(&self, file: &dyn File) -> io::Result<Option<DecodedFrame>> {
+        let Range { start, end } = self.marks;
+        let mut raw = vec![0; (end.bytes - start.bytes) as usize];
+        if file.read_full_at(&mut raw, self.pos)? < raw.len() || crc32c_append(start.crc, &raw) != end.crc {
+            return Ok(None);
+        }
+        Ok(DecodedFrame::new(self.base, end.records - start.records, raw.into()).ok())
+    }
+}
