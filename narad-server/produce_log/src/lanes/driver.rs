@@ -16,7 +16,6 @@ use super::{
     commit::{Stop, calmly},
     failing::siblings,
     lane::{Lane, Place},
-    table::slots,
 };
 use crate::log::destination::Route;
 
@@ -60,10 +59,7 @@ impl Lanes {
         lane.has_driver = lane.oldest().is_some();
         lane.has_driver.then(|| match state.failing.of(route) {
             None if lane.has_full_load(&self.options) => Plan::Own { crowd: None },
-            None => {
-                let others = self.slots.available_permits() < self.options.parallel_commits;
-                Plan::Own { crowd: Some(state.arrivals.crowd(others)) }
-            }
+            None => Plan::Own { crowd: Some(state.arrivals.crowd(self.slots.is_any_taken())) },
             Some(failure) if failure.probe_at <= Instant::now() => Plan::Own { crowd: None },
             Some(failure) => match failure.reroute_at(&self.options).filter(|_| lane.has_free()) {
                 Some(at) if at <= Instant::now() => Plan::Elsewhere(failure.probe_at),
@@ -111,12 +107,9 @@ impl Lanes {
 
     /// Commits the next messages of a lane to `target`. The caller has the turn of `target`.
     async fn commit_next(&self, route: &Route, target: &Route) {
-        // A topic whose partitions are slow to open leaves a slot to the others.
-        let most = self.options.parallel_commits.saturating_sub(1).max(1);
-        let share =
-            Arc::clone(self.state.lock().shares.entry(route.id).or_insert_with(|| slots(most).into()));
-        let _share = share.acquire().await;
-        let _slot = self.slots.acquire().await;
+        let log = calmly(async { self.partitions.open_log(&target.topic, target.id, target.partition) });
+        let is_open = matches!(log.await, Ok(Some(_)));
+        let _slot = self.slots.take(route.id, is_open).await;
         let mut load = self.state.lock().with_lane(route, |lane| lane.take(target != route, &self.options));
         let taken = load.places.len();
         let outcome = calmly(self.commit(target, &mut load)).await;

@@ -15,6 +15,7 @@ mod gather;
 mod lane;
 mod leisure;
 mod reload;
+mod slots;
 mod table;
 
 pub(crate) use direct::{Direct, SlowCommit, Tried};

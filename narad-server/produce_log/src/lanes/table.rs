@@ -26,6 +26,7 @@ use super::{
     entry::Request,
     failing::Failing,
     lane::{Held, Lane},
+    slots::Slots,
 };
 use crate::{
     ProduceLogOptions,
@@ -40,8 +41,7 @@ pub(crate) struct Lanes {
     pub(super) partitions: Arc<dyn Partitions>,
     pub(super) options: Arc<ProduceLogOptions>,
     pub(super) commit_notes: Option<Arc<CommitNotes>>,
-    /// One permit for each commit that a driver may run.
-    pub(super) slots: Semaphore,
+    pub(super) slots: Slots,
     /// One permit for each byte that may wait for an fsync.
     pub(crate) pending: Arc<Semaphore>,
     pub(super) state: Mutex<State>,
@@ -55,9 +55,6 @@ pub(crate) struct Lanes {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) lanes: HashMap<Route, Lane>,
-    /// For each topic, one permit for each driver that may hold a slot or wait for one. So other topics never wait
-    /// behind all its partitions.
-    pub(super) shares: HashMap<Incarnation, Arc<Semaphore>>,
     /// The end of the produce log.
     pub(super) logged: Offset,
     /// Every message below this offset has entered its lane. While it is below `logged`, `catch_up.rs` runs.
@@ -76,10 +73,6 @@ pub(super) struct State {
     pub(super) answers: Vec<(Request, Offset)>,
     /// `None` once the lanes have stopped.
     tasks: Option<JoinSet<()>>,
-}
-
-pub(super) fn slots(count: usize) -> Semaphore {
-    Semaphore::new(count.min(Semaphore::MAX_PERMITS))
 }
 
 impl std::fmt::Debug for Lanes {
@@ -130,7 +123,7 @@ impl Lanes {
             ..State::default()
         };
         let lanes = Arc::new(Self {
-            slots: slots(options.parallel_commits),
+            slots: Slots::new(options.parallel_commits),
             pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             runtime,
             produce_log,
@@ -154,9 +147,9 @@ impl Lanes {
     /// Returns the first message of the produce log that is not in its partition. Also forgets the unused lanes and
     /// the topics that have paused.
     pub(crate) fn checkpoint(&self) -> Offset {
+        self.slots.forget_idle_topics();
         let mut state = self.state.lock();
         state.arrivals.forget_paused();
-        state.shares.retain(|_, share| Arc::strong_count(share) > 1);
         state.lanes.retain(|_, lane| !lane.is_unused());
         state.lanes.values().filter_map(Lane::oldest).min().unwrap_or(state.entered)
     }

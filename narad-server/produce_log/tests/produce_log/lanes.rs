@@ -134,6 +134,23 @@ async fn a_topic_whose_partitions_hang_leaves_a_slot_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_open_partition_does_not_wait_for_others_to_open() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    (options.parallel_commits, options.direct) = (2, false);
+    let (produce_log, fake) = open(&disk, options).await;
+    fake.answers_at_once();
+    fake.never_opens(1);
+    let cold = |id| Staged { topic: "cold".into(), id: Incarnation::new(id), ..message(1, "waits") };
+    produce_log.produce((90..99).map(cold).collect()).await.unwrap();
+    fake.wait_for_lookups(1, 2).await;
+
+    produce_log.produce(vec![message(0, "x")]).await.unwrap();
+
+    assert_eq!(texts(&fake.wait_for("orders", ID, 0, 1).await), ["x"]);
+    assert_eq!(fake.lookups(1), 2, "the opens have a limit too");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_produce_log_that_cannot_be_read_loses_nothing() {
     let disk = SimDisk::new(seed());
     let (produce_log, fake) = open(&disk, quick()).await;

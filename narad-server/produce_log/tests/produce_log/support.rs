@@ -44,6 +44,7 @@ pub(crate) struct Fake {
     gone: Mutex<HashSet<Incarnation>>,
     unavailable: Mutex<HashSet<PartitionId>>,
     panicking: Mutex<HashSet<PartitionId>>,
+    opening: Mutex<Option<PartitionId>>,
     lookups: Mutex<HashMap<PartitionId, u64>>,
     looked_up: Notify,
     count: AtomicU32,
@@ -64,6 +65,7 @@ impl Fake {
             gone: Mutex::default(),
             unavailable: Mutex::default(),
             panicking: Mutex::default(),
+            opening: Mutex::default(),
             lookups: Mutex::default(),
             looked_up: Notify::new(),
             count: AtomicU32::new(0),
@@ -128,6 +130,11 @@ impl Fake {
         };
     }
 
+    /// Makes the lookups of this partition hang, in every topic.
+    pub(crate) fn never_opens(&self, partition: u32) {
+        *self.opening.lock() = Some(PartitionId(partition));
+    }
+
     pub(crate) fn lookups(&self, partition: u32) -> u64 {
         self.lookups.lock().get(&PartitionId(partition)).copied().unwrap_or(0)
     }
@@ -188,6 +195,9 @@ impl Partitions for Fake {
     async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log> {
         *self.lookups.lock().entry(partition).or_default() += 1;
         self.looked_up.notify_waiters();
+        if *self.opening.lock() == Some(partition) {
+            return std::future::pending().await;
+        }
         if self.too_large.lock().contains(&self.lookups(partition.0)) {
             return Lookup::Unavailable(Error::RecordTooLarge { bytes: 2, limit: 1 });
         }
@@ -204,6 +214,7 @@ impl Partitions for Fake {
 
     fn open_log(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Option<Log> {
         let is_there = self.at_once.load(Ordering::SeqCst)
+            && *self.opening.lock() != Some(partition)
             && !self.gone.lock().contains(&id)
             && !self.unavailable.lock().contains(&partition);
         is_there.then(|| self.log(topic, id, partition.0))
