@@ -1,8 +1,8 @@
 //! Keeps track of the active partitions: those that may have a record to give out. A search skips the others.
 //!
 //! A partition becomes inactive when a search finds nothing in it. It becomes active when its queue changes
-//! ([`State::change`]), or its log: by a commit, by retention or by closing. A consume checks the logs when it begins.
-//! For consumers that wait, the pump checks after each commit.
+//! ([`State::change`]), or its log: by a commit, by retention or by closing. A consume checks the logs when it begins,
+//! but long polls share a recent check. For consumers that wait, the pump checks after each commit.
 
 use narad_core::{format::Offset, identity::PartitionId};
 

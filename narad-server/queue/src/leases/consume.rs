@@ -25,6 +25,8 @@ use super::{
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a consumer of several records waits for partitions to open before it gets what is available.
 const MOMENT: Duration = Duration::from_millis(50);
+/// A check of all logs is recent for this long, times the number of partitions. So checks take about 1 % of the time.
+const RECENT: Duration = Duration::from_micros(2);
 /// The maximum number of records that a consumer reads at a time while it finds none that can be delivered yet.
 const MOST_AHEAD: usize = 256;
 /// How many times larger a record may be in a front end's answer. JSON needs up to six bytes for one.
@@ -41,7 +43,7 @@ pub(super) async fn consume(
     if let Some(partition) = request.partition {
         check(queue, partition)?;
     }
-    let opens = shared.open_shut(queue, request.partition);
+    let opens = check_logs(shared, queue, request, now);
     if request.max > 1 {
         // Most opens are faster than this, and then the batch can be full.
         let opened = join_all(opens.iter().cloned().map(Opening::ended));
@@ -96,6 +98,24 @@ pub(super) async fn consume(
             }
         }
     }
+}
+
+/// Activates the partitions whose logs have changed, and opens the closed ones.
+///
+/// A long poll skips this if another has recently found all logs open. The pump then serves it like a consumer that has
+/// waited since.
+fn check_logs(shared: &Arc<Shared>, queue: &Arc<TopicQueue>, request: Consume, now: Instant) -> Vec<Opening> {
+    if request.partition.is_some() || request.wait < PATIENCE {
+        return shared.open_shut(queue, request.partition);
+    }
+    if queue.with(|state| Some(now) < state.next_check) {
+        return Vec::new();
+    }
+    let opens = shared.open_shut(queue, None);
+    if opens.is_empty() {
+        queue.with(|state| state.next_check = now.checked_add(RECENT * state.topic.spec.partitions));
+    }
+    opens
 }
 
 /// Returns true if a wait of zero lasts until the timer's next tick, so that a record can still arrive. Across shards these

@@ -11,7 +11,7 @@ use std::{
 
 use narad_core::{format::Offset, identity::PartitionId, log::Log, store::Store};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{
     Blocked, QueueStats, QueueTopic, Receipt, Settle,
@@ -44,6 +44,8 @@ pub(super) struct State {
     pub(super) cells: Vec<Cell>,
     /// The partitions that may have a record to give out; see [`active`](super::active).
     pub(super) active: BTreeSet<PartitionId>,
+    /// Until then, long polls need not check the logs.
+    pub(super) next_check: Option<Instant>,
     /// The partitions that have messages for the dead-letter topic.
     with_dead: BTreeSet<PartitionId>,
     pub(super) deadlines: Deadlines,
@@ -107,6 +109,7 @@ impl TopicQueue {
             topic: topic.clone(),
             cells: Vec::new(),
             active: BTreeSet::new(),
+            next_check: None,
             with_dead: BTreeSet::new(),
             deadlines: Deadlines::default(),
             waiters: Waiters::default(),

@@ -2,11 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::{join, maybe_done};
 use narad_core::{
     format::Offset,
     identity::PartitionId,
     plugin::SilentWake,
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };
 use narad_queue::leases::Consume;
 
@@ -34,6 +35,41 @@ async fn a_consume_finds_a_commit_before_the_pump_does() {
         let _answer = poll(&mut consume);
         assert_eq!(bed.queues.stats(ID)[1].in_flight, 2, "{request:?}");
     }
+}
+
+#[tokio::test]
+async fn only_a_long_poll_right_after_another_leaves_the_logs_to_the_pump() {
+    let (none, short) = (Duration::ZERO, Duration::from_millis(1));
+    for (pause, request, found) in
+        [(none, wait(BOUND), 0), (short, wait(BOUND), 2), (none, wait(short), 2), (none, pinned(1, BOUND), 2)]
+    {
+        let bed = all_settled().await;
+        tokio::time::pause();
+        tokio::time::advance(short).await;
+        let _ahead_in_line = bed.park(wait(BOUND)).await;
+        tokio::time::advance(pause).await;
+        bed.put(1, &["a", "b"]);
+
+        let mut consume = Box::pin(maybe_done(bed.consume(request)));
+        poll(&mut consume);
+
+        assert_eq!(bed.queues.stats(ID)[1].in_flight, found, "{request:?} after {pause:?}");
+        tokio::time::resume();
+        consume.as_mut().await;
+        assert_eq!(texts(&consume.as_mut().take_output().unwrap().unwrap()), ["b"]);
+    }
+}
+
+#[tokio::test]
+async fn each_long_poll_learns_that_no_log_opens() {
+    let bed = Bed::open(&SimDisk::new(seed()));
+    bed.disk.inject(Fault::fail(CallKind::List, Failure::Io).onwards());
+    tokio::time::pause();
+    let mut both = Box::pin(join(bed.consume(wait(BOUND)), bed.consume(wait(BOUND))));
+    assert!(poll(&mut both).is_none());
+    tokio::time::resume();
+
+    assert!(matches!(both.await, (Err(_), Err(_))));
 }
 
 #[tokio::test]
