@@ -363,7 +363,12 @@ impl Partitions for Catalog {
             self.before_commit(&spec, partition, &log).await?;
             Ok(log)
         };
-        opened.await.map_or_else(Lookup::Unavailable, Lookup::Here)
+        match opened.await {
+            Ok(log) => Lookup::Here(log),
+            // A delete makes a running open fail.
+            Err(_) if matches!(Partitions::topic(self, topic, id).await, Lookup::Gone) => Lookup::Gone,
+            Err(error) => Lookup::Unavailable(error),
+        }
     }
 
     fn open_log(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Option<Log> {
