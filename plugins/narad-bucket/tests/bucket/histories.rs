@@ -1,6 +1,5 @@
 //! SH-01, SH-04, SH-05: random histories of owners that die, are paused and are replaced, on a bucket that misbehaves. Each
 //! history follows from its seed.
-#![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "a test")]
 
 use std::{
     cell::RefCell, collections::BTreeMap, env, pin::pin, rc::Rc, sync::Arc, task::Poll, time::Duration,

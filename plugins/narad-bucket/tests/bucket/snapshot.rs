@@ -1,5 +1,4 @@
 //! SH-11: reading a bucket while its owner is running.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{
     collections::BTreeMap,

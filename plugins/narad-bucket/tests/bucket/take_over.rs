@@ -1,5 +1,4 @@
 //! SH-04, SH-05: what an owner does when another one takes over.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,4 @@
 //! SH-02, SH-08: narad-core logs in a directory that is stored in a bucket.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{
     path::Path,

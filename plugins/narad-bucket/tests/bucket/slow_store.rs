@@ -1,5 +1,4 @@
 //! SH-04: standbys and takeovers on a store that is slow, or that fails for one of the processes.
-#![allow(clippy::unwrap_used, missing_docs, reason = "a test")]
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,4 @@
 //! SH-09: a store that ignores a condition is refused.
-#![allow(missing_docs, reason = "a test")]
 
 use std::time::Duration;
 
