@@ -145,7 +145,7 @@ impl Inner {
         window: &mut ReadWindow,
     ) -> Result<Vec<Record>> {
         while from < range.end {
-            from = match self.frame_at(from, range.end, window)? {
+            from = match self.frame_at(from..range.end, window)? {
                 At::Lost(resume, _) => resume,
                 At::Frame(frame) => {
                     let (start, end) = (frame.base().max(range.start), frame.end().min(range.end));

@@ -1,6 +1,6 @@
 //! Reads of committed records. They take no lock that is held across an fsync.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use super::{Inner, ReadBatch, codecs::Codecs};
 use crate::{
@@ -37,7 +37,7 @@ pub(super) enum At {
 impl Inner {
     pub(super) fn read(&self, offset: Offset) -> Result<Record> {
         self.check_visible(offset)?;
-        match self.frame_at(offset, offset, &mut self.window(offset, 1, READ_CHUNK))? {
+        match self.frame_at(offset..offset.saturating_add(1), &mut self.window(offset, 1, READ_CHUNK))? {
             At::Frame(frame) => self.record(&frame, offset),
             At::Lost(_, error) => Err(error),
         }
@@ -57,7 +57,7 @@ impl Inner {
         let mut window = self.window(from, max_records, 4 * READ_CHUNK);
         let until = from.saturating_add(max_records as u64);
         self.gather(from, max_records, max_bytes, |offset| {
-            self.frame_at(offset, until, &mut window).map(Some)
+            self.frame_at(offset..until, &mut window).map(Some)
         })
     }
 
@@ -175,13 +175,14 @@ impl Inner {
         if offset < oldest { Err(Error::Expired { offset, oldest }) } else { Ok(()) }
     }
 
-    /// Finds the record at `offset`. The caller also wants those after it that lie below `until`.
-    pub(super) fn frame_at(&self, offset: Offset, until: Offset, window: &mut ReadWindow) -> Result<At> {
+    /// Finds the first of the `wanted` records.
+    pub(super) fn frame_at(&self, wanted: Range<Offset>, window: &mut ReadWindow) -> Result<At> {
+        let offset = wanted.start;
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         if let Some(frame) = self.runtime.cache().get(self.cache_id, offset) {
             return Ok(At::Frame(frame));
         }
-        let part = self.runtime.cache().miss(self.cache_id, offset..until);
+        let part = self.runtime.cache().miss(self.cache_id, wanted);
         let found = self.view.read().find(offset);
         let Some((segment, is_active)) = found else { return Err(self.gone(offset)) };
         if !is_active {

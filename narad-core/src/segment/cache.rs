@@ -130,7 +130,7 @@ impl FrameCache {
         }
         // A frame that `insert` would refuse is cached in part.
         let most = (frame.memory() > self.limit / 2).then_some(self.limit / 4);
-        match share.into_iter().chain(most).min().filter(|&share| share < frame.len()) {
+        match share.into_iter().chain(most).min().filter(|&share| share.max(SMALL) < frame.len()) {
             Some(share) => {
                 frame.part(wanted, share).into_iter().for_each(|part| self.insert(id, Arc::new(part)))
             }

@@ -1,6 +1,6 @@
 //! Lets a read get a part of a large frame from its file, and check that part alone.
 //!
-//! A frame has one CRC. Once it has held, the running CRC of the records is noted at some of their ends. The bytes
+//! A frame has one CRC. After it has passed that check, the running CRC is noted at the ends of some records. The bytes
 //! between two such marks are intact if they lead from the first CRC to the second.
 
 use std::{io, ops::Range};
@@ -37,7 +37,8 @@ pub(super) struct Marks {
 pub(crate) struct Part {
     base: Offset,
     pos: u64,
-    marks: Range<Mark>,
+    from: Mark,
+    to: Mark,
 }
 
 impl Marks {
@@ -68,7 +69,8 @@ impl Marks {
         Some(Part {
             base: offset(from),
             pos: self.pos + u64::from(from.bytes),
-            marks: *from..*to.unwrap_or(last),
+            from: *from,
+            to: *to.unwrap_or(last),
         })
     }
 }
@@ -76,11 +78,11 @@ impl Marks {
 impl Part {
     /// Returns `None` if the bytes have changed.
     pub(super) fn read(&self, file: &dyn File) -> io::Result<Option<DecodedFrame>> {
-        let Range { start, end } = self.marks;
-        let mut raw = vec![0; (end.bytes - start.bytes) as usize];
-        if file.read_full_at(&mut raw, self.pos)? < raw.len() || crc32c_append(start.crc, &raw) != end.crc {
+        let &Self { base, pos, from, to } = self;
+        let mut raw = vec![0; (to.bytes - from.bytes) as usize];
+        if file.read_full_at(&mut raw, pos)? < raw.len() || crc32c_append(from.crc, &raw) != to.crc {
             return Ok(None);
         }
-        Ok(DecodedFrame::new(self.base, end.records - start.records, raw.into()).ok())
+        Ok(DecodedFrame::new(base, to.records - from.records, raw.into()).ok())
     }
 }

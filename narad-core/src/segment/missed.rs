@@ -1,4 +1,6 @@
 //! Remembers the large frames that the cache has missed at a record after their first one.
+//!
+//! Entries need no removal after a cut or a close: committed frames never change, and no [`CacheId`] is used twice.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,18 +15,23 @@ type Key = (CacheId, Offset);
 
 #[derive(Debug, Default)]
 pub(super) struct Missed {
-    /// The first offset after each frame, and its marks.
-    frames: BTreeMap<Key, (Offset, Option<Marks>)>,
+    frames: BTreeMap<Key, Frame>,
     /// The latest miss comes first.
     order: VecDeque<Key>,
+}
+
+#[derive(Debug)]
+struct Frame {
+    end: Offset,
+    marks: Option<Marks>,
 }
 
 impl Missed {
     /// Finds the frame with `offset` after its first record. Returns how many others were missed since, and its marks.
     pub(super) fn find(&self, id: CacheId, offset: Offset) -> Option<(usize, Option<&Marks>)> {
         let nearest = self.frames.range((id, Offset::ZERO)..(id, offset)).next_back();
-        let (key, (_, marks)) = nearest.filter(|(_, (end, _))| offset < *end)?;
-        Some((self.order.iter().position(|other| other == key)?, marks.as_ref()))
+        let (key, frame) = nearest.filter(|(_, frame)| offset < frame.end)?;
+        Some((self.order.iter().position(|other| other == key)?, frame.marks.as_ref()))
     }
 
     /// Notes another miss of a known frame. Returns how many others were missed since its last one.
@@ -38,7 +45,7 @@ impl Missed {
     /// Notes the first miss of a frame.
     pub(super) fn add(&mut self, id: CacheId, frame: &DecodedFrame, marks: Option<Marks>) {
         let key = (id, frame.base());
-        if self.frames.insert(key, (frame.end(), marks)).is_none() {
+        if self.frames.insert(key, Frame { end: frame.end(), marks }).is_none() {
             self.order.push_front(key);
         }
         if let Some(oldest) = self.order.remove(MOST) {

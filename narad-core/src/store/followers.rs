@@ -144,7 +144,7 @@ impl Inner {
                 consumers,
                 log: Some(log),
             });
-            // A reader has joined since the policy was asked. The next sweep decides with its position.
+            // If a reader has joined or a position is no longer known, leave the decision to the next sweep.
             if settled() < frontier { Some(Offset::ZERO) } else { held }
         });
         if log.oldest_offset() > oldest {
