@@ -40,7 +40,7 @@ pub struct ProduceLogOptions {
     /// Most messages that the lanes hold in memory.
     pub memory_records: usize,
     /// Most commits to partitions that the lanes run at one time. A topic leaves one of them to the others.
-    /// Commits that must first open their log are counted apart. Bulk commits may add a quarter of this number.
+    /// As many again may run for logs that must open first. Bulk commits may add a quarter of this number.
     pub parallel_commits: usize,
     /// Most messages in one commit to a partition.
     pub batch_records: usize,

@@ -24,7 +24,8 @@ pub trait Partitions: Send + Sync + 'static {
     async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log>;
 
     /// The log of a partition, if it is open now. Waits for nothing and opens nothing. May be called while a commit of
-    /// the partition runs. If this returns `None`, the message goes through the produce log.
+    /// the partition runs. If this returns `None`, the message goes through the produce log, and its commit can wait
+    /// for other logs to open.
     fn open_log(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Option<Log> {
         _ = (topic, id, partition);
         None

@@ -25,8 +25,10 @@ use super::{
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a consumer of several records waits for partitions to open before it gets what is available.
 const MOMENT: Duration = Duration::from_millis(50);
-/// A check of all logs is recent for this long, times the number of partitions. So checks take about 1 % of the time.
-const RECENT: Duration = Duration::from_micros(2);
+/// The shortest wait of a long poll. It leaves the pump enough time, even on a busy machine.
+const LONG_POLL: Duration = Duration::from_secs(1);
+/// How long a check of all logs counts as recent. Checks then take about 1 % of the time.
+const RECENT_PER_PARTITION: Duration = Duration::from_micros(2);
 /// The maximum number of records that a consumer reads at a time while it finds none that can be delivered yet.
 const MOST_AHEAD: usize = 256;
 /// How many times larger a record may be in a front end's answer. JSON needs up to six bytes for one.
@@ -105,7 +107,7 @@ pub(super) async fn consume(
 /// A long poll skips this if another has recently found all logs open. The pump then serves it like a consumer that has
 /// waited since.
 fn check_logs(shared: &Arc<Shared>, queue: &Arc<TopicQueue>, request: Consume, now: Instant) -> Vec<Opening> {
-    if request.partition.is_some() || request.wait < PATIENCE {
+    if request.partition.is_some() || request.wait < LONG_POLL {
         return shared.open_shut(queue, request.partition);
     }
     if queue.with(|state| Some(now) < state.next_check) {
@@ -113,7 +115,9 @@ fn check_logs(shared: &Arc<Shared>, queue: &Arc<TopicQueue>, request: Consume, n
     }
     let opens = shared.open_shut(queue, None);
     if opens.is_empty() {
-        queue.with(|state| state.next_check = now.checked_add(RECENT * state.topic.spec.partitions));
+        queue.with(|state| {
+            state.next_check = now.checked_add(RECENT_PER_PARTITION * state.topic.spec.partitions)
+        });
     }
     opens
 }
