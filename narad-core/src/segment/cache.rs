@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use super::{
-    DecodedFrame,
+    DecodedFrame, READ_CHUNK,
     marks::{Marks, Part},
     missed::Missed,
 };
@@ -101,7 +101,10 @@ impl FrameCache {
         let mut state = self.state.lock();
         state.misses += 1;
         let (others, marks) = state.missed.find(id, wanted.start)?;
-        marks?.part(wanted, self.share_beside(others))
+        // Retries and delayed messages are read out of order, so reading far ahead would not help them.
+        let goes_on = state.contains(id, Offset::new(wanted.start.get().checked_sub(1)?)?);
+        let share = self.share_beside(others);
+        marks?.part(wanted, if goes_on { share } else { share.min(READ_CHUNK) })
     }
 
     /// Returns how many bytes a frame may keep that is missed in turn with `others`.

@@ -56,22 +56,16 @@ impl Marks {
         Some(Self { base: frame.base(), pos, marks: marks.into() })
     }
 
-    /// Returns the shortest part that has the `wanted` records and at least `bytes`, as far as the frame reaches.
-    /// Returns `None` if the whole frame fits into `bytes`.
+    /// Returns a part with the `wanted` records, as far as the frame has them. It has later ones too if they fit into
+    /// `bytes`. Returns `None` if the whole frame fits.
     pub(super) fn part(&self, wanted: Range<Offset>, bytes: usize) -> Option<Part> {
         let offset = |mark: &Mark| self.base.saturating_add(mark.records.into());
         let last = self.marks.last().filter(|last| last.bytes as usize > bytes)?;
-        let (before, after) =
-            self.marks.split_at(self.marks.partition_point(|mark| offset(mark) <= wanted.start));
-        let from = before.last()?;
-        let to =
-            after.iter().find(|to| offset(to) >= wanted.end && (to.bytes - from.bytes) as usize >= bytes);
-        Some(Part {
-            base: offset(from),
-            pos: self.pos + u64::from(from.bytes),
-            from: *from,
-            to: *to.unwrap_or(last),
-        })
+        let from = *self.marks.iter().rfind(|mark| offset(mark) <= wanted.start)?;
+        let needed = self.marks.iter().find(|mark| offset(mark) >= wanted.end).unwrap_or(last);
+        let limit = (needed.bytes as usize).max(from.bytes as usize + bytes);
+        let to = *self.marks.iter().rfind(|mark| mark.bytes as usize <= limit)?;
+        Some(Part { base: offset(&from), pos: self.pos + u64::from(from.bytes), from, to })
     }
 }
 

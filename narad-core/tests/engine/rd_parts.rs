@@ -89,6 +89,19 @@ fn rd_04_records_out_of_order_cost_one_read_of_a_part() {
 }
 
 #[test]
+fn rd_04_only_a_reader_that_goes_on_reads_far_ahead() {
+    let mut backlog = Backlog::new();
+    backlog.read_in_turns([1], 1);
+    backlog.logs.truncate(1);
+
+    let jumps = backlog.read_in_turns([400, 100, 300, 200], 1);
+    assert!(jumps.len() == 4 && jumps.iter().all(|&bytes| bytes <= 16 << 10), "{jumps:?}");
+
+    let steps = backlog.read_in_turns(200..IN_FRAME, 1);
+    assert!(steps.len() <= 2, "{steps:?}");
+}
+
+#[test]
 fn rd_01_a_part_that_has_changed_is_damage() {
     let flip: fn(&mut Vec<u8>, usize) = |bytes, at| bytes[at] ^= 1;
     for damage in [flip, Vec::truncate] {
