@@ -18,7 +18,7 @@ use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
 
-use super::{Role, demand::Demand, running_calls::RunningCalls, waiting::Delayed};
+use super::{Role, demand::Demand, reach::CachedName, running_calls::RunningCalls, waiting::Delayed};
 use crate::BrokerError;
 
 /// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
@@ -34,6 +34,7 @@ pub(crate) struct Hosted {
     served: Result<QueueTopic, Unserved>,
     /// The recorded history of its partitions, shared with the store.
     pub(super) history: Arc<TopicHistory>,
+    pub(super) name_of_logs: CachedName,
     pub(super) state: Arc<TopicState>,
     partitions: Vec<Arc<PartitionState>>,
 }
@@ -110,7 +111,16 @@ impl Hosted {
         };
         let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
         partitions.resize_with(topic.settings.partitions as usize, Arc::default);
-        Self { topic, role, checked: version.into(), served, history, state, partitions }
+        Self {
+            topic,
+            role,
+            checked: version.into(),
+            served,
+            history,
+            name_of_logs: CachedName::default(),
+            state,
+            partitions,
+        }
     }
 
     /// # Errors

@@ -240,10 +240,9 @@ impl FirstRun {
         let first = staged.first().filter(|_| is_local || shard.bucket.replica().is_none());
         self.note.reach = first.map(|first| {
             if partition.is_some() {
-                return [Reach::of(shard, entry, &[first.partition], staged.len()); 2];
+                return [Reach::of(shard, entry, first.partition, staged.len()); 2];
             }
-            let all: Vec<PartitionId> = entry.partitions_here().collect();
-            [Reach::of(shard, entry, &[first.partition], 0), Reach::of(shard, entry, &all, staged.len())]
+            [Reach::of(shard, entry, first.partition, 0), Reach::of_all(shard, entry, staged.len())]
         });
         let payload = serde_json::to_vec(&self.note)
             .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;

@@ -5,7 +5,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use narad_core::identity::PartitionId;
+use narad_core::{
+    identity::PartitionId,
+    store::{PartitionHistory, TopicHistory},
+};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -25,17 +29,43 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    /// Returns the reach of `partitions` with `coming` more messages. A closed log counts as empty.
-    pub(super) fn of(shard: &Shard, entry: &Hosted, partitions: &[PartitionId], coming: usize) -> Self {
-        let ends = match entry.spec() {
-            Ok(spec) => shard.store.opened_ends(spec, partitions),
-            Err(_) => vec![None; partitions.len()],
-        };
-        let ends = ends
-            .into_iter()
-            .zip(partitions)
-            .map(|(end, &one)| end.unwrap_or_else(|| entry.history.of(one).start).get());
-        Self { logs: name(entry, partitions), end: ends.fold(coming as u64, u64::saturating_add) }
+    /// Returns the reach of a partition with `coming` more messages.
+    pub(super) fn of(shard: &Shard, entry: &Hosted, partition: PartitionId, coming: usize) -> Self {
+        Self { logs: name(entry, &[partition]), end: end(shard, entry, &[partition], coming) }
+    }
+
+    /// Like [`of`](Self::of), for all partitions in this shard.
+    pub(super) fn of_all(shard: &Shard, entry: &Hosted, coming: usize) -> Self {
+        let all: Vec<PartitionId> = entry.partitions_here().collect();
+        Self {
+            logs: entry.name_of_logs.get(&entry.history, || name(entry, &all)),
+            end: end(shard, entry, &all, coming),
+        }
+    }
+}
+
+/// Adds up `coming` and the high watermarks of `partitions`. A closed log counts as empty.
+fn end(shard: &Shard, entry: &Hosted, partitions: &[PartitionId], coming: usize) -> u64 {
+    let ends = match entry.spec() {
+        Ok(spec) => shard.store.opened_ends(spec, partitions),
+        Err(_) => vec![None; partitions.len()],
+    };
+    let ends = ends
+        .into_iter()
+        .zip(partitions)
+        .map(|(end, &one)| end.unwrap_or_else(|| entry.history.of(one).start).get());
+    ends.fold(coming as u64, u64::saturating_add)
+}
+
+/// Keeps the [`name`] of all logs of a topic until their history changes. Its hash can cost as much as a produce.
+#[derive(Debug, Default)]
+pub(super) struct CachedName(Mutex<Option<(Vec<PartitionHistory>, u64)>>);
+
+impl CachedName {
+    fn get(&self, history: &TopicHistory, name: impl FnOnce() -> u64) -> u64 {
+        let (history, mut cached) = (history.all(), self.0.lock());
+        cached.take_if(|(before, _)| *before != history);
+        cached.get_or_insert_with(|| (history, name())).1
     }
 }
 
@@ -99,5 +129,20 @@ impl Reached {
             end = end.saturating_add(log.high_watermark().get());
         }
         end < noted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use narad_core::format::Offset;
+
+    use super::*;
+
+    #[test]
+    fn a_name_is_kept_until_the_history_changes() {
+        let (cached, history) = (CachedName::default(), TopicHistory::default());
+        assert_eq!([1, 2].map(|name| cached.get(&history, || name)), [1, 1]);
+        history.learn([(PartitionId(3), PartitionHistory::default().reaching(Offset::ZERO))]);
+        assert_eq!([3, 4].map(|name| cached.get(&history, || name)), [3, 3]);
     }
 }
