@@ -1,10 +1,10 @@
 //! A topic is deleted while a request opens its partitions.
 
 use narad_core::testkit::{CallKind, Fault, Gate};
-use narad_server::broker::{BrokerError, GroupStart};
+use narad_server::broker::{BrokerError, GroupStart, Message, PartitionId, Readiness};
 use serde_json::json;
 
-use crate::simulated::{Simulated, until};
+use crate::simulated::{Simulated, message, until};
 
 #[tokio::test]
 async fn a_request_for_all_partitions_opens_several_at_once_and_reports_a_delete() {
@@ -30,4 +30,26 @@ async fn a_request_for_all_partitions_opens_several_at_once_and_reports_a_delete
 
         assert!(matches!(outcome, Err(BrokerError::NoTopic(_))), "{kind}: {outcome:?}");
     }
+}
+
+#[tokio::test]
+async fn a_partition_that_is_deleted_while_it_opens_for_a_message_does_not_count_as_failing() {
+    let (simulated, gate) = (Simulated::start().await, Gate::new());
+    let topic = simulated.create("wide", json!({"partitions": 20})).await;
+    simulated.disk.inject(Fault::hold(CallKind::List, &gate).named("wide/p*").onwards());
+    for partition in 0..20 {
+        let message = Message { partition: Some(PartitionId(partition)), ..message("x") };
+        simulated.session.producer("wide").unwrap().produce(message).await.unwrap();
+    }
+    until(async || gate.arrived() >= 8).await;
+
+    simulated.session.delete_topic(&topic).await.unwrap();
+    gate.open();
+
+    until(async || {
+        let readiness = simulated.broker.readiness().await;
+        assert!(matches!(&readiness, Readiness::Ready { degraded } if degraded.is_empty()), "{readiness:?}");
+        simulated.broker.gauges().await.backlog == 0
+    })
+    .await;
 }
