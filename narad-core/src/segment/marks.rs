@@ -62,7 +62,9 @@ impl Marks {
         let offset = |mark: &Mark| self.base.saturating_add(mark.records.into());
         let last = self.marks.last().filter(|last| last.bytes as usize > bytes)?;
         let from = *self.marks.iter().rfind(|mark| offset(mark) <= wanted.start)?;
-        let needed = self.marks.iter().find(|mark| offset(mark) >= wanted.end).unwrap_or(last);
+        // A batch that has skipped damage goes on past the end of its range.
+        let end = wanted.end.max(wanted.start.saturating_add(1));
+        let needed = self.marks.iter().find(|mark| offset(mark) >= end).unwrap_or(last);
         let limit = (needed.bytes as usize).max(from.bytes as usize + bytes);
         let to = *self.marks.iter().rfind(|mark| mark.bytes as usize <= limit)?;
         Some(Part { base: offset(&from), pos: self.pos + u64::from(from.bytes), from, to })
@@ -78,5 +80,21 @@ impl Part {
             return Ok(None);
         }
         Ok(DecodedFrame::new(base, to.records - from.records, raw.into()).ok())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rd_04_a_part_has_the_first_wanted_record_whatever_the_limits() {
+        let marks = (0..5).map(|index| Mark { records: 2 * index, bytes: 100 * index, crc: 0 }).collect();
+        let marks = Marks { base: Offset::ZERO, pos: 0, marks };
+        for (start, end) in (0..8u32).flat_map(|start| (0..12u32).map(move |end| (start, end))) {
+            let Part { from, to, .. } = marks.part(start.into()..end.into(), 50).unwrap();
+            let expected = (start - start % 2, end.clamp(start + 1, 8).next_multiple_of(2));
+            assert_eq!((from.records, to.records), expected, "{start}..{end}");
+        }
     }
 }
