@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use narad_core::identity::Incarnation;
 use narad_security::Caller;
 use parking_lot::Mutex;
@@ -207,19 +207,20 @@ impl Observer {
     }
 }
 
-#[async_trait]
 impl Counts for Observer {
-    async fn totals(&self) -> Vec<TopicTotals> {
-        let lags = self.lags().await;
-        let of = |entry: Arc<TopicEntry>| {
-            let (mut produced, mut consumed) = (0u64, 0u64);
-            for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
-                (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
-            }
-            let (lag, partitions) = lags.get(&*entry.topic.name).copied().unwrap_or_default();
-            TopicTotals { id: entry.topic.id, produced, consumed, lag, partitions }
-        };
-        self.topics.all().into_iter().map(of).collect()
+    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>> {
+        Box::pin(async {
+            let lags = self.lags().await;
+            let of = |entry: Arc<TopicEntry>| {
+                let (mut produced, mut consumed) = (0u64, 0u64);
+                for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
+                    (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
+                }
+                let (lag, partitions) = lags.get(&*entry.topic.name).copied().unwrap_or_default();
+                TopicTotals { id: entry.topic.id, produced, consumed, lag, partitions }
+            };
+            self.topics.all().into_iter().map(of).collect()
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use narad_core::disk::Disk;
 use narad_produce_log::spans;
 use rand::seq::IndexedRandom;
@@ -141,15 +142,21 @@ impl ShardHost {
 
     /// Runs a call of another node, and returns the reply.
     pub async fn answer(&self, request: Bytes) -> Bytes {
-        let (header, arguments) = match wire::split_request(&request) {
-            Ok(parts) => parts,
-            Err(error) => return wire::reply::<()>(0, Err(error)),
-        };
+        match wire::split_request(&request) {
+            Ok((header, arguments)) => self.run_named(&header, arguments).await,
+            Err(error) => wire::reply::<()>(0, Err(error)),
+        }
+    }
+
+    fn run_named<'a>(&'a self, header: &'a Header, arguments: &'a [u8]) -> BoxFuture<'a, Bytes> {
         macro_rules! one_of {
             ($($call:ty),*) => {
                 match &*header.call {
-                    $(<$call>::NAME => Box::pin(self.run::<$call>(&header, arguments)).await,)*
-                    other => wire::reply::<()>(0, Err(wire::unreadable(format!("there is no call {other}")))),
+                    $(<$call>::NAME => Box::pin(self.run::<$call>(header, arguments)),)*
+                    other => {
+                        let unknown = wire::unreadable(format!("there is no call {other}"));
+                        Box::pin(async { wire::reply::<()>(0, Err(unknown)) })
+                    }
                 }
             };
         }

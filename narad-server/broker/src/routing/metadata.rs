@@ -7,6 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use narad_meta::{
     Group, MetaError, MetaStore, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
@@ -94,29 +95,32 @@ impl Leader for ToLeader {
     }
 }
 
-#[async_trait]
 impl OtherShards for Shards {
-    async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError> {
-        self.copy_to_child(child, copies).await
+    fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> BoxFuture<'_, Result<(), BrokerError>> {
+        Box::pin(async move { self.copy_to_child(child, copies).await })
     }
 
-    async fn certain_last_use(
+    fn certain_last_use<'a>(
         self: Arc<Self>,
-        topic: &Topic,
-        group: &Group,
-    ) -> Result<Option<i64>, BrokerError> {
-        self.last_uses(topic, group).await.into_iter().try_fold(None, |last, used| Ok(last.max(used?)))
+        topic: &'a Topic,
+        group: &'a Group,
+    ) -> BoxFuture<'a, Result<Option<i64>, BrokerError>> {
+        Box::pin(async move {
+            self.last_uses(topic, group).await.into_iter().try_fold(None, |last, used| Ok(last.max(used?)))
+        })
     }
 
     fn misses_leader(&self) -> bool {
         self.node.as_ref().is_some_and(|node| node.following.trouble().is_some())
     }
 
-    async fn confirm_metadata(self: Arc<Self>) -> Result<(), BrokerError> {
-        if self.node.is_none() {
-            return Ok(());
-        }
-        self.reach(self.call(0, Confirm {}, TAKEOVER).await?, TAKEOVER).await
+    fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
+        Box::pin(async move {
+            if self.node.is_none() {
+                return Ok(());
+            }
+            self.reach(self.call(0, Confirm {}, TAKEOVER).await?, TAKEOVER).await
+        })
     }
 }
 

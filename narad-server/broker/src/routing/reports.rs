@@ -6,8 +6,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{Group, Topic, is_local_shard};
 use narad_queue::fanout::Lag;
@@ -39,9 +38,8 @@ pub(crate) struct TopicTotals {
 }
 
 /// Counts for the other nodes.
-#[async_trait]
 pub(crate) trait Counts: Send + Sync {
-    async fn totals(&self) -> Vec<TopicTotals>;
+    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>>;
 }
 
 /// The calls to other nodes, by kind and outcome.

@@ -2,30 +2,29 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use narad_meta::{Group, Topic};
 
 use super::Parcel;
 use crate::BrokerError;
 
 /// The other shards, wherever they are.
-#[async_trait]
 pub(crate) trait OtherShards: Send + Sync {
     /// Appends copies to one partition of a child topic.
-    async fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> Result<(), BrokerError>;
+    fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> BoxFuture<'_, Result<(), BrokerError>>;
 
     /// Returns when a shard of `topic` has last seen `group` in use, in Unix milliseconds. Fails if one does not answer.
-    async fn certain_last_use(
+    fn certain_last_use<'a>(
         self: Arc<Self>,
-        topic: &Topic,
-        group: &Group,
-    ) -> Result<Option<i64>, BrokerError>;
+        topic: &'a Topic,
+        group: &'a Group,
+    ) -> BoxFuture<'a, Result<Option<i64>, BrokerError>>;
 
     /// Returns true if this is a node that does not reach its leader.
     fn misses_leader(&self) -> bool;
 
     /// Waits until the metadata here have every change that was made before this call.
-    async fn confirm_metadata(self: Arc<Self>) -> Result<(), BrokerError>;
+    fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>>;
 }
 
 /// The way to the other shards. It is set after the first shard has opened.
