@@ -15,7 +15,8 @@ pub struct RuntimeOptions {
     pub disk: Arc<dyn Disk>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// The maximum number of threads for blocking file I/O. They start when there is work.
+    /// The maximum number of threads for blocking file I/O. They start when there is work. All but one end after 10 s
+    /// of real time without any.
     pub workers: usize,
     /// Bytes of decoded frames kept in memory.
     pub cache_bytes: usize,

@@ -3,12 +3,16 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Duration,
 };
 
 use super::shares::{Job, Label, Shares};
 use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 
-/// The pool. Threads start when there is work and end with the pool.
+/// A worker ends after this time without a job, because allocators keep freed memory for each thread.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// The pool. Threads start when there is work. The last one stays, in case no other can be started.
 #[derive(Debug)]
 pub(crate) struct Pool {
     shared: Arc<Shared>,
@@ -17,6 +21,7 @@ pub(crate) struct Pool {
 struct Shared {
     state: Mutex<State>,
     threads: usize,
+    keep_alive: Duration,
 }
 
 struct State {
@@ -37,9 +42,13 @@ impl std::fmt::Debug for Shared {
 impl Pool {
     /// Creates a pool of at most `threads` threads.
     pub(crate) fn new(threads: usize) -> Self {
+        Self::keeping_alive(threads, KEEP_ALIVE)
+    }
+
+    fn keeping_alive(threads: usize, keep_alive: Duration) -> Self {
         let threads = threads.max(1);
         let state = State { jobs: Shares::of(threads), started: 0, idle: Vec::new(), ended: false };
-        Self { shared: Arc::new(Shared { state: Mutex::new(state), threads }) }
+        Self { shared: Arc::new(Shared { state: Mutex::new(state), threads, keep_alive }) }
     }
 
     /// Queues a job. Jobs with equal labels start in the order in which they were queued.
@@ -97,9 +106,19 @@ impl Shared {
                 return;
             } else {
                 state.idle.push(Arc::clone(&woken));
-                woken.wait(&mut state);
+                if state.started > 1 {
+                    _ = woken.wait_for(&mut state, self.keep_alive);
+                } else {
+                    woken.wait(&mut state);
+                }
                 // A worker that is still in the list was not woken for a job.
-                state.idle.retain(|idle| !Arc::ptr_eq(idle, &woken));
+                if let Some(place) = state.idle.iter().position(|idle| Arc::ptr_eq(idle, &woken)) {
+                    state.idle.remove(place);
+                    if state.started > 1 {
+                        state.started -= 1;
+                        return;
+                    }
+                }
             }
         }
     }
@@ -142,7 +161,7 @@ mod tests {
 
         release.send(()).unwrap();
 
-        finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap().unwrap();
+        finished.recv_timeout(Duration::from_secs(10)).unwrap().unwrap();
     }
 
     #[test]
@@ -156,7 +175,7 @@ mod tests {
         }
         let (done, finished) = mpsc::channel();
         pool.spawn(group("fast"), Box::new(move || done.send(()).unwrap()));
-        finished.recv_timeout(std::time::Duration::from_secs(10)).expect("the other group got a worker");
+        finished.recv_timeout(Duration::from_secs(10)).expect("the other group got a worker");
         for _ in 0..8 {
             release.send(()).unwrap();
         }
@@ -170,16 +189,36 @@ mod tests {
             // One worker is idle again, or about to be. If the first job gets it, that job blocks until the second one
             // has run.
             pool.spawn(group("warm"), Box::new(move || done.send(()).unwrap()));
-            finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap();
+            finished.recv_timeout(Duration::from_secs(10)).unwrap();
             let (second, first) = mpsc::channel();
             let (done, finished) = mpsc::channel();
             pool.spawn(group("first"), Box::new(move || done.send(first.recv()).unwrap()));
             pool.spawn(group("second"), Box::new(move || second.send(()).unwrap()));
-            let ended = finished.recv_timeout(std::time::Duration::from_secs(10));
+            let ended = finished.recv_timeout(Duration::from_secs(10));
             ended
                 .unwrap_or_else(|_| panic!("round {round}: the second job waits for the first one"))
                 .unwrap();
         }
+    }
+
+    #[test]
+    fn idle_workers_end_but_for_one_and_no_job_is_missed_meanwhile() {
+        let pool = Pool::keeping_alive(3, Duration::from_micros(50));
+        let (done, finished) = mpsc::channel();
+        for _ in 0..1000 {
+            let all_run = Arc::new(std::sync::Barrier::new(3));
+            for name in ["a", "b", "c"] {
+                let (all_run, done) = (Arc::clone(&all_run), done.clone());
+                pool.spawn(group(name), Box::new(move || done.send(all_run.wait()).unwrap()));
+            }
+            (0..3).for_each(|_| _ = finished.recv_timeout(Duration::from_secs(30)).unwrap());
+        }
+
+        let workers_soon = |_| {
+            finished.recv_timeout(Duration::from_millis(10)).unwrap_err();
+            Arc::strong_count(&pool.shared) - 1
+        };
+        assert_eq!((0..3000).map(workers_soon).find(|&workers| workers <= 1), Some(1));
     }
 
     #[test]
@@ -188,6 +227,6 @@ mod tests {
         pool.spawn(group("g"), Box::new(|| panic!("on purpose")));
         let (done, finished) = mpsc::channel();
         pool.spawn(group("g"), Box::new(move || done.send(()).unwrap()));
-        finished.recv_timeout(std::time::Duration::from_secs(10)).unwrap();
+        finished.recv_timeout(Duration::from_secs(10)).unwrap();
     }
 }
