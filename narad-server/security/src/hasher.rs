@@ -12,7 +12,6 @@ use argon2::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use narad_core::units::{secret::Secret, text};
 use narad_meta::PasswordHash;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::AuthError;
@@ -22,6 +21,9 @@ const AT_ONCE: usize = 4;
 /// The maximum number of queued hashes: a second or two of work. Without this limit, a flood of guesses would make
 /// every client wait.
 const WAITING: usize = 128;
+/// The blocks of 1 KiB that a check reserves. It touches only those that it needs. Up to 32 MiB, glibc would keep the freed
+/// memory, and ever more of it during a flood of guesses.
+const RESERVED_BLOCKS: usize = 33 << 10;
 /// The hash that is checked for a user who does not exist. No password is known for it, and the check takes as long as
 /// any other.
 const DECOY: &str =
@@ -33,13 +35,7 @@ pub(crate) struct Hasher {
     slots: Arc<Semaphore>,
     waiting: AtomicUsize,
     hashes: AtomicU64,
-    /// Buffers reused from earlier checks. Otherwise the allocator would retain ever more memory during a flood of
-    /// guesses.
-    memories: Arc<Mutex<Vec<Memory>>>,
 }
-
-/// The memory of a check, which needs 19 MiB.
-type Memory = Vec<Block>;
 
 impl Hasher {
     pub(crate) fn new() -> Self {
@@ -47,7 +43,6 @@ impl Hasher {
             slots: Arc::new(Semaphore::new(AT_ONCE)),
             waiting: AtomicUsize::new(0),
             hashes: AtomicU64::new(0),
-            memories: Arc::default(),
         }
     }
 
@@ -61,7 +56,7 @@ impl Hasher {
     /// # Errors
     /// `Busy`; `Hash` if the system has no randomness.
     pub(crate) async fn hash(&self, password: Secret) -> Result<PasswordHash, AuthError> {
-        self.run(move |_| {
+        self.run(move || {
             let hash: phc::PasswordHash =
                 Argon2::default().hash_password(password.expose()).map_err(|_| AuthError::Hash)?;
             Ok(PasswordHash::new(hash.to_string()))
@@ -74,7 +69,7 @@ impl Hasher {
     /// # Errors
     /// `Busy`.
     pub(crate) async fn verify(&self, password: Secret, hash: PasswordHash) -> Result<bool, AuthError> {
-        self.run(move |memory| matches(&password, hash.as_str(), memory)).await
+        self.run(move || matches(&password, hash.as_str())).await
     }
 
     /// Takes as long as [`verify`](Self::verify). Call it if the user does not exist.
@@ -82,12 +77,12 @@ impl Hasher {
     /// # Errors
     /// `Busy`.
     pub(crate) async fn verify_unknown_user(&self, password: Secret) -> Result<(), AuthError> {
-        self.run(move |memory| matches(&password, DECOY, memory)).await.map(drop)
+        self.run(move || matches(&password, DECOY)).await.map(drop)
     }
 
     async fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Memory) -> T + Send + 'static,
+        work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, AuthError> {
         let slot = match Arc::clone(&self.slots).try_acquire_owned() {
             Ok(slot) => slot,
@@ -97,12 +92,9 @@ impl Hasher {
             }
         };
         self.hashes.fetch_add(1, Ordering::Relaxed);
-        let memories = Arc::clone(&self.memories);
         // The work holds the slot, because it goes on even if the caller leaves.
         let working = move || {
-            let mut memory = memories.lock().pop().unwrap_or_default();
-            let answer = work(&mut memory);
-            memories.lock().push(memory);
+            let answer = work();
             drop(slot);
             answer
         };
@@ -128,22 +120,22 @@ impl Drop for Place<'_> {
 
 /// A password from a variable is stored without a byte order mark and a line end, but clients send their variable as it
 /// is. Earlier releases stored it as it was, so both forms are tried.
-fn matches(password: &Secret, phc: &str, memory: &mut Memory) -> bool {
-    let mut is_right = |password: &Secret| {
-        compute(password, phc, memory).is_some_and(|(computed, expected)| computed == expected)
-    };
+fn matches(password: &Secret, phc: &str) -> bool {
+    let is_right =
+        |password: &Secret| compute(password, phc).is_some_and(|(computed, expected)| computed == expected);
     let trimmed = text::trim_line(password.expose());
     is_right(password) || (trimmed.len() < password.expose().len() && is_right(&trimmed.to_vec().into()))
 }
 
 /// Hashes `password` with the parameters and salt of `phc`, and returns both hashes. Returns `None` if `phc` is
 /// invalid.
-fn compute(password: &Secret, phc: &str, memory: &mut Memory) -> Option<(phc::Output, phc::Output)> {
+fn compute(password: &Secret, phc: &str) -> Option<(phc::Output, phc::Output)> {
     let hash = phc::PasswordHash::new(phc).ok()?;
     let (salt, expected) = (hash.salt?, hash.hash?);
     let algorithm = Algorithm::try_from(hash.algorithm.as_str()).ok()?;
     let version = Version::try_from(hash.version?).ok()?;
     let params = Params::try_from(&hash).ok()?;
+    let mut memory = Vec::with_capacity(RESERVED_BLOCKS);
     memory.resize(params.block_count(), Block::new());
     let mut computed = [0; phc::Output::MAX_LENGTH];
     let computed = computed.get_mut(..expected.len())?;
@@ -182,7 +174,7 @@ mod tests {
         let mut running = tokio::task::JoinSet::new();
         for _ in 0..AT_ONCE {
             let (hasher, go) = (Arc::clone(&hasher), Arc::clone(&go));
-            running.spawn(async move { hasher.run(move |_| _ = go.wait()).await });
+            running.spawn(async move { hasher.run(move || _ = go.wait()).await });
         }
         while hasher.slots.available_permits() > 0 {
             tokio::task::yield_now().await;
@@ -190,14 +182,14 @@ mod tests {
         for _ in 0..WAITING {
             let (hasher, gate) = (Arc::clone(&hasher), Arc::clone(&gate));
             running.spawn(async move {
-                let work = move |_: &mut Memory| _ = gate.fetch_add(1, Ordering::AcqRel);
+                let work = move || _ = gate.fetch_add(1, Ordering::AcqRel);
                 hasher.run(work).await
             });
         }
         while hasher.waiting.load(Ordering::Acquire) < WAITING {
             tokio::task::yield_now().await;
         }
-        assert!(matches!(hasher.run(|_| ()).await, Err(AuthError::Busy)));
+        assert!(matches!(hasher.run(|| ()).await, Err(AuthError::Busy)));
         assert_eq!(gate.load(Ordering::Acquire), 0, "none of them runs while four do");
         tokio::task::spawn_blocking(move || go.wait()).await.unwrap();
         while let Some(done) = running.join_next().await {
@@ -216,6 +208,5 @@ mod tests {
         assert!(!hasher.verify("Secret".into(), hash.clone()).await.unwrap());
         assert!(!hasher.verify("secret".into(), PasswordHash::new("nonsense")).await.unwrap());
         assert_ne!(hasher.hash("secret".into()).await.unwrap(), hash, "each has a salt of its own");
-        assert_eq!(hasher.memories.lock().len(), 1, "one check after the other needs memory for one");
     }
 }

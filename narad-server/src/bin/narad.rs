@@ -7,5 +7,17 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // Without this thread, the broker only needs more memory.
+    #[cfg(feature = "mimalloc")]
+    let _ = std::thread::Builder::new().name("narad-memory".to_owned()).spawn(return_freed_memory);
     narad_server::command::main()
+}
+
+/// By itself, mimalloc returns memory to the system only while the program is busy.
+#[cfg(feature = "mimalloc")]
+fn return_freed_memory() {
+    loop {
+        std::thread::sleep(std::time::Duration::from_secs(5));
+        mimalloc::collect(false);
+    }
 }

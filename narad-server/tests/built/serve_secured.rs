@@ -134,3 +134,25 @@ fn passwords_beyond_loopback_without_tls_are_a_warning() {
         assert_eq!(said.contains("passwords cross the network in clear"), warns, "{said}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_broker_returns_the_memory_of_its_password_checks() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || Broker::spawn(serve(dir.path())).unwrap();
+    // Only the first start hashes a password by itself.
+    start().ready().await;
+    let broker = start();
+    broker.ready().await;
+    let most = broker.data_memory() + (12 << 20);
+
+    assert_eq!(status(&broker, Some("wrong")).await, 401);
+
+    for _ in 0..300 {
+        if broker.data_memory() < most {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    panic!("{} bytes are more than {most}", broker.data_memory());
+}

@@ -117,8 +117,17 @@ impl Broker {
 
     /// Returns the most memory that the process has used, in bytes. Needs Linux.
     pub fn peak_memory(&self) -> usize {
+        self.memory("VmHWM:")
+    }
+
+    /// Returns the memory that the process uses now, without its code, in bytes. Needs Linux.
+    pub fn data_memory(&self) -> usize {
+        self.memory("RssAnon:")
+    }
+
+    fn memory(&self, field: &str) -> usize {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
         line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
     }
 
