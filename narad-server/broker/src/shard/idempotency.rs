@@ -39,10 +39,15 @@ use super::{
     reach::{Reach, Reached},
     reused_offsets::lost_ends,
 };
-use crate::{BrokerError, tasks::blocking};
+use crate::{
+    BrokerError,
+    tasks::{blocking, periodically},
+};
 
 /// How long a request is remembered.
 const KEPT: Duration = Duration::from_secs(600);
+/// How often the memory of older requests is freed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum length of a key, in bytes.
 const MAX_KEY: usize = 128;
 /// The directory of the notes, below `topics/`. No topic can have this name.
@@ -176,6 +181,20 @@ impl Place {
 pub(super) struct Requests {
     known: Mutex<Known>,
     loaded: OnceCell<Reached>,
+}
+
+impl Requests {
+    /// Forgets old requests even if no new ones come, and frees the room that a burst has left.
+    pub(super) fn sweep_periodically(self: &Arc<Self>, clock: Arc<dyn Clock>) {
+        periodically(self, SWEEP_INTERVAL, SWEEP_INTERVAL, move |requests| {
+            let mut known = requests.known.lock();
+            known.forget_old(millis(clock.monotonic()));
+            let room = 2 * known.by_name.len();
+            known.by_name.shrink_to(room);
+            known.by_age.shrink_to(room);
+            async {}
+        });
+    }
 }
 
 #[derive(Debug, Default)]
@@ -437,4 +456,32 @@ async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
         next = batch.next.max(next.saturating_add(1));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use narad_core::testkit::ManualClock;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn ms_70_old_keys_free_their_memory_without_a_new_request() {
+        let (requests, clock) = (Arc::<Requests>::default(), Arc::new(ManualClock::default()));
+        let accept = |name| {
+            let note = Note { name, content: 0, at_ms: 0, place: Place::default(), reach: None };
+            requests.known.lock().accept(note, millis(clock.monotonic()));
+        };
+        requests.sweep_periodically(Arc::<ManualClock>::clone(&clock));
+        (0..1000).for_each(accept);
+        clock.advance(KEPT / 2);
+        accept(1000);
+        clock.advance(KEPT / 2);
+
+        sleep(2 * SWEEP_INTERVAL).await;
+
+        let known = requests.known.lock();
+        assert_eq!(known.by_name.keys().collect::<Vec<_>>(), [&1000]);
+        assert!(known.by_name.capacity() < 10 && known.by_age.capacity() < 10);
+    }
 }

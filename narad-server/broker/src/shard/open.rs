@@ -210,6 +210,7 @@ impl Shard {
         group_expiry::sweep_periodically(self, group_expiry);
         self.meta.follow(self, follow::everything);
         directories::tidy_periodically(self);
+        self.requests.sweep_periodically(Arc::clone(self.runtime.clock()));
     }
 
     /// Answers waiting consumes at once, without messages, and refuses new ones.
