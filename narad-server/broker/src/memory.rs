@@ -1,4 +1,4 @@
-//! Limits the total memory of request bodies.
+//! Limits the total memory of request bodies, or of responses.
 //!
 //! The first 64 KiB of a body are not counted, so small bodies never wait for large ones. The rest is charged to a
 //! budget as the bytes arrive; the announced length reserves nothing. One caller gets at most half of the budget, so
@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use dashmap::DashMap;
 use narad_security::quotas::Identity;
 use tokio::{
@@ -49,6 +50,18 @@ pub struct Held(Option<Permits>);
 struct Permits {
     of_caller: OwnedSemaphorePermit,
     of_all: OwnedSemaphorePermit,
+}
+
+/// A body that counts against a budget.
+struct Counted {
+    body: Vec<u8>,
+    _held: Held,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
 }
 
 impl Memory {
@@ -102,6 +115,21 @@ impl Memory {
         let of_caller = self.caller(caller).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
         let of_all = Arc::clone(&self.0.all).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
         Ok(Held(Some(Permits { of_caller, of_all })))
+    }
+
+    /// Returns the size of the largest body for which `caller` finds memory now.
+    pub(crate) fn room(&self, caller: &Identity) -> usize {
+        let share = self.0.callers.get(caller).map_or(self.0.share, |left| left.available_permits());
+        (share.min(self.0.all.available_permits()) * KIB).saturating_add(FREE)
+    }
+
+    /// Counts `body` until the result is dropped, as far as there is room.
+    pub(crate) fn count(&self, body: Vec<u8>, caller: &Identity) -> Bytes {
+        if body.len() <= FREE {
+            return body.into();
+        }
+        let held = self.hold(body.len().min(self.room(caller)), caller).unwrap_or_default();
+        Bytes::from_owner(Counted { body, _held: held })
     }
 
     fn caller(&self, caller: &Identity) -> Arc<Semaphore> {
@@ -186,6 +214,20 @@ mod tests {
         drop((held, others));
 
         assert!(memory.hold(2 * MIB + FREE, &ann()).is_ok(), "all of it came back");
+    }
+
+    #[test]
+    fn a_counted_body_takes_room_until_it_is_dropped_but_never_more_than_its_callers_half() {
+        let (memory, eve) = (memory(4), Identity::User("eve".into()));
+        let room = || [ann(), bob(), eve.clone()].map(|caller| memory.room(&caller) - FREE);
+
+        let first = memory.count(vec![0; 3 * MIB], &ann());
+        assert_eq!((first.len(), room()), (3 * MIB, [0, 2 * MIB, 2 * MIB]));
+        let second = memory.count(vec![0; MIB + FREE], &bob());
+        assert_eq!(room(), [0, MIB, MIB]);
+
+        drop((first, second));
+        assert_eq!(room(), [2 * MIB; 3]);
     }
 
     #[test]

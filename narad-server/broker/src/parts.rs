@@ -29,6 +29,8 @@ pub(crate) struct Parts {
     pub(crate) observer: Arc<Observer>,
     pub(crate) audit_log: AuditLog,
     pub(crate) memory: Memory,
+    /// A budget of its own, so that slow consumers cannot keep produces out.
+    pub(crate) response_memory: Memory,
 }
 
 impl std::fmt::Debug for Parts {
@@ -65,12 +67,14 @@ impl Parts {
             );
             let messages = Arc::new(messages);
             shards.start(Arc::new(Copies(Arc::downgrade(&messages))));
+            let body_bytes = settings.max_request_memory_bytes.unwrap_or(256 << 20);
             Ok(Self {
                 node_id: settings.node.id,
                 backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
                 observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
                 audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
-                memory: Memory::new(settings.max_request_memory_bytes.unwrap_or(256 << 20)),
+                memory: Memory::new(body_bytes),
+                response_memory: Memory::new(body_bytes),
                 runtime,
                 shards,
                 users,

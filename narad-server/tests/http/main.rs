@@ -42,4 +42,5 @@ mod redrive;
 mod schemas;
 mod tokens;
 mod topics;
+mod unsent;
 mod users;

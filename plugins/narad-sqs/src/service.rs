@@ -159,13 +159,13 @@ impl Protocol for Service {
     {
         let (method, dialect) = (method_name(request.method()), Dialect::of(request.headers()));
         let span = spans::request(method, None, self.scheme, request.uri().path(), request.headers());
-        let (mut action, mut is_admitted) = (None, false);
+        let (mut action, mut session) = (None, None);
         let guest = self.guest(&request);
         let (parts, body) = request.into_parts();
         // Pinned, because the future is large and would be copied into its span.
         let outcome = pin!(async {
             let admitted = self.admit(&parts, body, guest?, peer).await?;
-            is_admitted = true;
+            session = Some(admitted.session.clone());
             self.run(&parts, admitted, link, &mut action).await
         })
         .instrument(span.clone())
@@ -174,11 +174,14 @@ impl Protocol for Service {
         let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");
         *self.counts.lock().entry((action, code)).or_default() += 1;
         let mut response = wire::write(dialect, action, outcome);
-        if !is_admitted {
+        if session.is_none() {
             // The body may not have been read.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         spans::answered(&span, response.status().as_u16());
-        response
+        response.map(|body| match session {
+            Some(session) => session.count_response(body).into(),
+            None => body.into(),
+        })
     }
 }

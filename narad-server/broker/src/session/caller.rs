@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use narad_meta::Action;
 use narad_security::{Caller, quotas::Identity};
 
@@ -46,6 +47,19 @@ impl Session {
     /// Returns the identity that this session's requests are attributed to.
     pub fn identity(&self) -> Identity {
         Identity::of(&self.caller, self.address)
+    }
+
+    /// Returns how large a list of messages for this caller should be at most, in bytes. Unsent responses lower this,
+    /// down to 64 KiB.
+    #[doc(hidden)]
+    pub fn response_room(&self) -> usize {
+        self.parts.response_memory.room(&self.identity())
+    }
+
+    /// Counts `body` as an unsent response until the result is dropped.
+    #[doc(hidden)]
+    pub fn count_response(&self, body: Vec<u8>) -> Bytes {
+        self.parts.response_memory.count(body, &self.identity())
     }
 
     /// Returns whose quotas the caller's produces count against.

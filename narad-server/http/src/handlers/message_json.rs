@@ -1,10 +1,14 @@
 //! Encodes messages as JSON. The object is written by hand, so that a JSON payload is passed on byte for byte.
 
+use std::io::{self, Write};
+
 use axum::{
-    http::{StatusCode, header},
+    body::Body,
+    http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{Engine, display::Base64Display, engine::general_purpose::STANDARD};
+use narad_broker::Session;
 use narad_core::{
     format::{Headers, Record},
     identity::PartitionId,
@@ -74,18 +78,36 @@ pub(crate) struct List {
     pub(crate) taken: usize,
 }
 
-/// Builds a list of as many message objects as fit in a response. JSON escaping can make text six times larger.
-pub(crate) fn list(objects: impl IntoIterator<Item = Result<Vec<u8>, ApiError>>) -> Result<List, ApiError> {
-    let (mut body, mut taken) = (b"{\"messages\":[".to_vec(), 0);
+/// Returns the most bytes for a list that `session` gets now.
+fn room(session: &Session) -> usize {
+    session.response_room().min(MAX_BODY_BYTES)
+}
+
+/// Returns how many bytes of keys and payloads to read for a list. The other half is for what JSON adds.
+pub(crate) fn bytes_to_read(session: &Session) -> usize {
+    room(session) / 2
+}
+
+/// Builds a list of as many message objects as fit in a response, and at least one. JSON escaping can make text six
+/// times larger.
+pub(crate) fn list<'a>(
+    session: &Session,
+    objects: impl Iterator<Item = Object<'a>> + Clone,
+) -> Result<List, ApiError> {
+    let (room, expected) = (room(session), objects.clone().map(|one| one.usual_bytes()).sum::<usize>());
+    let (mut body, mut taken) = (Vec::with_capacity(room.min(expected + REST_BYTES)), 0);
+    body.extend_from_slice(b"{\"messages\":[");
     for object in objects {
-        let object = object?;
-        if taken > 0 && body.len() + object.len() + REST_BYTES > MAX_BODY_BYTES {
-            break;
-        }
+        let end = body.len();
         if taken > 0 {
             body.push(b',');
         }
-        body.extend_from_slice(&object);
+        object.write(&mut body).map_err(|error| unwritten(&error))?;
+        if taken > 0 && body.len() + REST_BYTES > room {
+            body.truncate(end);
+            body.shrink_to(end + REST_BYTES);
+            break;
+        }
         taken += 1;
     }
     body.push(b']');
@@ -110,70 +132,85 @@ pub(crate) fn delivered(answers: &mut SchemaGenerator) -> Schema {
     schemars::json_schema!({"oneOf": [message, list]})
 }
 
-/// Encodes `record` as a message object. A replay has no `lease`.
-pub(crate) fn encode(
-    topic: &str,
-    partition: PartitionId,
-    record: &Record,
-    lease: Option<Lease>,
-) -> Result<Vec<u8>, ApiError> {
-    write(topic, partition, record, lease).map_err(|error| {
-        let message = format!("the message could not be written: {error}");
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
-    })
+/// Wraps a message object or a finished list in a response.
+pub(crate) fn response(session: &Session, body: Vec<u8>) -> Response {
+    let json = HeaderValue::from_static("application/json");
+    ([(header::CONTENT_TYPE, json)], Body::from(session.count_response(body))).into_response()
 }
 
-/// Wraps the result of [`encode`] in a response.
-pub(crate) fn response(body: Vec<u8>) -> Response {
-    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+fn unwritten(error: &io::Error) -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the message could not be written: {error}"))
 }
 
-fn write(
-    topic: &str,
-    partition: PartitionId,
-    record: &Record,
-    lease: Option<Lease>,
-) -> Result<Vec<u8>, serde_json::Error> {
-    let (payload_type, payload) =
-        if record.null_payload { ("null", Some(b"null".to_vec())) } else { classify(&record.payload)? };
-    let (key, key_encoding) = match std::str::from_utf8(&record.key) {
-        Ok("") => (None, None),
-        Ok(key) => (Some(key.to_owned()), None),
-        Err(_) => (Some(STANDARD.encode(&record.key)), Some("base64")),
-    };
-    let head = Head {
-        topic,
-        partition: partition.0,
-        offset: record.offset.get(),
-        key,
-        key_encoding,
-        payload_encoding: (payload_type == "binary").then_some("base64"),
-        headers: &record.headers,
-        payload_type,
-        timestamp: record.committed_at_ms.div_euclid(1000),
-        receipt_handle: lease.map(|lease| lease.receipt.to_string()),
-        deliveries: lease.map(|lease| lease.deliveries),
-    };
-    let payload = payload.as_deref().unwrap_or(&record.payload);
-    let mut object = Vec::with_capacity(USUAL_HEAD_BYTES + payload.len());
-    serde_json::to_writer(&mut object, &head)?;
-    object.pop();
-    object.extend_from_slice(b",\"payload\":");
-    object.extend_from_slice(payload);
-    object.push(b'}');
-    Ok(object)
+/// A message in a response.
+pub(crate) struct Object<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: PartitionId,
+    pub(crate) record: &'a Record,
+    /// `None` in a replay.
+    pub(crate) lease: Option<Lease>,
 }
 
-/// Returns the type of the payload, and its JSON form if that is not the payload itself.
-fn classify(payload: &[u8]) -> Result<(&'static str, Option<Vec<u8>>), serde_json::Error> {
-    let Ok(text) = std::str::from_utf8(payload) else {
-        return Ok(("binary", Some(serde_json::to_vec(&STANDARD.encode(payload))?)));
-    };
-    // This only checks the grammar. It builds nothing, and depth does not matter.
-    if serde_json::from_str::<&RawValue>(text).is_ok() {
-        return Ok(("json", None));
+impl Object<'_> {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, ApiError> {
+        let mut body = Vec::with_capacity(self.usual_bytes());
+        self.write(&mut body).map_err(|error| unwritten(&error))?;
+        Ok(body)
     }
-    Ok(("text", Some(serde_json::to_vec(text)?)))
+
+    fn usual_bytes(&self) -> usize {
+        USUAL_HEAD_BYTES + self.record.size()
+    }
+
+    fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
+        let &Self { topic, partition, record, lease } = self;
+        let (payload_type, payload) = classify(record);
+        let (key, key_encoding) = match std::str::from_utf8(&record.key) {
+            Ok("") => (None, None),
+            Ok(key) => (Some(key.to_owned()), None),
+            Err(_) => (Some(STANDARD.encode(&record.key)), Some("base64")),
+        };
+        let head = Head {
+            topic,
+            partition: partition.0,
+            offset: record.offset.get(),
+            key,
+            key_encoding,
+            payload_encoding: (payload_type == "binary").then_some("base64"),
+            headers: &record.headers,
+            payload_type,
+            timestamp: record.committed_at_ms.div_euclid(1000),
+            receipt_handle: lease.map(|lease| lease.receipt.to_string()),
+            deliveries: lease.map(|lease| lease.deliveries),
+        };
+        serde_json::to_writer(&mut *body, &head)?;
+        body.pop();
+        body.extend_from_slice(b",\"payload\":");
+        match payload {
+            Payload::Json(json) => body.extend_from_slice(json.as_bytes()),
+            Payload::Text(text) => serde_json::to_writer(&mut *body, text)?,
+            Payload::Binary(bytes) => write!(body, "\"{}\"", Base64Display::new(bytes, &STANDARD))?,
+        }
+        body.push(b'}');
+        Ok(())
+    }
+}
+
+enum Payload<'a> {
+    Json(&'a str),
+    Text(&'a str),
+    Binary(&'a [u8]),
+}
+
+/// Returns the type of the payload, and how it is written.
+fn classify(record: &Record) -> (&'static str, Payload<'_>) {
+    match std::str::from_utf8(&record.payload) {
+        _ if record.null_payload => ("null", Payload::Json("null")),
+        // This only checks the grammar. It builds nothing, and depth does not matter.
+        Ok(text) if serde_json::from_str::<&RawValue>(text).is_ok() => ("json", Payload::Json(text)),
+        Ok(text) => ("text", Payload::Text(text)),
+        Err(_) => ("binary", Payload::Binary(&record.payload)),
+    }
 }
 
 #[cfg(test)]
@@ -189,10 +226,11 @@ mod tests {
         let raw = bytes::Bytes::copy_from_slice(&batch.as_bytes()[4..]);
         let record = Record::decode(Offset::from(7), &raw).unwrap();
         let receipt = Receipt { partition: PartitionId(2), offset: record.offset, nonce: 5 };
-        String::from_utf8(
-            encode("t", PartitionId(2), &record, Some(Lease { receipt, deliveries: 3 })).unwrap(),
-        )
-        .unwrap()
+        String::from_utf8(encode(&record, Some(Lease { receipt, deliveries: 3 }))).unwrap()
+    }
+
+    fn encode(record: &Record, lease: Option<Lease>) -> Vec<u8> {
+        Object { topic: "t", partition: PartitionId(2), record, lease }.encode().unwrap()
     }
 
     #[test]
@@ -233,7 +271,7 @@ mod tests {
         batch.push_parts(RecordParts { key: None, payload: None, ..RecordParts::new(b"", b"") });
         let raw = bytes::Bytes::copy_from_slice(&batch.as_bytes()[4..]);
         let record = Record::decode(Offset::from(7), &raw).unwrap();
-        let object = encode("t", PartitionId(2), &record, None).unwrap();
+        let object = encode(&record, None);
         assert_eq!(
             serde_json::from_slice::<Value>(&object).unwrap(),
             json!({"topic": "t", "partition": 2, "offset": 7, "payload": null, "payload_type": "null", "timestamp": 0})

@@ -17,7 +17,7 @@ use narad_queue::leases::{Consume, Delivery, Settle};
 
 use super::{
     groups,
-    message_json::{self, Lease, List},
+    message_json::{self, Lease, List, Object},
     replay,
 };
 use crate::{
@@ -32,8 +32,6 @@ use crate::{
 const WAIT_CLAMPED: HeaderName = HeaderName::from_static("x-narad-wait-clamped");
 /// The maximum number of messages in one consume.
 const MAX_MESSAGES: u64 = 100;
-/// The maximum total size of keys and payloads in one response, in bytes.
-pub(super) const MAX_CONSUME_BYTES: usize = 4 << 20;
 
 pub(crate) async fn produce(
     Extension(session): Extension<Session>,
@@ -85,7 +83,7 @@ pub(crate) async fn consume(
 ) -> Result<Response, ApiError> {
     let mut consumer = session.consumer(&topic)?;
     if query.bytes("offset")?.is_some() {
-        return replay::read(&app, &link, &consumer, &topic, &query).await;
+        return replay::read(&app, &link, &session, &consumer, &topic, &query).await;
     }
     let group = groups::of_query(&query)?;
     if let Some((name, start)) = group {
@@ -97,7 +95,7 @@ pub(crate) async fn consume(
         wait,
         partition: query.partition()?,
         max: max.and_then(|max| usize::try_from(max).ok()).unwrap_or(1),
-        max_bytes: MAX_CONSUME_BYTES,
+        max_bytes: max.map_or(usize::MAX, |_| message_json::bytes_to_read(&session)),
         visibility: query.duration("visibility", SHORTEST_LEASE, LONGEST_LEASE)?,
     };
     let deliveries = tokio::select! {
@@ -108,8 +106,8 @@ pub(crate) async fn consume(
     give_back_if_it_breaks(&link, &session, &topic, group, &deliveries);
     let mut response = match (deliveries.first(), max) {
         (None, _) => StatusCode::NO_CONTENT.into_response(),
-        (Some(only), None) => message_json::response(encode(&topic, only)?),
-        (Some(_), Some(_)) => batch(&consumer, &topic, &deliveries).await?,
+        (Some(only), None) => message_json::response(&session, object(&topic, only).encode()?),
+        (Some(_), Some(_)) => batch(&session, &consumer, &topic, &deliveries).await?,
     };
     say_clamped(&mut response, clamped);
     Ok(response)
@@ -161,18 +159,25 @@ pub(super) fn wait(query: &Query, limit: Duration) -> Result<(Duration, Option<D
 }
 
 /// Answers with the deliveries that fit, and gives the others back.
-async fn batch(consumer: &Consumer<'_>, topic: &str, deliveries: &[Delivery]) -> Result<Response, ApiError> {
-    let List { mut body, taken } = message_json::list(deliveries.iter().map(|one| encode(topic, one)))?;
+async fn batch(
+    session: &Session,
+    consumer: &Consumer<'_>,
+    topic: &str,
+    deliveries: &[Delivery],
+) -> Result<Response, ApiError> {
+    let List { mut body, taken } =
+        message_json::list(session, deliveries.iter().map(|one| object(topic, one)))?;
     body.push(b'}');
+    let response = message_json::response(session, body);
     let rest: Vec<_> = deliveries.iter().skip(taken).map(|delivery| delivery.receipt).collect();
     if !rest.is_empty() {
         // This fails only for a lease that is already gone.
         let _ = consumer.settle_each(&rest, Settle::Undelivered).await;
     }
-    Ok(message_json::response(body))
+    Ok(response)
 }
 
-fn encode(topic: &str, delivery: &Delivery) -> Result<Vec<u8>, ApiError> {
+fn object<'a>(topic: &'a str, delivery: &'a Delivery) -> Object<'a> {
     let lease = Lease { receipt: delivery.receipt, deliveries: delivery.deliveries };
-    message_json::encode(topic, delivery.partition, &delivery.record, Some(lease))
+    Object { topic, partition: delivery.partition, record: &delivery.record, lease: Some(lease) }
 }

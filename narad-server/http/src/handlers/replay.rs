@@ -13,8 +13,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
-    message_json::{self, List},
-    messages::{self, MAX_CONSUME_BYTES},
+    message_json::{self, List, Object},
+    messages,
 };
 use crate::{
     ApiError, App, Link,
@@ -28,6 +28,7 @@ const MAX_RUN: u64 = 1000;
 pub(crate) async fn read(
     app: &App,
     link: &Link,
+    session: &Session,
     consumer: &Consumer<'_>,
     topic: &str,
     query: &Query,
@@ -37,14 +38,16 @@ pub(crate) async fn read(
     if let Some(max) = query.number_from("max", 1, MAX_RUN)? {
         let (wait, clamped) = messages::wait(query, app.0.settings.max_consume_wait.0)?;
         let max = usize::try_from(max).unwrap_or(1);
-        let request = ReadRun { partition, from: offset, max, max_bytes: MAX_CONSUME_BYTES, wait };
-        let mut response = read_run(link, consumer, topic, request).await?;
+        let max_bytes = message_json::bytes_to_read(session);
+        let request = ReadRun { partition, from: offset, max, max_bytes, wait };
+        let mut response = read_run(link, session, consumer, topic, request).await?;
         messages::say_clamped(&mut response, clamped);
         return Ok(response);
     }
     match consumer.replay(partition, offset).await? {
         Replayed::Record(record) => {
-            Ok(message_json::response(message_json::encode(topic, partition, &record, None)?))
+            let object = Object { topic, partition, record: &record, lease: None };
+            Ok(message_json::response(session, object.encode()?))
         }
         Replayed::PastTheEnd => Ok(StatusCode::NO_CONTENT.into_response()),
     }
@@ -52,6 +55,7 @@ pub(crate) async fn read(
 
 async fn read_run(
     link: &Link,
+    session: &Session,
     consumer: &Consumer<'_>,
     topic: &str,
     request: ReadRun,
@@ -61,12 +65,13 @@ async fn read_run(
         // The client has closed its side, but may still wait for the response. Return what is available now.
         () = link.left() => consumer.read_run(ReadRun { wait: Duration::ZERO, ..request }).await?,
     };
-    let objects = run.records.iter().map(|one| message_json::encode(topic, request.partition, one, None));
-    let List { mut body, taken } = message_json::list(objects)?;
+    let objects =
+        run.records.iter().map(|record| Object { topic, partition: request.partition, record, lease: None });
+    let List { mut body, taken } = message_json::list(session, objects)?;
     // The next read begins with the first message that did not fit.
     let next = run.records.get(taken).map_or(run.next, |record| record.offset);
     body.extend_from_slice(format!(",\"next_offset\":{next}}}").as_bytes());
-    Ok(message_json::response(body))
+    Ok(message_json::response(session, body))
 }
 
 /// The place of the first message since a time, or the end of the partition.

@@ -44,7 +44,7 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
             within("VisibilityTimeout", request.visibility_timeout, 0, 43_200)?,
             VISIBILITY,
         )),
-        max_bytes: 11 * MAX_BYTES,
+        max_bytes: context.session.response_room().min(11 * MAX_BYTES),
         partition: None,
     };
     let mut runs = Runs::default();

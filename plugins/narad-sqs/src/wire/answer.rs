@@ -1,7 +1,6 @@
 //! Writes the outcome of an action as a response.
 
 use axum::{
-    body::Body,
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
@@ -36,7 +35,7 @@ impl From<Value> for Output {
 }
 
 /// Returns the response.
-pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Output>) -> Response {
+pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Output>) -> Response<Vec<u8>> {
     let (request_id, mut response) = (Id::random().text(), Response::new(()));
     let (content_type, body) = match outcome {
         Ok(result) => success(dialect, action, &result, &request_id),
@@ -59,7 +58,7 @@ pub(crate) fn write(dialect: Dialect, action: &str, outcome: Result<Output>) -> 
     if let Ok(id) = request_id.try_into() {
         headers.insert(REQUEST_ID, id);
     }
-    response.map(|()| Body::from(body))
+    response.map(|()| body)
 }
 
 const JSON: &str = "application/x-amz-json-1.0";

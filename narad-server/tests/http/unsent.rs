@@ -1,0 +1,103 @@
+//! Responses that their clients have not read yet make later lists of messages shorter.
+
+use std::time::Duration;
+
+use axum::{
+    body::{Body, to_bytes},
+    http::Request,
+};
+use bytes::Bytes;
+use narad_server::{
+    broker::Session,
+    http::{App, Link, Peer, Routes, settings::Http},
+    security::Caller,
+};
+use serde_json::{Value, json};
+
+use crate::http_support::Narad;
+
+struct Bed {
+    narad: Narad,
+    routes: Routes,
+    /// Has the same caller as `consume`.
+    session: Session,
+}
+
+impl Bed {
+    async fn start() -> Self {
+        let narad = Narad::start().await;
+        narad.post("/v1/topics", json!({"name": "t", "partitions": 1}).to_string()).await.is(201);
+        let broker = narad.server.broker();
+        let routes = App::new(broker.clone(), Http::default()).routes();
+        Self { session: broker.session(Caller::anybody()).at(Peer::default().0), routes, narad }
+    }
+
+    /// Commits four large messages together.
+    async fn produce(&self) {
+        let batch = json!({"messages": vec![json!({"payload": "x".repeat(100_000)}); 4]});
+        self.narad.post("/v1/topics/t/produce/batch", batch.to_string()).await.is(202);
+    }
+
+    async fn consume(&self, query: &str) -> Body {
+        let request = Request::get(format!("/v1/topics/t/consume?partition=0&wait=10s&{query}"));
+        let request = request.header("host", "localhost").body(Body::empty()).unwrap();
+        self.routes.answer(request, Peer::default(), Link::default()).await.into_body()
+    }
+
+    async fn list(&self, query: &str) -> Value {
+        serde_json::from_slice(&to_bytes(self.consume(query).await, usize::MAX).await.unwrap()).unwrap()
+    }
+
+    fn use_up_room(&self) -> Bytes {
+        self.session.count_response(vec![0; self.session.response_room()])
+    }
+}
+
+fn each(list: &Value, field: &str) -> Vec<u64> {
+    list["messages"].as_array().unwrap().iter().map(|message| message[field].as_u64().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn each_response_with_messages_takes_room_until_it_is_sent() {
+    let bed = Bed::start().await;
+    bed.produce().await;
+    let all = bed.session.response_room();
+
+    for query in ["", "max=2", "offset=0", "offset=0&max=2"] {
+        let unsent = bed.consume(query).await;
+        assert!(bed.session.response_room() < all, "{query}");
+        drop(unsent);
+        assert_eq!(bed.session.response_room(), all, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn without_room_a_list_has_one_message_and_the_others_come_later() {
+    let bed = Bed::start().await;
+    let unsent = bed.use_up_room();
+    bed.produce().await;
+
+    assert_eq!(each(&bed.list("max=10").await, "offset"), [0]);
+    let run = bed.list("offset=1&max=10").await;
+    assert_eq!((each(&run, "offset"), &run["next_offset"]), (vec![1], &json!(2)));
+    let of_another = bed.narad.get("/v1/topics/t/consume?partition=0&offset=0&max=10").await.json();
+    assert_eq!(each(&of_another, "offset"), [0, 1, 2, 3]);
+
+    drop(unsent);
+    assert_eq!(each(&bed.list("max=10").await, "offset"), [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_consume_that_began_with_room_gives_back_what_no_longer_fits() {
+    let bed = Bed::start().await;
+    let mut waiting = Box::pin(bed.list("max=10"));
+    tokio::time::timeout(Duration::from_millis(50), &mut waiting).await.unwrap_err();
+    let unsent = bed.use_up_room();
+    bed.produce().await;
+
+    assert_eq!(each(&waiting.await, "offset"), [0]);
+
+    drop(unsent);
+    let rest = bed.list("max=10").await;
+    assert_eq!((each(&rest, "offset"), each(&rest, "deliveries")), (vec![1, 2, 3], vec![1; 3]));
+}
