@@ -148,11 +148,5 @@ async fn an_idle_broker_returns_the_memory_of_its_password_checks() {
 
     assert_eq!(status(&broker, Some("wrong")).await, 401);
 
-    for _ in 0..300 {
-        if broker.data_memory() < most {
-            return;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-    panic!("{} bytes are more than {most}", broker.data_memory());
+    broker.until_data_memory(..most).await;
 }

@@ -28,6 +28,14 @@ fn head(length: usize) -> String {
     format!("POST /v1/topics/t/produce/batch HTTP/1.1\r\nhost: localhost\r\ncontent-length: {length}\r\n\r\n")
 }
 
+/// Sends only the first part of a body.
+fn send_slowly(address: SocketAddr) -> TcpStream {
+    let mut stream = connect([127, 0, 0, 1], address);
+    stream.write_all(head(16 * MIB).as_bytes()).unwrap();
+    stream.write_all(&vec![b' '; SENT]).unwrap();
+    stream
+}
+
 /// Sends a whole batch and returns the status.
 fn send_batch(mut stream: TcpStream, payload: usize) -> String {
     let body = format!(
@@ -55,15 +63,8 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
     assert_eq!(send_batch(connect([127, 0, 0, 1], address), 8 * MIB), "202");
     let before = broker.peak_memory();
 
-    let part = vec![b' '; SENT];
-    let send_slowly = || {
-        let mut stream = connect([127, 0, 0, 1], address);
-        stream.write_all(head(16 * MIB).as_bytes()).unwrap();
-        stream.write_all(&part).unwrap();
-        stream
-    };
     let mut slow: Vec<TcpStream> = std::thread::scope(|scope| {
-        let clients: Vec<_> = (0..SLOW).map(|_| scope.spawn(send_slowly)).collect();
+        let clients: Vec<_> = (0..SLOW).map(|_| scope.spawn(|| send_slowly(address))).collect();
         clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
 
@@ -75,7 +76,7 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
     assert_eq!(broker.client("t").produce("", "small").await.status, 202);
     // Many of them have waited for memory in vain, and have given back what they had.
     let mut tries = (0..20).map(|_| {
-        slow.push(send_slowly());
+        slow.push(send_slowly(address));
         send_batch(connect([127, 0, 0, 1], address), 8 * MIB)
     });
     assert!(tries.any(|status| status == "503"), "the slow ones hold the half of their caller");
@@ -85,4 +86,23 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
     assert!(grown < 160 * MIB, "{grown}");
     drop(slow);
     assert!(broker.terminate().await.success());
+}
+
+#[cfg(feature = "mimalloc")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_memory_goes_back_to_the_system_while_the_broker_is_idle() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = serve(dir.path());
+    // Each serving thread keeps some memory.
+    command.env("TOKIO_WORKER_THREADS", "2");
+    let broker = Broker::spawn(command).unwrap();
+    broker.ready().await;
+    broker.create_topic("t").await;
+    let (address, before) = (broker.url().replace("http://", "").parse().unwrap(), broker.data_memory());
+    let slow: Vec<_> = (0..50).map(|_| send_slowly(address)).collect();
+    broker.until_data_memory(before + 80 * MIB..).await;
+
+    drop(slow);
+
+    broker.until_data_memory(..before + 30 * MIB).await;
 }

@@ -125,6 +125,17 @@ impl Broker {
         self.memory("RssAnon:")
     }
 
+    /// Waits until [`data_memory`](Self::data_memory) is in `range`.
+    pub async fn until_data_memory(&self, range: impl std::ops::RangeBounds<usize> + std::fmt::Debug) {
+        for _ in 0..400 {
+            if range.contains(&self.data_memory()) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        panic!("{} bytes are not in {range:?}", self.data_memory());
+    }
+
     fn memory(&self, field: &str) -> usize {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
