@@ -40,15 +40,19 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    fn get(&mut self, name: u64, now: Duration) -> Option<Vec<(Receipt, u32)>> {
-        while let Some((at, old)) =
-            self.by_age.pop_front_if(|(at, _)| now.saturating_sub(*at) >= ATTEMPT_KEPT)
-        {
-            if self.by_name.get(&old).is_some_and(|(latest, _)| *latest == at) {
-                self.by_name.remove(&old);
+    /// Forgets the oldest attempts that can no longer be repeated, for their age or because a lease `has_ended`.
+    fn forget_old(&mut self, now: Duration, has_ended: impl Fn(&Receipt) -> bool) {
+        while let Some(&(at, name)) = self.by_age.front() {
+            // A later attempt can have the same name.
+            if let Some((_, leases)) = self.by_name.get(&name).filter(|(latest, _)| *latest == at) {
+                if now.saturating_sub(at) < ATTEMPT_KEPT && !leases.iter().any(|(lease, _)| has_ended(lease))
+                {
+                    return;
+                }
+                self.by_name.remove(&name);
             }
+            self.by_age.pop_front();
         }
-        self.by_name.get(&name).map(|(_, leases)| leases.clone())
     }
 
     fn note(&mut self, name: u64, now: Duration, deliveries: &[Delivery]) {
@@ -151,7 +155,12 @@ impl Gathering<'_> {
     async fn repeat(&mut self, attempt: u64, length: Duration) -> Option<Vec<Delivery>> {
         let now = self.shared.now();
         let leases = self.queue.with(|state| {
-            let leases = state.attempts.get(attempt, now)?;
+            let mut attempts = std::mem::take(&mut state.attempts);
+            attempts.forget_old(now, |lease| {
+                state.queue(lease.partition).is_some_and(|queue| !queue.is_leased(lease.offset, lease.nonce))
+            });
+            state.attempts = attempts;
+            let (_, leases) = state.attempts.by_name.get(&attempt)?.clone();
             for (receipt, _) in &leases {
                 state.change(receipt.partition, &self.shared.store, |queue| queue.expire(now));
                 state.queue(receipt.partition)?.is_leased(receipt.offset, receipt.nonce).then_some(())?;
@@ -191,5 +200,29 @@ impl Drop for Gathering<'_> {
             self.queue.with(|state| state.undeliver(&self.held, &self.shared.store, self.shared.now()));
             self.shared.assign(self.queue);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use narad_core::{format::Offset, identity::PartitionId};
+
+    use super::*;
+
+    #[test]
+    fn an_attempt_is_forgotten_with_its_leases_or_its_time_and_a_later_one_of_its_name_stays() {
+        let (mut attempts, seconds) = (Attempts::default(), Duration::from_secs);
+        for (nonce, name) in (0..).zip([7, 8, 9, 7]) {
+            let lease = Receipt { partition: PartitionId(0), offset: Offset::ZERO, nonce };
+            attempts.by_name.insert(name, (seconds(nonce), vec![(lease, 1)]));
+            attempts.by_age.push_back((seconds(nonce), name));
+        }
+        let mut known_at = |now| {
+            attempts.forget_old(now, |lease| lease.nonce < 2);
+            ([7, 8, 9].map(|name| attempts.by_name.contains_key(&name)), attempts.by_age.len())
+        };
+
+        assert_eq!(known_at(seconds(3)), ([true, false, true], 2));
+        assert_eq!(known_at(seconds(2) + ATTEMPT_KEPT), ([true, false, false], 1));
     }
 }
