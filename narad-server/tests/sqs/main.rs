@@ -16,3 +16,4 @@ mod security;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod support;
+mod unsent;

@@ -3,7 +3,7 @@
 use narad_server::broker::{Consume, GroupStart, Headers, Message, NewTopic, Settle, TopicEdit};
 use serde_json::json;
 
-use crate::support::{Bed, arn, bodies, redrive, until};
+use crate::support::{Bed, arn, bodies, redrive};
 
 #[tokio::test]
 async fn sq_10_a_message_of_sqs_has_its_attributes_as_headers_and_keeps_them_as_a_dead_letter() {
@@ -279,27 +279,4 @@ async fn a_retention_period_that_is_raised_during_a_long_poll_counts() {
     let (received, ()) = tokio::join!(bed.receive_with("q", json!({ "WaitTimeSeconds": 20 })), raise);
 
     assert_eq!(bodies(&received), ["old"]);
-}
-
-#[tokio::test]
-async fn an_unread_answer_takes_room_and_without_room_a_receive_has_one_message() {
-    let bed = Bed::start().await;
-    let session = bed.session.clone().at(bed.addr.ip());
-    let all = session.response_room();
-    bed.create("q", json!({})).await;
-    for _ in 0..11 {
-        bed.send("q", &"x".repeat(1 << 20)).await;
-    }
-    until(async || bed.counts("q").await == [11, 0, 0]).await;
-
-    let unsent = session.count_response(vec![0; all]);
-    assert_eq!(bed.receive("q").await.len(), 1);
-    drop(unsent);
-
-    // This is more than the buffers of a socket hold.
-    let ten = json!({ "QueueUrl": bed.url("/000000000000/q"), "MaxNumberOfMessages": 10 });
-    let unread = bed.request("ReceiveMessage", &ten).send().await.unwrap();
-    assert!(session.response_room() < all - (9 << 20));
-    unread.bytes().await.unwrap();
-    until(async || session.response_room() == all).await;
 }

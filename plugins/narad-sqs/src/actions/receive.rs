@@ -68,6 +68,10 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
     // The repeat of an attempt gets the same leases, so they must stay.
     if runs.attempt.is_none() {
         give_back_if_it_breaks(context, &queue, &deliveries);
+        // A lease without a length has ended already, so its delivery would count.
+        if deliveries.len() > 1 && consume.visibility != Some(Duration::ZERO) {
+            give_back_beyond(context.session.response_room(), &consumer, &mut deliveries).await;
+        }
     }
     if queue.is_fifo() {
         deliveries = returned_groups_last(&deliveries);
@@ -114,6 +118,20 @@ async fn unexpired(
             return Ok(received);
         }
         consume.wait = until.saturating_duration_since(Instant::now());
+    }
+}
+
+/// Keeps the messages that fit into `room` bytes, and at least one. Other answers may have taken room during the wait.
+async fn give_back_beyond(room: usize, consumer: &Consumer<'_>, deliveries: &mut Vec<Delivery>) {
+    let mut bytes = 0;
+    let beyond = deliveries.iter().position(|one| {
+        bytes += one.record.size();
+        bytes > room
+    });
+    if let Some(first) = beyond {
+        let receipts: Vec<_> = deliveries.drain(first.max(1)..).map(|one| one.receipt).collect();
+        // If this fails, the leases run out.
+        _ = consumer.settle_each(&receipts, Settle::Undelivered).await;
     }
 }
 
