@@ -36,7 +36,7 @@ pub struct BrokerSettings {
     pub shards: u32,
     /// The secrets of access keys are made from this. Without it, the metadata alone give them away.
     pub access_key_secret: Option<narad_core::units::secret::Secret>,
-    /// The memory budget that all front ends share, in bytes; `None` means 256 MiB.
+    /// The memory budget that all front ends share, in bytes; `None` means 256 MiB. Unsent responses get as much again.
     pub max_request_memory_bytes: Option<u64>,
 }
 
