@@ -16,6 +16,8 @@ fn main() -> ExitCode {
 /// By itself, mimalloc returns memory to the system only while the program is busy.
 #[cfg(feature = "mimalloc")]
 fn return_freed_memory() {
+    // In KiB. Larger blocks go back at once, and each check of a password would have to get its pages again.
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, 64 << 10);
     loop {
         std::thread::sleep(std::time::Duration::from_secs(5));
         mimalloc::collect(false);
