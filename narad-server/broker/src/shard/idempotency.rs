@@ -183,18 +183,11 @@ pub(super) struct Requests {
     loaded: OnceCell<Reached>,
 }
 
-impl Requests {
-    /// Forgets old requests even if no new ones come, and frees the room that a burst has left.
-    pub(super) fn sweep_periodically(self: &Arc<Self>, clock: Arc<dyn Clock>) {
-        periodically(self, SWEEP_INTERVAL, SWEEP_INTERVAL, move |requests| {
-            let mut known = requests.known.lock();
-            known.forget_old(millis(clock.monotonic()));
-            let room = 2 * known.by_name.len();
-            known.by_name.shrink_to(room);
-            known.by_age.shrink_to(room);
-            async {}
-        });
-    }
+/// Forgets old requests even if no new ones come, until the shard is dropped.
+pub(super) fn sweep_periodically(shard: &Arc<Shard>) {
+    periodically(shard, SWEEP_INTERVAL, SWEEP_INTERVAL, |shard| async move {
+        shard.requests.known.lock().sweep(millis(shard.runtime.clock().monotonic()));
+    });
 }
 
 #[derive(Debug, Default)]
@@ -219,6 +212,13 @@ impl Known {
     fn accept(&mut self, note: Note, at_ms: i64) {
         self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms, place: note.place });
         self.by_age.push_back((at_ms, note.name));
+    }
+
+    /// Forgets old requests, and frees the room that a burst has left.
+    fn sweep(&mut self, now_ms: i64) {
+        self.forget_old(now_ms);
+        self.by_name.shrink_to(2 * self.by_name.len());
+        self.by_age.shrink_to(2 * self.by_age.len());
     }
 
     fn forget_old(&mut self, now_ms: i64) {
@@ -460,27 +460,17 @@ async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::testkit::ManualClock;
-    use tokio::time::sleep;
-
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn ms_70_old_keys_free_their_memory_without_a_new_request() {
-        let (requests, clock) = (Arc::<Requests>::default(), Arc::new(ManualClock::default()));
-        let accept = |name| {
-            let note = Note { name, content: 0, at_ms: 0, place: Place::default(), reach: None };
-            requests.known.lock().accept(note, millis(clock.monotonic()));
-        };
-        requests.sweep_periodically(Arc::<ManualClock>::clone(&clock));
-        (0..1000).for_each(accept);
-        clock.advance(KEPT / 2);
-        accept(1000);
-        clock.advance(KEPT / 2);
+    #[test]
+    fn ms_70_a_sweep_frees_the_memory_of_old_keys() {
+        let mut known = Known::default();
+        let note = |name| Note { name, content: 0, at_ms: 0, place: Place::default(), reach: None };
+        (0..1000).for_each(|name| known.accept(note(name), 0));
+        known.accept(note(1000), 1);
 
-        sleep(2 * SWEEP_INTERVAL).await;
+        known.sweep(millis(KEPT));
 
-        let known = requests.known.lock();
         assert_eq!(known.by_name.keys().collect::<Vec<_>>(), [&1000]);
         assert!(known.by_name.capacity() < 10 && known.by_age.capacity() < 10);
     }

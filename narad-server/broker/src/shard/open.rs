@@ -27,6 +27,7 @@ use super::{
     data_dir::DataDir,
     directories, follow, group_expiry,
     groups::Groups,
+    idempotency,
     others::Others,
     partition_gauges::PartitionGaugeCache,
     plugins::{Plugins, WakeRelay},
@@ -210,7 +211,7 @@ impl Shard {
         group_expiry::sweep_periodically(self, group_expiry);
         self.meta.follow(self, follow::everything);
         directories::tidy_periodically(self);
-        self.requests.sweep_periodically(Arc::clone(self.runtime.clock()));
+        idempotency::sweep_periodically(self);
     }
 
     /// Answers waiting consumes at once, without messages, and refuses new ones.
