@@ -83,7 +83,7 @@ fn room(session: &Session) -> usize {
     session.response_room().min(MAX_BODY_BYTES)
 }
 
-/// Returns how many bytes of keys and payloads to read for a list. The other half is for what JSON adds.
+/// Returns how many bytes of keys and payloads to read for a list. Half of the room stays for what JSON adds.
 pub(crate) fn bytes_to_read(session: &Session) -> usize {
     room(session) / 2
 }
