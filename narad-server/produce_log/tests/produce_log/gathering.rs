@@ -58,7 +58,7 @@ impl Rig {
             (Arc::new(ManualClock::new()), RuntimeOptions::default(), quick());
         let (disk, [wait, silence]) =
             (SimDisk::new(seed()), [wait_ms, silence_ms].map(Duration::from_millis));
-        runtime.disk = Arc::new(disk.clone());
+        runtime.disk = Arc::new(disk.process());
         runtime.clock = clock.clone();
         let policy = Arc::new(Watcher { clock, wait, silence, crowds: Mutex::default() });
         options.sync = Some(policy.clone());

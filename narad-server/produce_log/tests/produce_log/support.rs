@@ -233,10 +233,10 @@ pub(crate) fn texts(records: &[Record]) -> Vec<String> {
     records.iter().map(|record| String::from_utf8(record.payload.to_vec()).unwrap()).collect()
 }
 
-/// Simulates a process on `disk`: a runtime with its own threads.
+/// Simulates a process on `disk`: a runtime with its own threads. They cannot use the disk after its next crash.
 pub(crate) fn runtime(disk: &SimDisk) -> Runtime {
     let mut options = RuntimeOptions::default();
-    options.disk = Arc::new(disk.clone());
+    options.disk = Arc::new(disk.process());
     options.clock = Arc::new(SystemClock::new());
     Runtime::new(options)
 }

@@ -47,7 +47,7 @@ impl Bed {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let mut options = RuntimeOptions::default();
-        options.disk = Arc::new(disk.clone());
+        options.disk = Arc::new(disk.process());
         options.clock = clock;
         let runtime = Runtime::new(options);
         let store = Store::open(&runtime, Path::new("/data"), StoreOptions::default()).unwrap();
