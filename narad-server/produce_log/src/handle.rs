@@ -78,8 +78,8 @@ impl ProduceLog {
     /// Must be called within a tokio runtime; the tasks run there.
     ///
     /// # Errors
-    /// The reason why the produce log could not be opened. An unusable checkpoint is no error: it only costs
-    /// duplicates.
+    /// The reason why the produce log could not be opened. An unusable checkpoint only costs duplicates. It is an
+    /// error only if it lies beyond the log's end and cannot be replaced.
     pub async fn open(
         runtime: &Runtime,
         dir: PathBuf,
@@ -383,11 +383,8 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
     }
     let produce_log = Log::open(runtime, dir, log_options)?;
     let mut file = CheckpointFile::new(Arc::clone(runtime.disk()), dir);
-    let checkpoint = file.load(produce_log.oldest_offset(), produce_log.high_watermark(), runtime.metrics());
-    // The server starts even if the disk is full. The checkpoint task tries again.
-    if let Err(error) = file.write(checkpoint) {
-        tracing::error!(%error, "the checkpoint of the produce log could not be written");
-    }
+    let checkpoint =
+        file.recover(produce_log.oldest_offset(), produce_log.high_watermark(), runtime.metrics())?;
     let (disk, end) = (Arc::clone(runtime.disk()), produce_log.high_watermark());
     let commit_notes = if options.note_commits {
         let notes = CommitNotes::read(disk, dir, options.boot.as_deref(), checkpoint, end);

@@ -2,7 +2,7 @@
 //! offset is 8 bytes big-endian and is overwritten in place.
 //!
 //! Every call does file I/O in the caller's thread. An unreadable or unwritable checkpoint costs duplicates at the next
-//! start, never a message. So no error here fails the produce log.
+//! start, never a message. So no error here fails an open produce log.
 
 use std::{
     io,
@@ -37,36 +37,41 @@ impl CheckpointFile {
         Self { disk, path: dir.join(FILE_NAME), file: None, reached: Offset::ZERO }
     }
 
-    /// Reads the checkpoint for a log that holds the offsets from `oldest` to below `end`. A position outside the log
-    /// is clamped. An unreadable file means the start of the log. Both are logged as a warning and counted. A missing
+    /// Returns the checkpoint for a log that holds the offsets from `oldest` to below `end`, and makes it durable. An
+    /// unreadable file or a position outside the log means the start of the log, and is logged and counted. A missing
     /// file is normal for an empty log.
-    pub(crate) fn load(&self, oldest: Offset, end: Offset, metrics: &Metrics) -> Offset {
-        let stated = match self.disk.read_small(&self.path, LEN + 1) {
-            Ok(bytes) => decode(&bytes).ok_or("it does not hold one offset".to_owned()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && oldest == end => return oldest,
-            Err(error) => Err(error.to_string()),
-        };
-        if !stated.as_ref().is_ok_and(|stated| (oldest..=end).contains(stated)) {
+    ///
+    /// # Errors
+    /// The position is beyond `end` and cannot be replaced. A later start would skip the new messages below it.
+    pub(crate) fn recover(
+        &mut self,
+        oldest: Offset,
+        end: Offset,
+        metrics: &Metrics,
+    ) -> Result<Offset, Error> {
+        let start_over = |reason: String| {
             metrics.error("ingress", "checkpoint");
+            tracing::warn!(
+                path = %self.path.display(), reason, from = %oldest, %end,
+                "checkpoint is unusable; dispatching all that the log keeps, some of it again"
+            );
+            oldest
+        };
+        let found = stated(&*self.disk, parent_of(&self.path));
+        let checkpoint = match &found {
+            Ok(found) if (oldest..=end).contains(found) => *found,
+            Ok(found) => start_over(format!("offset {found} is outside the log")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && oldest == end => oldest,
+            Err(error) => start_over(error.to_string()),
+        };
+        // Sync even a sound one: an earlier start may have replaced it, and died before its sync.
+        match self.write(checkpoint).and_then(|()| self.sync()) {
+            Ok(()) => {}
+            Err(error) if found.is_ok_and(|found| found > end) => return Err(error),
+            // The broker starts even if the disk is full. The checkpoint task tries again.
+            Err(error) => tracing::error!(%error, "the checkpoint of the produce log could not be written"),
         }
-        match stated {
-            Ok(stated) if stated > end => {
-                tracing::warn!(path = %self.path.display(), %stated, %end, "checkpoint lies beyond the log's end");
-                end
-            }
-            Ok(stated) if stated < oldest => {
-                tracing::warn!(path = %self.path.display(), %stated, %oldest, "checkpoint lies before the log's start");
-                oldest
-            }
-            Ok(stated) => stated,
-            Err(reason) => {
-                tracing::warn!(
-                    path = %self.path.display(), reason, from = %oldest,
-                    "checkpoint says nothing; dispatching all that the log keeps, some of it again"
-                );
-                oldest
-            }
-        }
+        Ok(checkpoint)
     }
 
     /// Like [`write`](Self::write), but never moves the checkpoint back. Returns what it has written.
@@ -79,7 +84,7 @@ impl CheckpointFile {
     ///
     /// # Errors
     /// The disk's error. The next call tries everything again.
-    pub(crate) fn write(&mut self, checkpoint: Offset) -> Result<(), Error> {
+    fn write(&mut self, checkpoint: Offset) -> Result<(), Error> {
         let bytes = checkpoint.to_i64().to_be_bytes();
         if let Some(file) = &self.file {
             return file.write_all_at(&bytes, 0).map_err(|(_, source)| self.error("write", source));
@@ -124,7 +129,8 @@ impl CheckpointFile {
 
 /// Returns the offset that the file in `dir` states, without judging it.
 pub(crate) fn stated(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
-    decode(&disk.read_small(&dir.join(FILE_NAME), LEN + 1)?).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    decode(&disk.read_small(&dir.join(FILE_NAME), LEN + 1)?)
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it does not hold one offset"))
 }
 
 fn decode(bytes: &[u8]) -> Option<Offset> {

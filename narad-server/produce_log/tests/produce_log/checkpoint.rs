@@ -63,11 +63,16 @@ async fn a_checkpoint_that_says_nothing_means_the_start_of_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_beyond_the_end_is_clamped_and_no_new_message_is_skipped() {
-    let disk = used().await;
+async fn a_checkpoint_beyond_the_end_skips_no_message_that_waits() {
+    let disk = SimDisk::new(seed());
+    let (produce_log, fake) = open(&disk, quick()).await;
+    fake.set_unavailable(0, true);
+    produce_log.produce(vec![message(0, "waits")]).await.unwrap();
     disk.crash_process();
-    disk.alter(CHECKPOINT, |bytes| *bytes = 1_000u64.to_be_bytes().to_vec());
-    assert_eq!(after_a_start(&disk).await, once_and_new());
+
+    disk.alter(CHECKPOINT, |bytes| bytes[3] ^= 1);
+
+    assert_eq!(after_a_start(&disk).await, ["waits", "new"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,5 @@
 //! Faults of the checkpoint file: ahead of the log, before its start, damaged, unreadable, or not a file. The broker
-//! starts and skips no message. At worst, some messages come twice. The fault is logged and counted.
+//! skips no message. At worst, some messages come twice. The fault is logged and counted.
 
 use std::path::Path;
 
@@ -7,8 +7,11 @@ use narad_core::{
     disk::Disk,
     testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed},
 };
+use narad_produce_log::ProduceLog;
 
-use crate::support::{BOUND, CHECKPOINT, Fake, ID, PRODUCE_LOG, message, open_with, quick, runtime, until};
+use crate::support::{
+    BOUND, CHECKPOINT, Fake, ID, PRODUCE_LOG, message, open, open_with, quick, runtime, until,
+};
 
 const SENT: u64 = 10;
 
@@ -49,14 +52,47 @@ fn assert_nothing_skipped(received: &[String], why: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_outside_the_log_is_clamped_counted_and_skips_no_new_message() {
+async fn a_checkpoint_outside_the_log_is_counted_and_skips_no_new_message() {
     for (stated, counted) in [(SENT, 0), (SENT + 1, 1), (1_000_000, 1), (i64::MAX as u64, 1)] {
         let disk = used().await;
         disk.alter(CHECKPOINT, |bytes| *bytes = stated.to_be_bytes().to_vec());
         let (received, doubted) = after_a_start(&disk).await;
         assert_nothing_skipped(&received, &stated.to_string());
-        assert_eq!(received.len() as u64, SENT + 1, "{stated}: it lies at the end or beyond: nothing again");
+        assert_eq!(received.len() as u64, SENT + 1, "{stated}: the log keeps nothing to repeat");
         assert_eq!(doubted, counted, "{stated}");
+    }
+}
+
+/// Accepts a message that stays in the produce log, and cuts the power. Asserts that the next start delivers it.
+async fn assert_a_waiting_message_survives(disk: &SimDisk) {
+    let (produce_log, fake) = open(disk, quick()).await;
+    fake.set_unavailable(0, true);
+    produce_log.produce(vec![message(0, "waits")]).await.unwrap();
+    disk.power_loss_keeping(Survival::Nothing);
+    assert_eq!(after_a_start(disk).await.0[SENT as usize..], ["waits", "new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpoint_beyond_the_end_does_not_come_back_with_a_power_loss() {
+    let disk = used().await;
+    disk.plant(CHECKPOINT, (SENT + 1).to_be_bytes());
+    assert_a_waiting_message_survives(&disk).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpoint_beyond_the_end_that_cannot_be_replaced_ends_the_start() {
+    for call in [CallKind::Write, CallKind::SetLen, CallKind::SyncData] {
+        let disk = used().await;
+        disk.plant(CHECKPOINT, (SENT + 1).to_be_bytes());
+        disk.inject(Fault::fail(call, Failure::Io).named("checkpoint").onwards());
+        let runtime = runtime(&disk);
+
+        let refused = ProduceLog::open(&runtime, PRODUCE_LOG.into(), Fake::new(&runtime), quick()).await;
+
+        assert!(refused.unwrap_err().to_string().contains(CHECKPOINT), "{call:?}");
+        disk.clear_faults();
+        disk.crash_process();
+        assert_a_waiting_message_survives(&disk).await;
     }
 }
 
