@@ -10,6 +10,7 @@ mod faults;
 mod files;
 mod gate;
 mod handle;
+mod stall;
 mod state;
 mod tree;
 

@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use super::{
     calls::{Call, CallKind},
     faults::{FaultPlan, Verdict},
+    stall,
     tree::{NodeId, Tree},
 };
 use crate::{
@@ -74,6 +75,7 @@ impl Shared {
         path: &Arc<Path>,
         bytes: u64,
     ) -> io::Result<Entered<'_>> {
+        stall::now_and_then();
         let mut state = self.state.lock();
         state.check_epoch(epoch)?;
         state.calls.push(Call { kind, path: path.clone(), bytes });

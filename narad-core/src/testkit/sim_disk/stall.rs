@@ -1,0 +1,24 @@
+//! Stalls threads at random calls, as a busy machine does, so that rare orders of events become common.
+
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::LazyLock,
+    time::Duration,
+};
+
+const VARIABLE: &str = "NARAD_STALL_EVERY";
+/// A stall takes 1 ms, doubled fewer times than this.
+const DOUBLINGS: u64 = 9;
+
+static EVERY: LazyLock<Option<u64>> = LazyLock::new(|| {
+    let text = std::env::var(VARIABLE).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{VARIABLE} must be a number of calls, not {text:?}")))
+});
+
+/// Sleeps in one of `NARAD_STALL_EVERY` calls on average. It draws nothing from the seed, so a seed keeps its faults.
+pub(super) fn now_and_then() {
+    let draw = || RandomState::new().hash_one(());
+    if EVERY.is_some_and(|every| draw().is_multiple_of(every)) {
+        std::thread::sleep(Duration::from_millis(1 << (draw() % DOUBLINGS)));
+    }
+}
