@@ -6,8 +6,9 @@
 //! power loss could keep a note but lose its removal, which would lose a message. On those disks, the file
 //! `committed-boot` holds the boot id under which the notes were written, and notes from another boot are deleted.
 //!
-//! Each line is a [`Note`] in JSON. A note that cannot be read or written costs duplicates, never a message. New notes
-//! go to one file until it is full and the checkpoint has passed all notes of the other one, which is then emptied.
+//! Each line is a [`Note`] in JSON and its checksum. A note that cannot be read or written costs duplicates, never a
+//! message. New notes go to one file until it is full and the checkpoint has passed all notes of the other one, which
+//! is then emptied.
 
 use std::{
     io,
@@ -60,12 +61,17 @@ impl Note {
     fn line(&self) -> Option<Vec<u8>> {
         let Self { topic, id, partition, at, from } = self;
         let mut line = serde_json::to_vec(&(topic, id.get(), partition, at, from)).ok()?;
-        line.push(b'\n');
+        line.extend(ending(&line).bytes());
         Some(line)
     }
 
     fn parse(line: &[u8]) -> Option<Self> {
-        let (topic, id, partition, at, from) = serde_json::from_slice(line).ok()?;
+        let (json, rest) = line.split_at(line.iter().rposition(|&byte| byte == b']')? + 1);
+        // The notes of format 2 have no checksum.
+        if rest != b"\n" && rest != ending(json).as_bytes() {
+            return None;
+        }
+        let (topic, id, partition, at, from) = serde_json::from_slice(json).ok()?;
         Some(Self { topic, id: Incarnation::new(id), partition, at, from })
     }
 
@@ -98,6 +104,11 @@ impl Note {
             Ok(Lookup::Gone | Lookup::Unavailable(_)) | Err(_) => false,
         }
     }
+}
+
+/// Returns what follows the JSON in a line.
+fn ending(json: &[u8]) -> String {
+    format!(" {:08x}\n", crc32c::crc32c(json))
 }
 
 /// The location of a line in one of the files.

@@ -115,6 +115,35 @@ async fn a_place_that_was_noted_before_a_crash_proves_nothing() {
     assert_eq!(counts.get("not written"), Some(&1));
 }
 
+/// Returns a disk after a crash, and the path of its notes. One message waits, and the next is in its partition.
+async fn with_a_note() -> (SimDisk, String) {
+    let disk = SimDisk::new(seed());
+    let (produce_log, fake) = open(&disk, noting()).await;
+    fake.set_unavailable(0, true);
+    produce_log.produce(vec![message(0, "waits"), message(1, "noted")]).await.unwrap();
+    fake.wait_for("orders", ID, 1, 1).await;
+    (disk.fork(), format!("{PRODUCE_LOG}/committed-0"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flipped_bit_in_a_note_loses_no_message() {
+    let (disk, notes) = with_a_note().await;
+    for at in 0..disk.contents(&notes).unwrap().len() {
+        let disk = disk.fork();
+        disk.alter(&notes, |bytes| bytes[at] ^= 1);
+
+        assert_eq!(counts_after_a_start(&disk).await.get("waits"), Some(&1), "byte {at}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_without_a_checksum_counts() {
+    let (disk, notes) = with_a_note().await;
+    disk.plant(notes, "[\"orders\",161,1,0,[[1,1]]]\n");
+
+    assert_eq!(counts_after_a_start(&disk).await, [("waits".into(), 1), ("noted".into(), 1)].into());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn notes_of_another_run_of_the_machine_do_not_count() {
     let disk = SimDisk::new(seed());
