@@ -44,7 +44,7 @@ pub fn check_directory(directory: &Directory) {
 
     let store = open(&rig);
     let stated = store.consumer_position(&spec(&rig), P).expect("a position");
-    assert_eq!(stated, what_the_files_say(directory));
+    assert_eq!(stated, what_the_files_say(directory, None));
     let unchanged = planted.iter().all(|(path, bytes)| rig.disk.contents(path) == *bytes);
     assert!(unchanged, "a look at a position changes nothing");
 
@@ -54,16 +54,18 @@ pub fn check_directory(directory: &Directory) {
     };
     let (oldest, end) = (log.oldest_offset(), log.high_watermark());
     let position = store.consumer_position(&spec(&rig), P).expect("a position");
-    check_fit(&stated, &position, oldest, end);
+    check_fit(&what_the_files_say(directory, Some(end)), &position, oldest, end);
     assert_eq!(store.consumer_position(&spec(&rig), P).expect("a position"), position, "asked twice");
     check_written(&rig, store, directory, further(&position, oldest, end));
 }
 
 /// Computes the position from the format's description: the larger frontier, and the offsets settled above it.
-fn what_the_files_say(directory: &Directory) -> ConsumerPosition {
+/// If the log's `end` is known, a valid `consumer.ahead` overrules a `consumer.offset` beyond it.
+fn what_the_files_say(directory: &Directory, end: Option<Offset>) -> ConsumerPosition {
     let levelled = directory.file("consumer.offset").and_then(decode_consumer_offset).flatten();
     let slots = AheadSlots::decode(directory.file("consumer.ahead").unwrap_or_default());
     let newest = slots.newest().map(|(_, record)| record.clone()).unwrap_or_default();
+    let levelled = levelled.filter(|&at| slots.newest().is_none() || end.is_none_or(|end| at < end));
     let frontier = levelled.max(newest.frontier);
     let acked = newest.acked.into_iter().filter(|offset| Some(*offset) > frontier).collect();
     ConsumerPosition { frontier, acked }

@@ -137,6 +137,12 @@ impl AheadSlots {
         Self([slot(0), slot(1)])
     }
 
+    /// Returns the highest offset that a valid slot calls settled.
+    #[cfg(feature = "engine")]
+    pub(crate) fn furthest(&self) -> Option<Offset> {
+        self.0.iter().flatten().filter_map(|record| record.acked.last().copied().or(record.frontier)).max()
+    }
+
     /// Returns the valid slot with the higher sequence and its index. On a tie, slot 0.
     pub fn newest(&self) -> Option<(usize, &AheadRecord)> {
         let [first, second] = &self.0;

@@ -133,8 +133,8 @@ fn look_at(
     };
     let frontier = match known.frontier {
         Frontier::Known(frontier) => Frontier::Known(frontier),
-        Frontier::Unknown => match store.recovered_position(paths) {
-            Ok(position) => Frontier::Known(position.frontier),
+        Frontier::Unknown => match store.read_position(paths) {
+            Ok(recovered) => Frontier::Known(recovered.position.frontier),
             Err(error) => {
                 // For now nothing counts as settled. Records that expire by age are deleted anyway.
                 tracing::warn!(topic = %topic.name(), %partition, %error, "a consumer's position could not be read");
@@ -174,11 +174,11 @@ fn sweep_once(
         topic.cold.lock().remove(&partition);
         return Ok(());
     };
+    let log = Log::open(&store.runtime, paths.dir(), spec.log_options(partition))?;
     let position = match topic.consumers.recorded(spec.incarnation, partition) {
         Some(position) => position,
-        None => store.recovered_position(&paths)?,
+        None => store.read_position(&paths)?.for_log(log.high_watermark()),
     };
-    let log = Log::open(&store.runtime, paths.dir(), spec.log_options(partition))?;
     let swept = catch_unwind(AssertUnwindSafe(|| {
         store.sweep(topic, (spec.incarnation, partition), &log, position.frontier)
     }));

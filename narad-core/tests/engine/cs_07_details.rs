@@ -7,7 +7,7 @@ use std::sync::{
 
 use narad_core::{
     store::{ConsumerDetails, Store},
-    testkit::{Failure, Fault, seed},
+    testkit::{CallKind, Failure, Fault, Survival, seed},
 };
 
 use crate::store_support::{Bench, p, position, topic};
@@ -111,6 +111,25 @@ fn cs_07_large_details_of_many_partitions_share_a_limit_that_spares_small_ones()
     bench.ticks(&store, 10);
 
     assert!(all_have(2));
+}
+
+#[test]
+fn cs_07_details_whose_sync_failed_are_written_again() {
+    let bench = Bench::new(seed());
+    let (store, count) = (bench.open(), Arc::default());
+    record(&store, &count, 1);
+    // A position keeps the files open, so the next details are synced some ticks after their write.
+    store.record_position(&topic("orders", 1), p(0), position(3, &[]));
+    bench.ticks(&store, 20);
+    let failure = bench.disk.inject(Fault::fail(CallKind::SyncData, Failure::Io));
+
+    // So many sectors that the failed sync drops some.
+    record(&store, &count, 5000);
+    bench.ticks(&store, 30);
+    bench.disk.power_loss_keeping(Survival::Nothing);
+
+    assert_eq!(bench.disk.fired(failure), 1);
+    assert!(recovered(&bench) == encoded(5000));
 }
 
 /// Cuts the power at every file operation.

@@ -218,6 +218,15 @@ fn rt_07_what_is_settled_in_a_partition_that_was_never_opened_is_read_from_its_f
 }
 
 #[test]
+fn rt_07_a_damaged_consumer_offset_beyond_the_end_deletes_nothing_unsettled() {
+    let bench = Bench::new(1);
+    let (store, spec) = settled_and_closed(&bench);
+    bench.disk.alter(format!("{PARTITION}/consumer.offset"), |bytes| bytes[5] ^= 1);
+    minutes(&bench, &store, 6);
+    assert_eq!(store.log(&spec, p(0)).unwrap().oldest_offset(), at(2));
+}
+
+#[test]
 fn rt_07_a_position_that_cannot_be_read_is_not_taken_for_settled() {
     let bench = Bench::new(1);
     let (store, spec) = settled_and_closed(&bench);

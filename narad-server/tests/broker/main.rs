@@ -28,6 +28,7 @@ mod lost_messages;
 mod many_waiting;
 mod metadata_comes_back;
 mod metrics;
+mod positions_beyond;
 mod race_delete;
 mod race_links;
 mod race_messages;

@@ -1,42 +1,87 @@
-//! Removes what a position says about records that its log has lost, before new records get their offsets.
+//! Removes what the consumer files say about records that their log has lost, before new records get their offsets.
+//!
+//! Positions and details each have two copies, and one of them is always durable. So a cut is safe once neither copy
+//! reaches beyond the log. The newer copy alone proves nothing: it may be only in the page cache.
 
-use super::recover;
+use std::sync::Arc;
+
+use super::{ConsumerDetails, details, fit, recover};
 use crate::{
-    Result,
+    Error, Result,
+    disk::Disk,
     format::Offset,
     identity::PartitionId,
-    store::{Store, TopicSpec},
+    store::{Store, TopicSpec, layout::PartitionPaths},
 };
 
+/// One write for each copy, and one for a position that was recorded before and so is not written again.
+const MOST_WRITES: usize = 3;
+
 impl Store {
-    /// Corrects the position of an open log if its files say that offsets from `end` on are settled. Returns true if
-    /// they do: call [`sync_positions`](Self::sync_positions) then, before the next commit. Blocking.
+    /// Durably corrects a partition's position if its files say that offsets from `end` on are settled. Call it before
+    /// the first commit to the open log. Blocking.
     ///
     /// # Errors
-    /// As [`consumer_position`](Self::consumer_position).
-    pub fn cut_position(&self, spec: &TopicSpec, partition: PartitionId, end: Offset) -> Result<bool> {
+    /// The files could not be read or written.
+    pub fn cut_position(&self, spec: &TopicSpec, partition: PartitionId, end: Offset) -> Result<()> {
+        let is_beyond = |disk: &dyn Disk, paths: &_| Ok(recover(disk, paths)?.furthest >= Some(end));
+        self.write_while(spec, partition, is_beyond, || {
+            let mut position = self.consumer_position(spec, partition)?;
+            fit(&mut position, Offset::ZERO, end);
+            self.record_position(spec, partition, position);
+            Ok(())
+        })
+    }
+
+    /// Durably replaces a partition's stored details with `details`, if `is_beyond` is true for one of their copies. A
+    /// missing copy counts as empty. Blocking.
+    ///
+    /// # Errors
+    /// The files could not be read or written.
+    #[doc(hidden)]
+    pub fn cut_details(
+        &self,
+        spec: &TopicSpec,
+        partition: PartitionId,
+        details: Arc<dyn ConsumerDetails>,
+        is_beyond: impl Fn(&[u8]) -> bool,
+    ) -> Result<()> {
+        let is_beyond = |disk: &dyn Disk, paths: &_| {
+            Ok(details::read(disk, paths)?
+                .into_iter()
+                .any(|copy| is_beyond(&copy.unwrap_or_default().content)))
+        };
+        self.write_while(spec, partition, is_beyond, || {
+            self.record_details(spec, partition, Arc::clone(&details));
+            Ok(())
+        })
+    }
+
+    /// Calls `record` and syncs the result, until the files of the partition are no longer beyond its log.
+    fn write_while(
+        &self,
+        spec: &TopicSpec,
+        partition: PartitionId,
+        is_beyond: impl Fn(&dyn Disk, &PartitionPaths) -> Result<bool>,
+        record: impl Fn() -> Result<()>,
+    ) -> Result<()> {
         let store = &*self.inner;
         store.check_open()?;
         spec.check(partition)?;
         let topic = store.topics.get_or_create(&spec.name)?;
-        let stated = {
+        let is_beyond = || {
             let guarded = topic.directory.lock_partition(partition);
-            let Some(paths) = guarded.existing(store, spec.incarnation)? else { return Ok(false) };
-            recover(&**store.runtime.disk(), &paths)?.position
+            let paths = guarded.existing(store, spec.incarnation)?;
+            paths.map_or(Ok(false), |paths| is_beyond(&**store.runtime.disk(), &paths))
         };
-        if stated.frontier.max(stated.acked.last().copied()) < Some(end) {
-            return Ok(false);
+        let mut writes = 0..MOST_WRITES;
+        while is_beyond()? {
+            writes
+                .next()
+                .ok_or(Error::Internal { what: "the files of consumers stay beyond the end of their log" })?;
+            record()?;
+            store.committer.pass(store, store.now(), true).1?;
         }
-        store.recover_position(spec, partition).map(|_| true)
-    }
-
-    /// Writes all recorded positions and details now. They survive a power loss when this returns. Blocking.
-    ///
-    /// # Errors
-    /// The first failure. Everything else is written anyway.
-    pub fn sync_positions(&self) -> Result<()> {
-        let store = &*self.inner;
-        store.check_open()?;
-        store.committer.pass(store, store.now(), true).1
+        Ok(())
     }
 }

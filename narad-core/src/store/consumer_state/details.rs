@@ -98,7 +98,10 @@ pub(super) struct DetailsFiles {
     /// The index of the file that is written. The other one is the anchor.
     window: usize,
     sequence: u64,
-    unsynced: bool,
+    /// What the window has got since the last sync.
+    unsynced: Option<DetailsRecord>,
+    /// True if its sync has failed. Its pages then look clean, so it must be written again.
+    has_failed: bool,
 }
 
 impl DetailsFiles {
@@ -111,7 +114,8 @@ impl DetailsFiles {
         let [first, second] = paths.consumer_details();
         let files = [(open_or_create(disk, &first)?, first), (open_or_create(disk, &second)?, second)];
         let (anchor, before) = newest.unwrap_or((1, DetailsRecord::default()));
-        let mut details = Self { files, window: anchor, sequence: before.sequence, unsynced: false };
+        let mut details =
+            Self { files, window: anchor, sequence: before.sequence, unsynced: None, has_failed: false };
         // Make the newest details durable. If they were only in the page cache, they could not serve as the anchor.
         details.put(&before)?;
         details.sync()?;
@@ -122,8 +126,10 @@ impl DetailsFiles {
     /// Writes the details to the window, in the page cache. After an error they must be written again.
     fn write(&mut self, content: Vec<u8>) -> Result<()> {
         self.sequence = self.sequence.saturating_add(1);
-        self.unsynced = true;
-        self.put(&DetailsRecord { sequence: self.sequence, content })
+        let record = DetailsRecord { sequence: self.sequence, content };
+        let written = self.put(&record);
+        self.unsynced = Some(record);
+        written
     }
 
     fn put(&self, record: &DetailsRecord) -> Result<()> {
@@ -133,16 +139,20 @@ impl DetailsFiles {
 
     /// Makes the window durable. It becomes the anchor, and the old anchor the window.
     pub(super) fn sync(&mut self) -> Result<()> {
+        if let Some(record) = self.unsynced.as_ref().filter(|_| self.has_failed) {
+            self.put(record)?;
+        }
         let (file, path) = self.window();
-        file.sync_data().map_err(|error| Error::io("fsync", path, error))?;
-        self.window = 1 - self.window;
-        self.unsynced = false;
+        let synced = file.sync_data().map_err(|error| Error::io("fsync", path, error));
+        self.has_failed = synced.is_err();
+        synced?;
+        (self.window, self.unsynced) = (1 - self.window, None);
         Ok(())
     }
 
     /// Returns true if something was written since the last sync.
     pub(super) fn is_unsynced(&self) -> bool {
-        self.unsynced
+        self.unsynced.is_some()
     }
 
     fn window(&self) -> &(Box<dyn File>, PathBuf) {
@@ -197,7 +207,7 @@ impl TrackedPosition {
     }
 }
 
-fn read(disk: &dyn Disk, paths: &PartitionPaths) -> Result<[Option<DetailsRecord>; 2]> {
+pub(super) fn read(disk: &dyn Disk, paths: &PartitionPaths) -> Result<[Option<DetailsRecord>; 2]> {
     let [first, second] = paths.consumer_details();
     let read = |path: PathBuf| match kind(disk, &path)? {
         None => Ok(None),

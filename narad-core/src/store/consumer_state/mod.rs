@@ -23,6 +23,6 @@ pub use self::{
     tracked::{ConsumerPosition, RecoveredPosition},
 };
 use self::{
-    recover::{Fitted, fit, recover, skip_to},
+    recover::{Fitted, Recovered, fit, recover, skip_to},
     tracked::{Effort, Files, Step},
 };

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{ConsumerPosition, Fitted, RecoveredPosition, fit, recover, skip_to, topic::Change};
+use super::{ConsumerPosition, Fitted, Recovered, RecoveredPosition, fit, recover, skip_to, topic::Change};
 use crate::{
     Result,
     format::Offset,
@@ -31,23 +31,25 @@ impl Inner {
         if let Some(position) = topic.consumers.recorded(spec.incarnation, partition) {
             return Ok(from_start(position));
         }
-        let mut position = {
+        let recovered = {
             let guarded = topic.directory.lock_partition(partition);
             // Another thread may have recorded it while this one waited for the guard.
             if let Some(position) = topic.consumers.recorded(spec.incarnation, partition) {
                 return Ok(from_start(position));
             }
             match guarded.existing(self, spec.incarnation)? {
-                Some(paths) => self.recovered_position(&paths)?,
+                Some(paths) => self.read_position(&paths)?,
                 None => return Ok(from_start(ConsumerPosition::default())),
             }
         };
+        let Some(open) = topic.find(spec.incarnation, partition) else {
+            return Ok(from_start(recovered.position));
+        };
+        let found = recovered.position.frontier;
+        let mut position = recovered.for_log(open.end_of_positions());
         skip_to(&mut position, start);
-        let mut fitted = Fitted::default();
-        if let Some(open) = topic.find(spec.incarnation, partition) {
-            fitted = self.fit(spec, &open, &mut position);
-            open.set_frontier(position.frontier);
-        }
+        let fitted = self.fit(spec, &open, found, &mut position);
+        open.set_frontier(position.frontier);
         Ok(RecoveredPosition { position, lost: fitted.lost, clamped: fitted.beyond })
     }
 
@@ -68,22 +70,29 @@ impl Inner {
     }
 
     /// Reads the consumers' position from the partition's files. Called with the guard held.
-    pub(in crate::store) fn recovered_position(&self, paths: &PartitionPaths) -> Result<ConsumerPosition> {
+    pub(in crate::store) fn read_position(&self, paths: &PartitionPaths) -> Result<Recovered> {
         let recovered = recover(&**self.runtime.disk(), paths)?;
         if recovered.passed_over {
             self.count_error("state_file");
         }
-        Ok(recovered.position)
+        Ok(recovered)
     }
 
-    /// Moves the position into the log's bounds. Records the correction, so that it is reported once.
-    fn fit(&self, spec: &TopicSpec, open: &OpenLog, position: &mut ConsumerPosition) -> Fitted {
+    /// Moves the position into the log's bounds. Records the correction, so that it is reported once. `found` is the
+    /// frontier in the files.
+    fn fit(
+        &self,
+        spec: &TopicSpec,
+        open: &OpenLog,
+        found: Option<Offset>,
+        position: &mut ConsumerPosition,
+    ) -> Fitted {
         let (start, end) = (open.log.oldest_offset(), open.end_of_positions());
-        let found = position.frontier;
-        let fitted = fit(position, start, end);
+        let mut fitted = fit(position, start, end);
+        fitted.beyond |= found >= Some(end);
         if fitted.beyond {
             tracing::warn!(topic = %spec.name, partition = %open.partition, ?found, %end,
-                "what is said to be settled lies beyond the log's end; brought there");
+                "what is said to be settled lies beyond the log's end; moved back");
             self.count_error("consumer_position_clamped");
         }
         if fitted.lost > 0 {

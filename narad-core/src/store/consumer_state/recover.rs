@@ -1,7 +1,7 @@
 //! Recovers a partition's consumer position from its files: the larger of the two frontiers, and the offsets settled
 //! above it.
 //!
-//! Only reads. Damaged files are ignored: that can cause duplicates, but never a skipped record.
+//! Only reads. Invalid files are ignored: that can cause duplicates, but never a skipped record.
 
 use std::{io, path::Path};
 
@@ -14,10 +14,22 @@ use crate::{
 };
 
 /// The state recovered from the files.
-pub(super) struct Recovered {
-    pub(super) position: ConsumerPosition,
+pub(in crate::store) struct Recovered {
+    pub(in crate::store) position: ConsumerPosition,
+    /// The position of `consumer.ahead` alone, which has a checksum.
+    checked: Option<ConsumerPosition>,
+    /// The highest offset that any file or slot calls settled.
+    pub(super) furthest: Option<Offset>,
     /// True if one of them had invalid content; that was logged.
     pub(super) passed_over: bool,
+}
+
+impl Recovered {
+    /// Returns the position for a log that ends at `end`. A `consumer.offset` beyond the end may be damaged, so it
+    /// counts only if there is nothing else.
+    pub(in crate::store) fn for_log(self, end: Offset) -> ConsumerPosition {
+        self.checked.filter(|_| self.position.frontier >= Some(end)).unwrap_or(self.position)
+    }
 }
 
 /// Returns the position according to the files.
@@ -64,7 +76,13 @@ pub(super) fn recover(disk: &dyn Disk, paths: &PartitionPaths) -> Result<Recover
     let newest = slots.as_ref().and_then(AheadSlots::newest).map(|(_, record)| record);
     let frontier = levelled.max(newest.and_then(|record| record.frontier));
     let acked = newest.map_or_else(Vec::new, |record| above(&record.acked, frontier));
-    Ok(Recovered { position: ConsumerPosition { frontier, acked }, passed_over })
+    Ok(Recovered {
+        position: ConsumerPosition { frontier, acked },
+        checked: newest
+            .map(|record| ConsumerPosition { frontier: record.frontier, acked: record.acked.clone() }),
+        furthest: levelled.max(slots.as_ref().and_then(AheadSlots::furthest)),
+        passed_over,
+    })
 }
 
 /// The corrections that moved a position into the bounds of its log.

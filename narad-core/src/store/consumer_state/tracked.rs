@@ -44,7 +44,7 @@ pub struct RecoveredPosition {
     pub position: ConsumerPosition,
     /// Records that retention deleted before they were settled, since the position was last written. Reported once.
     pub lost: u64,
-    /// True if the position was beyond the log's end and was moved there. Reported once.
+    /// True if the position was beyond the log's end and was moved back. Reported once.
     pub clamped: bool,
 }
 

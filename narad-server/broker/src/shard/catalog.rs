@@ -359,7 +359,7 @@ impl Partitions for Catalog {
         };
         let opened = async {
             let log = self.store.log_async(&spec, partition).await?;
-            self.cut_readers(&spec, partition, &log).await;
+            self.cut_readers(&spec, partition, &log).await?;
             self.before_commit(&spec, partition, &log).await?;
             Ok(log)
         };

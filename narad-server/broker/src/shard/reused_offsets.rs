@@ -5,14 +5,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{identity::PartitionId, log::Log, store::TopicSpec};
+use narad_core::{Error, identity::PartitionId, log::Log, store::TopicSpec};
 use narad_meta::{TableChange, Topic, TopicChange};
 use narad_queue::{fanout, leases::Queues};
 
 use super::{Hosted, catalog::Catalog, groups::Groups};
 use crate::BrokerError;
 
-/// The pauses between the attempts of a cut.
+/// The pauses between the attempts to read the files of readers.
 const PAUSES_MS: [u64; 3] = [10, 100, 500];
 /// The key of [`lost_ends`] in a topic's table.
 const LOST_ENDS: &str = "narad.lost-ends";
@@ -70,30 +70,42 @@ impl Catalog {
 
     /// Moves the groups and children of a partition back to the end of its log, if they are beyond it. Call it before
     /// each commit: it looks only before the first one of this process.
-    pub(super) async fn cut_readers(&self, spec: &Arc<TopicSpec>, partition: PartitionId, log: &Log) {
-        let Some(entry) = self.cached(&spec.name, spec.incarnation) else { return };
-        let Some(state) = entry.partition(partition) else { return };
+    ///
+    /// # Errors
+    /// A reader may still be beyond the end. The commit must wait.
+    pub(super) async fn cut_readers(
+        &self,
+        spec: &Arc<TopicSpec>,
+        partition: PartitionId,
+        log: &Log,
+    ) -> Result<(), Error> {
+        let Some(entry) = self.cached(&spec.name, spec.incarnation) else { return Ok(()) };
+        let Some(state) = entry.partition(partition) else { return Ok(()) };
         let cut = async || {
             let groups = self.readers.groups.of(entry.topic.id);
             let groups: Vec<_> = groups.iter().map(|group| group.queue().clone()).collect();
             let (store, queues) = (self.store().clone(), Arc::clone(&self.readers.queues));
-            let (cut, log, children) = (Arc::clone(&entry), log.clone(), self.links_of(&entry).await);
+            let (cut, end, children) = (Arc::clone(spec), log.high_watermark(), self.links_of(&entry).await);
             let work = move || {
-                let Ok(spec) = cut.spec() else { return Ok(()) };
-                let end = log.high_watermark();
-                let children = children.iter().map(|link| link.cut(&store, spec, partition, end));
-                children.fold(queues.cut(spec, partition, end, &groups), Result::and)
+                let children = children.iter().map(|link| link.cut(&store, &cut, partition, end));
+                children.fold(queues.cut(&cut, partition, end, &groups), Result::and)
             };
-            // A passing error must not let the commit through, and files that can never be read must not stop it.
             let mut pauses = PAUSES_MS.into_iter();
             while let Err(error) = self.runtime().run_blocking(&spec.name, work.clone()).await {
+                // Files that can never be read must not stop a partition that shows no sign of a loss.
+                let is_unreadable = matches!(error, Error::Io { op: "read" | "stat", .. });
+                if !is_unreadable || lost_ends(&entry.topic) > 0 || log.stats().lost_at_open > 0 {
+                    return Err(error);
+                }
                 let Some(pause_ms) = pauses.next() else {
-                    return tracing::warn!(topic = %spec.name, %partition, %error, "the positions of readers could not be checked");
+                    tracing::warn!(topic = %spec.name, %partition, %error, "the positions of readers could not be checked");
+                    break;
                 };
                 tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             }
+            Ok(())
         };
-        state.readers_cut.get_or_init(cut).await;
+        state.readers_cut.get_or_try_init(cut).await.copied()
     }
 
     /// Returns the links to the children of a topic. Only a child's record has the offsets at which it was attached.

@@ -101,22 +101,21 @@ impl Queues {
         end: Offset,
         groups: &[Group],
     ) -> Result<(), Error> {
-        let (store, details) = (&self.shared.store, self.shared.details(spec, partition)?);
-        let is_cut = {
-            let mut saved = details.saved.lock();
+        let cut = |saved: &mut BTreeMap<u64, SavedQueue>| {
             for group in groups.iter().filter(|group| group.start(partition) > end) {
                 saved.entry(group.id).or_insert_with(|| SavedQueue::from_start(group.start(partition)));
             }
             saved.values_mut().map(|queue| usize::from(queue.cut(end))).sum::<usize>() > 0
         };
-        if is_cut {
-            tracing::warn!(topic = &*spec.name, %partition, %end, "consumers knew of messages beyond the end of the log");
-            store.record_details(spec, partition, details);
-        }
-        if store.cut_position(spec, partition, end)? || is_cut {
-            store.sync_positions()?;
-        }
-        Ok(())
+        let store = &self.shared.store;
+        let details = self.shared.details(spec, partition).and_then(|details| {
+            if cut(&mut details.saved.lock()) {
+                tracing::warn!(topic = &*spec.name, %partition, %end, "consumers knew of messages beyond the end of the log");
+            }
+            let is_beyond = |stored: &[u8]| cut(&mut serde_json::from_slice(stored).unwrap_or_default());
+            store.cut_details(spec, partition, details, is_beyond)
+        });
+        details.and(store.cut_position(spec, partition, end))
     }
 }
 
