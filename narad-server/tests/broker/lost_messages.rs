@@ -18,6 +18,15 @@ fn to(partition: u32, payload: &str) -> Message {
     Message { partition: Some(PartitionId(partition)), ..message(payload) }
 }
 
+/// Drains every partition. One consume does not wait for a partition that is still opening, if another has messages.
+async fn drain_all(narad: &Simulated) -> Vec<String> {
+    let mut all = Vec::new();
+    for _ in narad.partitions("t").await {
+        all.extend(narad.drain("t", "").await);
+    }
+    all
+}
+
 /// Returns the files below `dir` with their content.
 fn files(disk: &SimDisk, dir: &str) -> Vec<(PathBuf, Vec<u8>)> {
     let paths = disk.paths().into_iter().filter(|path| path.starts_with(dir));
@@ -65,7 +74,7 @@ async fn ms_70_keys_end_with_the_partition_whose_loss_is_accepted() {
 
     let narad = narad.restart().await;
     send(&narad).await;
-    let mut stored = narad.drain("t", "").await;
+    let mut stored = drain_all(&narad).await;
     stored.sort();
     assert_eq!(stored, ["anywhere", "kept", "lost"]);
     narad.stop().await;
@@ -197,7 +206,7 @@ async fn ms_70_keys_end_when_the_files_of_a_partition_do_not_show_its_loss() {
 
         let narad = narad.restart().await;
         narad.put_once("t", "key", message("lost")).await;
-        let stored = narad.drain("t", "").await;
+        let stored = drain_all(&narad).await;
         assert_eq!(stored.iter().filter(|one| *one == "lost").count(), 1, "{is_old_copy}: {stored:?}");
         narad.stop().await;
     }
