@@ -9,8 +9,8 @@ use std::io;
 use super::{Inner, Store, TopicSpec, files};
 use crate::{
     Error, Result,
-    disk::{DiskExt, File, FileExt, FileKind, OpenMode},
-    format::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor},
+    disk::{DiskExt, File, FileKind, OpenMode},
+    format::{FanoutCursor, decode_fanout_cursor, encode_fanout_cursor},
     identity::PartitionId,
 };
 
@@ -70,15 +70,7 @@ impl Store {
             return Err(Error::InvalidArgument { name: "partition", reason });
         };
         let path = paths.fanout_cursor(child)?;
-        let write = |file: &dyn File| {
-            file.write_all_at(&encode_fanout_cursor(cursor), 0)
-                .map_err(|(_, error)| Error::io("write", &path, error))?;
-            if file.len().map_err(|error| Error::io("stat", &path, error))? != FANOUT_CURSOR_LEN as u64 {
-                let cut = file.set_len(FANOUT_CURSOR_LEN as u64);
-                cut.map_err(|error| Error::io("truncate", &path, error))?;
-            }
-            file.sync_data().map_err(|error| Error::io("fsync", &path, error))
-        };
+        let write = |file: &dyn File| files::overwrite(file, &encode_fanout_cursor(cursor), &path);
         match disk.open(&path, OpenMode::ReadWrite) {
             Ok(file) => {
                 // Release the guard before this sync: the file belongs to this incarnation even if its directory is

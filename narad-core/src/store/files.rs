@@ -5,8 +5,11 @@ use std::{io, path::Path};
 
 use crate::{
     Error, Result,
-    disk::{Disk, Doomed, File, FileKind, OpenMode, Reclaimer},
+    disk::{Disk, Doomed, File, FileExt, FileKind, OpenMode, Reclaimer},
 };
+
+/// No file that is overwritten in place is larger.
+const SECTOR: usize = 512;
 
 /// Returns the kind of the entry at `path` without following links, or `None` if there is no entry.
 pub(super) fn kind(disk: &dyn Disk, path: &Path) -> Result<Option<FileKind>> {
@@ -78,4 +81,25 @@ pub(super) fn remove_tree(disk: &dyn Disk, reclaimer: &Reclaimer, dir: &Path) ->
 /// The error for an entry of the wrong kind or content.
 pub(super) fn unusable(path: &Path, reason: &str) -> Error {
     Error::Unusable { path: path.to_owned(), reason: reason.to_owned() }
+}
+
+/// Durably replaces the content of a small file in place. If the sync fails, the old content is put back: the next
+/// reader would take the new one for durable.
+pub(super) fn overwrite(file: &dyn File, bytes: &[u8], path: &Path) -> Result<()> {
+    let mut before = vec![0; SECTOR];
+    let read = file.read_full_at(&mut before, 0).unwrap_or(0);
+    before.truncate(read);
+    file.write_all_at(bytes, 0).map_err(|(_, error)| Error::io("write", path, error))?;
+    let len = file.len().map_err(|error| Error::io("stat", path, error))?;
+    if len != bytes.len() as u64 {
+        // A file of the wrong length is ignored, even if its first bytes are correct.
+        file.set_len(bytes.len() as u64).map_err(|error| Error::io("truncate", path, error))?;
+    }
+    file.sync_data().map_err(|error| {
+        // Shorter content was not valid, and would mix with the new.
+        if before.len() >= bytes.len() {
+            _ = file.write_all_at(&before, 0);
+        }
+        Error::io("fsync", path, error)
+    })
 }

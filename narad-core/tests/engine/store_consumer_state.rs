@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use narad_core::{
-    format::{AHEAD_SLOT_LEN, AheadRecord},
+    format::{AHEAD_SLOT_LEN, AheadRecord, FanoutCursor},
     store::{ConsumerPosition, Store},
-    testkit::{CallKind, Failure, Fault, seed},
+    testkit::{CallKind, Failure, Fault, Survival, seed},
 };
 
 use crate::store_support::{self, Bench, at, p, position, topic};
@@ -299,4 +299,40 @@ fn a_full_disk_costs_no_position_once_there_is_space_again() {
     bench.ticks(&store, 22);
     bench.disk.power_loss();
     assert_eq!(recovered(&bench), position(2, &[]));
+}
+
+#[test]
+fn cs_06_a_cut_fails_until_its_sync_succeeds() {
+    for file in ["consumer.offset", "consumer.ahead"] {
+        let bench = Bench::new(seed());
+        let store = bench.open();
+        record(&store, position(7, &[]));
+        store.close().unwrap();
+        let store = bench.open();
+        let cut = || store.cut_position(&topic("orders", 1), p(0), at(3));
+        bench.disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named(file).onwards());
+
+        for attempt in 0..5 {
+            assert!(cut().is_err(), "{file}, attempt {attempt}");
+        }
+        bench.disk.clear_faults();
+        cut().unwrap();
+
+        bench.disk.power_loss_keeping(Survival::Nothing);
+        assert_eq!(recovered(&bench), position(2, &[]), "{file}");
+    }
+}
+
+#[test]
+fn a_cursor_whose_sync_failed_is_not_read_back() {
+    let bench = Bench::new(seed());
+    let (store, spec) = (bench.open(), topic("orders", 1));
+    let cursor = |next| FanoutCursor { epoch: 1, next: at(next) };
+    store.log(&spec, p(0)).unwrap();
+    store.record_fanout_cursor(&spec, p(0), "child", cursor(8)).unwrap();
+    bench.disk.inject(Fault::fail(CallKind::SyncData, Failure::Io));
+
+    store.record_fanout_cursor(&spec, p(0), "child", cursor(3)).unwrap_err();
+
+    assert_eq!(store.fanout_cursor(&spec, p(0), "child").unwrap(), Some(cursor(8)));
 }

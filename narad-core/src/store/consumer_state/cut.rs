@@ -2,6 +2,7 @@
 //!
 //! Positions and details each have two copies, and one of them is always durable. So a cut is safe once neither copy
 //! reaches beyond the log. The newer copy alone proves nothing: it may be only in the page cache.
+//! `consumer.offset` has one copy, which keeps its old content if a sync fails.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::{
     store::{Store, TopicSpec, layout::PartitionPaths},
 };
 
-/// One write for each copy, and one for a position that was recorded before and so is not written again.
+/// One for each copy, plus one that may only sync an earlier write.
 const MOST_WRITES: usize = 3;
 
 impl Store {

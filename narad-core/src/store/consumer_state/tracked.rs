@@ -1,6 +1,6 @@
 //! Tracks one partition's consumer position in memory, and writes it to its files.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
@@ -10,8 +10,7 @@ use super::{
     details::{Allowance, DetailsFiles},
 };
 use crate::{
-    Error, Result,
-    disk::{File, FileExt},
+    Result,
     format::{Offset, encode_consumer_offset},
     identity::{Incarnation, PartitionId},
     store::{Inner, directory::Directory, files, layout::PartitionPaths},
@@ -253,7 +252,7 @@ impl TrackedPosition {
         let bytes = encode_consumer_offset(position.frontier);
         // Eight zero bytes look like damage, so write an empty file instead. Recovery then uses consumer.ahead.
         let bytes = if position.frontier == Some(Offset::ZERO) { &[][..] } else { &bytes };
-        overwrite(&*file, bytes, &paths.consumer_offset())?;
+        files::overwrite(&*file, bytes, &paths.consumer_offset())?;
         files::sync_dir(disk, paths.dir())?;
         files.level_due = None;
         Ok(())
@@ -333,14 +332,4 @@ impl Files {
     fn close(&mut self) {
         (self.ahead, self.details) = (None, None);
     }
-}
-
-fn overwrite(file: &dyn File, bytes: &[u8], path: &Path) -> Result<()> {
-    file.write_all_at(bytes, 0).map_err(|(_, error)| Error::io("write", path, error))?;
-    let len = file.len().map_err(|error| Error::io("stat", path, error))?;
-    if len != bytes.len() as u64 {
-        // A file of the wrong length is ignored, even if its first bytes are correct.
-        file.set_len(bytes.len() as u64).map_err(|error| Error::io("truncate", path, error))?;
-    }
-    file.sync_data().map_err(|error| Error::io("fsync", path, error))
 }

@@ -85,14 +85,15 @@ impl Catalog {
             let groups = self.readers.groups.of(entry.topic.id);
             let groups: Vec<_> = groups.iter().map(|group| group.queue().clone()).collect();
             let (store, queues) = (self.store().clone(), Arc::clone(&self.readers.queues));
-            let (cut, end, children) = (Arc::clone(spec), log.high_watermark(), self.links_of(&entry).await);
+            let (topic, end, children) =
+                (Arc::clone(spec), log.high_watermark(), self.links_of(&entry).await);
             let work = move || {
-                let children = children.iter().map(|link| link.cut(&store, &cut, partition, end));
-                children.fold(queues.cut(&cut, partition, end, &groups), Result::and)
+                let children = children.iter().map(|link| link.cut(&store, &topic, partition, end));
+                children.fold(queues.cut(&topic, partition, end, &groups), Result::and)
             };
             let mut pauses = PAUSES_MS.into_iter();
             while let Err(error) = self.runtime().run_blocking(&spec.name, work.clone()).await {
-                // Files that can never be read must not stop a partition that shows no sign of a loss.
+                // Files that can never be read must not stop a topic that has never shown a loss.
                 let is_unreadable = matches!(error, Error::Io { op: "read" | "stat", .. });
                 if !is_unreadable || lost_ends(&entry.topic) > 0 || log.stats().lost_at_open > 0 {
                     return Err(error);
