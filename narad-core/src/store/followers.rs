@@ -99,7 +99,7 @@ impl Store {
     /// process at once, and a power loss a moment later. Blocking, but does not wait for a sync.
     ///
     /// # Errors
-    /// The file could not be created. The note then holds until the store is closed.
+    /// The file could not be created. The store then keeps trying, as for any position.
     pub fn note_consumers(&self, spec: &TopicSpec, partition: PartitionId) -> Result<()> {
         let store = &*self.inner;
         store.check_open()?;
@@ -112,8 +112,12 @@ impl Store {
         }
         let (guarded, disk) = (topic.directory.lock_partition(partition), Arc::clone(store.runtime.disk()));
         let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(()) };
-        files::open_or_create(&*disk, &paths.consumer_offset())?;
+        let created = files::open_or_create(&*disk, &paths.consumer_offset());
         drop(guarded);
+        if let Err(error) = created {
+            self.record_position(spec, partition, self.consumer_position(spec, partition)?);
+            return Err(error);
+        }
         // Nothing waits for this. If it fails, the first ack makes the name durable.
         drop(store.runtime.run_blocking(&spec.name, move || _ = files::sync_dir(&*disk, paths.dir())));
         Ok(())

@@ -336,3 +336,19 @@ fn a_cursor_whose_sync_failed_is_not_read_back() {
 
     assert_eq!(store.fanout_cursor(&spec, p(0), "child").unwrap(), Some(cursor(8)));
 }
+
+#[test]
+fn the_first_use_by_consumers_is_stored_after_a_failure() {
+    let bench = Bench::new(seed());
+    let (store, spec) = (bench.open(), topic("orders", 1));
+    store.log(&spec, p(0)).unwrap();
+    bench.disk.inject(Fault::fail(CallKind::Create, Failure::Io).named("consumer.offset"));
+
+    store.note_consumers(&spec, p(0)).unwrap_err();
+    bench.ticks(&store, 1);
+    bench.disk.crash_process();
+
+    let store = bench.open();
+    store.log(&spec, p(0)).unwrap();
+    assert_eq!(store.has_consumers(&spec), Some(true));
+}

@@ -41,7 +41,7 @@ fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: Par
     };
     let Some(spec) = entry.spec().ok().filter(is_news).cloned() else { return false };
     let store = catalog.store().clone();
-    // In another thread, because it takes a lock of the store. After a failure, the store knows it until it is closed.
+    // In another thread, because it takes a lock of the store. The store retries after a failure.
     drop(
         catalog.runtime().run_blocking(&entry.topic.name, move || _ = store.note_consumers(&spec, partition)),
     );

@@ -110,7 +110,7 @@ impl Shared {
                 let position = if is_default {
                     let found = shared.store.recover_position(&reading, partition)?;
                     if let Err(error) = shared.store.note_consumers(&reading, partition) {
-                        tracing::debug!(topic = &*reading.name, %partition, %error, "the first use of the default group is not stored");
+                        tracing::debug!(topic = &*reading.name, %partition, %error, "the first use of the default group is not stored yet");
                     }
                     found
                 } else {
