@@ -95,6 +95,15 @@ impl Shared {
         Ok(id)
     }
 
+    /// Like [`mark`](Self::mark), for a directory that was just created. Removes it after a failure: a retry would use it
+    /// without an id, and the next start would set it aside.
+    pub(super) fn mark_new(&self, dir: &Path) -> io::Result<u64> {
+        self.mark(dir).inspect_err(|_| {
+            _ = self.local.remove_file(&dir.join(MARKER));
+            _ = self.local.remove_dir(dir);
+        })
+    }
+
     /// Returns true if the bucket keeps everything in a directory, so that its local names need not be durable.
     pub(super) fn has_only_copies(&self, dir: &str) -> bool {
         let holds_originals = |state: &State| {
@@ -230,7 +239,10 @@ mod tests {
 
     use std::cell::RefCell;
 
-    use narad_core::{disk::Replica, testkit::SimDisk};
+    use narad_core::{
+        disk::Replica,
+        testkit::{Failure, Fault, SimDisk},
+    };
     use rand::{RngExt, SeedableRng, rngs::StdRng};
     use tokio::time::{Instant, timeout, timeout_at};
 
@@ -405,6 +417,28 @@ mod tests {
             index = rng.random_range(0..2);
         }
         truth.into_inner().counts
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn sh_03_a_directory_whose_creation_failed_once_survives_a_restart() {
+        for call in 1.. {
+            let (disk, bucket) = (SimDisk::new(call), SimBucket::new(call, Faults::default()));
+            let owned = take_over(&disk, &bucket).await;
+            owned.shared.exclude("topic").unwrap();
+            let fault = disk.inject(Fault::fail_all(Failure::Io).at(call));
+            _ = owned.create_dir(Path::new(TOPIC));
+            if disk.fired(fault) == 0 {
+                return assert!(call > 5, "the marker takes several calls");
+            }
+
+            _ = owned.create_dir(Path::new(TOPIC));
+            owned.open(Path::new(FILES[0]), OpenMode::CreateNew).unwrap();
+            let end = owned.shared.state.lock().next;
+            owned.shared.send_until(end).await.unwrap();
+            disk.crash_process();
+
+            assert!(take_over(&disk, &bucket).await.metadata(Path::new(FILES[0])).is_ok(), "call {call}");
+        }
     }
 
     #[test]

@@ -192,7 +192,7 @@ impl Disk for BucketDisk {
             }
             shared.in_kept_dir(parent_of(path), || shared.local.create_dir(path))?;
             if shared.state.lock().tree.excluded_id(&name).is_some() {
-                let id = shared.mark(path)?;
+                let id = shared.mark_new(path)?;
                 shared.record(Kind::Exclude(Exclude { path: name.clone(), id }))?;
             }
             shared.record(Kind::CreateDir(name.clone()))
