@@ -94,12 +94,24 @@ impl MetaStore for RedbMetaStore {
         topic: Topic,
         schema: Option<Arc<str>>,
     ) -> Result<Topic, MetaError> {
+        self.create_topic_with_groups(topic, schema, Vec::new()).await
+    }
+
+    async fn create_topic_with_groups(
+        &self,
+        topic: Topic,
+        schema: Option<Arc<str>>,
+        groups: Vec<Group>,
+    ) -> Result<Topic, MetaError> {
         let _ = self.refill_reserve().await;
         self.writing(move |transaction, version| {
             let mut topic = topic.clone();
             take_name(transaction, &topic)?;
             first_schema(transaction, &mut topic, schema.as_deref())?;
             put(&mut transaction.open_table(TOPICS)?, &mut topic, version)?;
+            for group in &groups {
+                group::create(transaction, &topic.name, group.clone(), version)?;
+            }
             Ok(topic)
         })
         .await

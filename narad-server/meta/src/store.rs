@@ -43,6 +43,24 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         schema: Option<Arc<str>>,
     ) -> Result<Topic, MetaError>;
 
+    /// Adds a topic with its schema and its groups. By default, each group is a change of its own.
+    ///
+    /// # Errors
+    /// See [`create_topic`](Self::create_topic) and [`create_group`](Self::create_group).
+    #[doc(hidden)]
+    async fn create_topic_with_groups(
+        &self,
+        topic: Topic,
+        schema: Option<Arc<str>>,
+        groups: Vec<Group>,
+    ) -> Result<Topic, MetaError> {
+        let topic = self.create_topic_with_schema(topic, schema).await?;
+        for group in groups {
+            self.create_group(&topic.name, group).await?;
+        }
+        Ok(topic)
+    }
+
     /// Adds a topic that is a child from the start, with or without its own schema. Makes all of the changes or none.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod http_support;
 #[path = "../secured/mod.rs"]
 mod secured;
 
+mod adoption;
 mod after_a_loss;
 mod append;
 mod backups;

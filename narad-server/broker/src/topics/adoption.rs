@@ -20,7 +20,7 @@ impl Topics {
     /// that keys most likely map to the same partitions. It keeps its messages forever, so that none is deleted by
     /// surprise.
     ///
-    /// A crash before this returns leaves the directory ready to be adopted again.
+    /// A crash leaves the whole topic, or the directory ready to be adopted again.
     ///
     /// # Errors
     /// `NoDirectory`; `NameTaken` if another topic has the name; `Invalid` for settings that do not fit.
@@ -103,14 +103,15 @@ impl Topics {
         let _held = self.shards.home.hold_retention(topic.id).await;
         self.shards.home.adopt(directory, &topic).await?;
         let schema = record.as_ref().and_then(|record| record.schema.clone());
-        let topic = self.meta.create_topic_with_schema(topic, schema).await?;
+        // A group keeps its id, and does not expire right away, however long it was idle.
+        let last_active_ms = self.runtime.clock().unix_ms();
+        let groups = record
+            .iter()
+            .flat_map(|record| record.groups(topic.id))
+            .map(|group| Group { last_active_ms, ..group })
+            .collect();
+        let topic = self.meta.create_topic_with_groups(topic, schema, groups).await?;
         let entry = self.same(&topic).await?;
-        let groups: Vec<Group> = record.iter().flat_map(|record| record.groups(topic.id)).collect();
-        for group in groups {
-            // It keeps its id, and does not expire right away, however long it was idle.
-            let last_active_ms = self.runtime.clock().unix_ms();
-            self.meta.create_group(&topic.name, Group { last_active_ms, ..group }).await?;
-        }
         self.shards.catch_up(&entry.hosted).await?;
         self.shards.home.finish_adoption(&entry.hosted, record.is_some()).await?;
         tracing::info!(topic = %topic.name, id = %topic.id, directory = %directory.entry, "adopted a directory");

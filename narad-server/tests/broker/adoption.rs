@@ -1,0 +1,43 @@
+//! An interrupted adoption leaves the whole topic, or none.
+
+use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_server::broker::{Consume, GivenSettings, GroupStart};
+use serde_json::json;
+
+use crate::simulated::{Simulated, message, text};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_topic_is_never_without_its_groups() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({})).await;
+    narad.put("t", message("waits")).await;
+    let (backup, _) = narad.stop().await;
+    let group = json!({"name": "g", "id": 7, "start": "earliest", "offsets": [], "last_active_ms": 0});
+    let record =
+        json!({"settings": topic.settings, "former_codecs": [], "record_version": 2, "groups": [group]});
+    backup.plant("/data/topics/t/restored.json", record.to_string());
+    for sync in 1.. {
+        let narad = Simulated::start().await;
+        for path in backup.paths().into_iter().filter(|path| path.starts_with("/data/topics/t")) {
+            narad.disk.plant(&path, backup.contents(&path).unwrap());
+        }
+        let failure = Fault::fail(CallKind::SyncData, Failure::Io).named("meta.redb").at(sync).onwards();
+        narad.disk.inject(failure);
+
+        let is_adopted = narad.session.adopt_topic("t", GivenSettings::default()).await.is_ok();
+        narad.disk.crash_process();
+        narad.disk.clear_faults();
+
+        let narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
+        if narad.session.topic("t").await.is_err() {
+            narad.session.adopt_topic("t", GivenSettings::default()).await.unwrap();
+        }
+        let group = narad.consumer("t", "").in_group("g", GroupStart::Latest);
+        let leased = group.consume(Consume { max: 1, ..Consume::default() }).await.unwrap();
+        assert_eq!(leased.iter().map(text).collect::<Vec<_>>(), ["waits"], "sync {sync}");
+        narad.stop().await;
+        if is_adopted {
+            return assert!(sync > 1, "no sync has failed");
+        }
+    }
+}
