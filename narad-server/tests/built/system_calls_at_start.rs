@@ -55,6 +55,7 @@ const FAULTS: &[Fault] = &[
     ("openat:error=EMFILE", "ingress/produce/00000000000000000000.log", Start::Ends),
     ("pread64:error=EIO", "ingress/produce/00000000000000000000.log", Start::Ends),
     ("fdatasync:error=EIO", "ingress/produce/00000000000000000000.log", Start::Ends),
+    ("statx:error=EIO", "ingress-local", Start::Ends),
     ("openat:error=EIO", "ingress/produce/hwm", Start::Serves),
     ("openat:error=EIO", "ingress/produce/checkpoint", Start::Serves),
     ("pread64:error=EIO", "ingress/produce/checkpoint", Start::Serves),

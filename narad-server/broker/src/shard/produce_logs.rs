@@ -1,7 +1,12 @@
 //! The produce logs of a shard. A produce log is as durable as its directory, so with a bucket, local topics have
 //! their own.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    io::ErrorKind::{NotADirectory, NotFound},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_core::{
     Error,
@@ -39,6 +44,15 @@ fn boot(disk: &dyn Disk) -> Option<Arc<str>> {
     (!id.is_empty()).then(|| id.into())
 }
 
+/// Returns true if `path` exists. A failed look does not count as absence.
+fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
+    match disk.metadata(path) {
+        Ok(_) => Ok(true),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
+        Err(error) => Err(Error::io("stat", path, error)),
+    }
+}
+
 impl ProduceLogs {
     pub(super) async fn open(
         runtime: &Runtime,
@@ -56,6 +70,8 @@ impl ProduceLogs {
         if has_bucket {
             disk.create_dir_all_durable(&dir).map_err(|error| Error::io("mkdir", &dir, error))?;
         }
+        // Even without a bucket, the local log may hold messages from an earlier run.
+        let has_local = exists(&**disk, &dir)?;
         // While the machine runs, a crash of the process loses no write.
         options.boot = boot(&**disk);
         options.note_commits = options.boot.is_some();
@@ -75,8 +91,7 @@ impl ProduceLogs {
         // Open the main log first: it checks its commit notes against the partitions before any new commit.
         let main =
             ProduceLog::open(runtime, store.produce_log_dir(), Arc::clone(partitions), main_options).await?;
-        // Even without a bucket, the local log may hold messages from an earlier run.
-        if !has_bucket && disk.metadata(&dir).is_err() {
+        if !has_local {
             return Ok(Self { main, local: None });
         }
         options.name = "ingress-local";
