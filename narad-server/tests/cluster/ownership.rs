@@ -256,6 +256,8 @@ async fn cl_22_cl_23_cl_24_all_goes_on_without_etcd_and_no_shard_changes_its_own
     let mut cluster = empty();
     cluster.options.lease = LEASE * 2;
     let cluster = start(cluster).await;
+    // A shard that is still opening has no epoch yet.
+    until("all shards are open", async || epochs(&cluster).await.len() == NODES.len()).await;
     let before = epochs(&cluster).await;
 
     cluster.etcd.set_frozen(true);

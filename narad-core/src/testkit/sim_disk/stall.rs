@@ -16,6 +16,7 @@ static EVERY: LazyLock<Option<u64>> = LazyLock::new(|| {
 });
 
 /// Sleeps in one of `NARAD_STALL_EVERY` calls on average. It draws nothing from the seed, so a seed keeps its faults.
+#[expect(clippy::disallowed_methods, reason = "a stall takes real time")]
 pub(super) fn now_and_then() {
     let draw = || RandomState::new().hash_one(());
     if EVERY.is_some_and(|every| draw().is_multiple_of(every)) {
