@@ -8,7 +8,7 @@ use crate::{
     disk::{Disk, Doomed, File, FileExt, FileKind, OpenMode, Reclaimer},
 };
 
-/// No file that is overwritten in place is larger.
+/// The largest valid content of a file that [`overwrite`] replaces.
 const SECTOR: usize = 512;
 
 /// Returns the kind of the entry at `path` without following links, or `None` if there is no entry.
