@@ -174,11 +174,10 @@ fn sweep_once(
         topic.cold.lock().remove(&partition);
         return Ok(());
     };
+    let recorded = topic.consumers.recorded(spec.incarnation, partition);
+    let stored = if recorded.is_none() { Some(store.read_position(&paths)?) } else { None };
     let log = Log::open(&store.runtime, paths.dir(), spec.log_options(partition))?;
-    let position = match topic.consumers.recorded(spec.incarnation, partition) {
-        Some(position) => position,
-        None => store.read_position(&paths)?.for_log(log.high_watermark()),
-    };
+    let position = stored.map(|stored| stored.for_log(log.high_watermark())).or(recorded).unwrap_or_default();
     let swept = catch_unwind(AssertUnwindSafe(|| {
         store.sweep(topic, (spec.incarnation, partition), &log, position.frontier)
     }));
