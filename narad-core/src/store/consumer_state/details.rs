@@ -127,9 +127,9 @@ impl DetailsFiles {
     fn write(&mut self, content: Vec<u8>) -> Result<()> {
         self.sequence = self.sequence.saturating_add(1);
         let record = DetailsRecord { sequence: self.sequence, content };
-        let written = self.put(&record);
+        self.put(&record)?;
         self.unsynced = Some(record);
-        written
+        Ok(())
     }
 
     fn put(&self, record: &DetailsRecord) -> Result<()> {

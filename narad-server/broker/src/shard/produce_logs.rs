@@ -1,12 +1,7 @@
 //! The produce logs of a shard. A produce log is as durable as its directory, so with a bucket, local topics have
 //! their own.
 
-use std::{
-    io::ErrorKind::{NotADirectory, NotFound},
-    path::Path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
@@ -18,6 +13,7 @@ use narad_core::{
 };
 use narad_produce_log::{FailingPartition, ProduceLog, ProduceLogOptions, partitions::Partitions};
 
+use super::transfer::if_there;
 use crate::{BrokerError, settings::Storage};
 
 /// How long a direct commit to a partition in the bucket may take before the message also goes to the produce log.
@@ -44,15 +40,6 @@ fn boot(disk: &dyn Disk) -> Option<Arc<str>> {
     (!id.is_empty()).then(|| id.into())
 }
 
-/// Returns true if `path` exists. A failed look does not count as absence.
-fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
-    match disk.metadata(path) {
-        Ok(_) => Ok(true),
-        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
-        Err(error) => Err(Error::io("stat", path, error)),
-    }
-}
-
 impl ProduceLogs {
     pub(super) async fn open(
         runtime: &Runtime,
@@ -71,7 +58,8 @@ impl ProduceLogs {
             disk.create_dir_all_durable(&dir).map_err(|error| Error::io("mkdir", &dir, error))?;
         }
         // Even without a bucket, the local log may hold messages from an earlier run.
-        let has_local = exists(&**disk, &dir)?;
+        let has_local =
+            if_there(disk.metadata(&dir)).map_err(|error| Error::io("stat", &dir, error))?.is_some();
         // While the machine runs, a crash of the process loses no write.
         options.boot = boot(&**disk);
         options.note_commits = options.boot.is_some();

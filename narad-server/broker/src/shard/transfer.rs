@@ -270,7 +270,7 @@ fn below(dir: &Path, name: &str) -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is no path below a directory")))
 }
 
-fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),
