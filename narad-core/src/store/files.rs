@@ -83,8 +83,8 @@ pub(super) fn unusable(path: &Path, reason: &str) -> Error {
     Error::Unusable { path: path.to_owned(), reason: reason.to_owned() }
 }
 
-/// Durably replaces the content of a small file in place. If the sync fails, the old content is put back: the next
-/// reader would take the new one for durable.
+/// Durably replaces the content of a small file in place. If the sync fails, the old content is put back. Otherwise
+/// a reader would assume that the new content is durable.
 pub(super) fn overwrite(file: &dyn File, bytes: &[u8], path: &Path) -> Result<()> {
     let mut before = vec![0; SECTOR];
     let read = file.read_full_at(&mut before, 0).unwrap_or(0);

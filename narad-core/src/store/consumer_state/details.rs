@@ -98,7 +98,7 @@ pub(super) struct DetailsFiles {
     /// The index of the file that is written. The other one is the anchor.
     window: usize,
     sequence: u64,
-    /// What the window has got since the last sync.
+    /// The record in the window, until it is synced.
     unsynced: Option<DetailsRecord>,
     /// True if its sync has failed. Its pages then look clean, so it must be written again.
     has_failed: bool,

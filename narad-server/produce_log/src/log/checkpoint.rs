@@ -64,7 +64,7 @@ impl CheckpointFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound && oldest == end => oldest,
             Err(error) => start_over(error.to_string()),
         };
-        // Sync even a sound one: an earlier start may have replaced it, and died before its sync.
+        // Sync even a valid checkpoint: an earlier start may have replaced it, and died before its sync.
         match self.write(checkpoint).and_then(|()| self.sync()) {
             Ok(()) => {}
             Err(error) if found.is_ok_and(|found| found > end) => return Err(error),

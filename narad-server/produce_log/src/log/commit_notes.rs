@@ -67,7 +67,7 @@ impl Note {
 
     fn parse(line: &[u8]) -> Option<Self> {
         let (json, rest) = line.split_at(line.iter().rposition(|&byte| byte == b']')? + 1);
-        // The notes of format 2 have no checksum.
+        // Earlier releases wrote no checksum.
         if rest != b"\n" && rest != ending(json).as_bytes() {
             return None;
         }
