@@ -54,6 +54,15 @@ pub fn named(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
+/// Returns `None` if there is no such file. Other errors stay errors, because the file may exist.
+#[doc(hidden)]
+pub fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Helpers that read small files whole and create nested directories.
 pub trait DiskExt: Disk {
     /// Reads a regular file, up to `limit` bytes.

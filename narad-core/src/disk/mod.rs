@@ -17,7 +17,7 @@ mod traits;
 
 #[cfg(feature = "engine")]
 pub(crate) use descriptors::{DescriptorHolder, RetryingDisk};
-pub use ext::{DiskExt, FileExt, named, parent_of};
+pub use ext::{DiskExt, FileExt, if_there, named, parent_of};
 pub use os::OsDisk;
 #[cfg(feature = "engine")]
 pub(crate) use read_throttle::{ReadThrottle, ThrottledFile};

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
-    disk::{Disk, DiskExt},
+    disk::{Disk, DiskExt, if_there},
     identity::Incarnation,
     plugin::SyncPolicy,
     runtime::Runtime,
@@ -13,7 +13,6 @@ use narad_core::{
 };
 use narad_produce_log::{FailingPartition, ProduceLog, ProduceLogOptions, partitions::Partitions};
 
-use super::transfer::if_there;
 use crate::{BrokerError, settings::Storage};
 
 /// How long a direct commit to a partition in the bucket may take before the message also goes to the produce log.

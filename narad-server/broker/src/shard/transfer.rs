@@ -10,7 +10,7 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, parent_of},
+    disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, if_there, parent_of},
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::MAX_PLUGIN_FILE_BYTES,
     store::mark_directory,
@@ -268,11 +268,4 @@ fn below(dir: &Path, name: &str) -> io::Result<PathBuf> {
         return Ok(dir.join(name));
     }
     Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is no path below a directory")))
-}
-
-pub(super) fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
-    match outcome {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        outcome => outcome.map(Some),
-    }
 }

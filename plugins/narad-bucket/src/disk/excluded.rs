@@ -6,7 +6,7 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, Metadata, OpenMode};
+use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, Metadata, OpenMode, if_there};
 use tokio::time::sleep;
 
 use super::{
@@ -21,14 +21,6 @@ use crate::Error;
 pub(super) const MARKER: &str = "NOT-IN-BUCKET";
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// Returns `None` if there is no such file.
-pub(super) fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
-}
 
 /// Returns the id of a local directory, if its content is the original.
 pub(super) fn id_of(disk: &dyn Disk, dir: &Path) -> io::Result<Option<u64>> {

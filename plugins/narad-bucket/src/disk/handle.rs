@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use narad_core::disk::{DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode, Replica, parent_of};
+use narad_core::disk::{
+    DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode, Replica, if_there, parent_of,
+};
 use object_store::ObjectStore;
 use tokio::task::JoinHandle;
 
@@ -17,7 +19,6 @@ use super::{
     Figures,
     change::{Exclude, Kind, Rename},
     copy::{LocalCopy, is_unfinished},
-    excluded::if_there,
     file::OpenFile,
     local_file::LocalFile,
     restore,
