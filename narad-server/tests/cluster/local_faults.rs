@@ -1,6 +1,7 @@
 //! Local partitions whose node dies, loses its disk, changes its name, or is forgotten.
 
 use futures_util::future::join_all;
+use narad_core::testkit::{CallKind, Failure, Fault, Survival};
 use narad_server::broker::{ErrorKind, GroupStart, NewTopic, Offset, PartitionId, cluster::MoveState};
 use serde_json::json;
 
@@ -48,6 +49,32 @@ async fn cl_14_cl_19_a_move_between_nodes_loses_nothing_when_one_of_them_loses_p
     for victim in ["b", "c"] {
         join_all(cases.map(|point| Box::pin(case((point, victim))))).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_19_a_move_that_is_repeated_after_a_failed_fsync_makes_the_files_of_plugins_durable() {
+    let case = async |failing| {
+        let (mut cluster, _) = with_local_topic().await;
+        let (session, target) = (cluster.session("a"), cluster.disks["c"].clone());
+        let [sent, received] = ["b", "c"].map(|node| {
+            let mut markers =
+                cluster.disks[node].paths().into_iter().filter(|path| path.ends_with("t/incarnation"));
+            markers
+                .find(|path| path.to_string_lossy().contains("local-"))
+                .unwrap()
+                .with_file_name("plugins/codec/words")
+        });
+        cluster.disks["b"].plant(sent, "needed");
+        let fault = target.inject(Fault::fail(CallKind::SyncDir, Failure::Io).named(failing));
+
+        session.move_local_partition("t", local_at(&session, "b").await[0], "c").await.unwrap();
+        until_no_moves(&cluster).await;
+        cluster.kill("c");
+        target.power_loss_keeping(Survival::Nothing);
+
+        assert_eq!((target.fired(fault), target.contents(received)), (1, Some("needed".into())), "{failing}");
+    };
+    join_all(["t/plugins", "t/plugins/codec"].map(|failing| Box::pin(case(failing)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@
 //! and removed later. Nothing here may change `topics/` while the shard is served. All calls block.
 
 use std::{
+    collections::BTreeSet,
     io,
     path::{Component, Path, PathBuf},
     sync::Arc,
@@ -170,7 +171,12 @@ impl ShardFiles {
         self.disk.create_dir_all_durable(&from.join(&own))?;
         self.disk.sync_dir(&from.join(&own))?;
         names.push(own);
-        names.iter().try_for_each(|name| self.rename(&from.join(name), &to.join(name)))
+        names.iter().try_for_each(|name| self.rename(&from.join(name), &to.join(name)))?;
+        // An earlier attempt may have made some of these names, and failed before it synced them.
+        let mut files: Vec<_> = self.walk(&to, PLUGINS)?.iter().map(|name| to.join(name)).collect();
+        files.push(to);
+        let dirs: BTreeSet<_> = files.iter().flat_map(|file| file.ancestors().skip(1)).collect();
+        dirs.into_iter().filter(|dir| dir.starts_with(&self.root)).try_for_each(|dir| self.disk.sync_dir(dir))
     }
 
     /// Removes the old copies, and each staging directory but those to `keep`.
