@@ -37,17 +37,15 @@ async fn sweep(shard: Arc<Shard>, expiry: Duration) {
             }
             continue;
         }
-        let (used_now, stored) = (group.record_now(clock), &group.stored_active_ms);
-        let active = used_now.last_active_ms;
+        let (active, stored) = (group.last_active_ms(clock), &group.stored_active_ms);
         let slack = (expiry / STORED_PART).max(SWEEP);
         let is_awaited = shard.metastore.is_none() && !expiry.is_zero();
         let slack = millis(if is_awaited { slack.min(expiry / 4) } else { slack });
         if active.saturating_sub(stored.load(Ordering::Relaxed)) > slack {
-            stored.store(active, Ordering::Relaxed);
-            used.push(used_now);
+            used.push(group);
         }
     }
-    store(&shard, used).await;
+    store(&shard, &used).await;
 }
 
 /// Returns true unless it is certain that no other shard has stored a use of the group within `expiry`.
@@ -58,11 +56,13 @@ async fn was_used_elsewhere(shard: &Shard, group: &KnownGroup, expiry: Duration)
         && shard.runtime.clock().unix_ms().saturating_sub(stored.last_active_ms) < millis(expiry)
 }
 
-/// Stores when groups were last used. If this fails, they only expire a little earlier.
-async fn store(shard: &Shard, mut used: Vec<Group>) {
-    if used.is_empty() {
+/// Stores when groups were last used. If this fails, the next sweep tries again.
+async fn store(shard: &Shard, groups: &[Arc<KnownGroup>]) {
+    if groups.is_empty() {
         return;
     }
+    let mut used: Vec<_> = groups.iter().map(|group| group.record_now(&**shard.runtime.clock())).collect();
+    let times: Vec<_> = used.iter().map(|group| group.last_active_ms).collect();
     let stored = async {
         if shard.role != Role::First || shard.catalog.any(|hosted| !hosted.topic.places.is_empty()) {
             // Another shard may have stored a later use.
@@ -77,6 +77,10 @@ async fn store(shard: &Shard, mut used: Vec<Group>) {
     };
     if let Err(error) = stored.await {
         tracing::debug!(%error, "the last use of consumer groups could not be stored");
+        return;
+    }
+    for (group, ms) in groups.iter().zip(times) {
+        group.stored_active_ms.store(ms, Ordering::Relaxed);
     }
 }
 
@@ -123,8 +127,6 @@ async fn remove(shard: &Arc<Shard>, group: &KnownGroup, expiry: Duration) {
 
 /// Stores when each group was last used. Called at shutdown.
 pub(super) async fn store_uses(shard: &Shard) {
-    let clock = &**shard.runtime.clock();
-    let used = shard.groups.all().iter().map(|group| group.record_now(clock)).collect();
     // The leader may be away.
-    _ = within(shard.metastore.is_none().then_some(LEADER_WAIT), store(shard, used)).await;
+    _ = within(shard.metastore.is_none().then_some(LEADER_WAIT), store(shard, &shard.groups.all())).await;
 }
