@@ -5,17 +5,13 @@ use std::{sync::Arc, time::Duration};
 use narad_broker::{Broker, front_end::Socket};
 use narad_bucket::check_new_bucket;
 use narad_cluster::{Etcd, Http2, Options, Services, TlsFiles};
-use narad_core::{
-    disk::{Disk, OsDisk},
-    plugin::Registry,
-    runtime::Runtime,
-};
+use narad_core::{disk::OsDisk, plugin::Registry, runtime::Runtime};
 
 use super::{
     BucketError, ServeError,
     bucket::{self, patiently},
     front_ends::Bound,
-    server::is_copy_of_bucket,
+    server::{is_copy_of_bucket, length_of},
     service_manager,
     standby::Standby,
 };
@@ -41,7 +37,7 @@ impl Node {
         let (Some(urls), Some(url), Some(host)) = (&cluster.etcd, &config.bucket.url, cluster.host()) else {
             return Err(failure("a node needs cluster.etcd, cluster.advertise and bucket.url"));
         };
-        if OsDisk.metadata(&data_dir.join("meta")).is_ok() && !is_copy_of_bucket(data_dir) {
+        if length_of(&data_dir.join("meta"))?.is_some() && !is_copy_of_bucket(data_dir)? {
             return Err(failure(format!(
                 "{} has data that no bucket has: start a single broker with --bucket on it first, or give this node an empty directory",
                 data_dir.display()

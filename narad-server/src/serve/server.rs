@@ -82,7 +82,7 @@ impl Server {
         let mut options = RuntimeOptions::default();
         options.workers = IO_WORKERS;
         options.cache_bytes = CACHE_BYTES;
-        if config.bucket.url.is_none() && is_copy_of_bucket(&config.storage.data_dir) {
+        if config.bucket.url.is_none() && is_copy_of_bucket(&config.storage.data_dir)? {
             return Err(ServeError::IsCopy(config.storage.data_dir));
         }
         if config.cluster.etcd.is_some() {
@@ -275,8 +275,19 @@ impl Server {
 }
 
 /// Returns true if a data directory is a copy of a bucket.
-pub(crate) fn is_copy_of_bucket(data_dir: &Path) -> bool {
-    OsDisk.metadata(&data_dir.join(COPY_OF_BUCKET)).is_ok_and(|file| file.len > 0)
+pub(crate) fn is_copy_of_bucket(data_dir: &Path) -> Result<bool, ServeError> {
+    Ok(length_of(&data_dir.join(COPY_OF_BUCKET))?.is_some_and(|len| len > 0))
+}
+
+/// Returns the length of an entry of the data directory, if it exists.
+pub(super) fn length_of(path: &Path) -> Result<Option<u64>, ServeError> {
+    use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    match OsDisk.metadata(path) {
+        Ok(entry) => Ok(Some(entry.len)),
+        // If the directory itself cannot be used, opening it gives the better error.
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => Ok(None),
+        Err(error) => Err(ServeError::Open(narad_core::Error::io("stat", path, error).into())),
+    }
 }
 
 /// Reports a plugin that cannot be built without blaming the data directory.

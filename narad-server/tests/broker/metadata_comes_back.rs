@@ -6,6 +6,7 @@ use std::{net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 use axum::{Extension, Router};
 use narad_core::{
     clock::{Clock, SystemClock},
+    disk::Disk,
     runtime::{Runtime, RuntimeOptions},
     testkit::{CallKind, Failure, Fault, SimDisk},
 };
@@ -18,7 +19,10 @@ use narad_server::{
 use reqwest::{Client, Method};
 use serde_json::Value;
 
-use crate::session;
+use crate::{
+    session,
+    simulated::{SECOND, Simulated, message, until},
+};
 
 const FILE: &str = "/data/meta/meta.redb";
 
@@ -133,6 +137,44 @@ async fn a_start_without_a_sound_registry_is_refused_and_removes_nothing() {
         let (status, ..) = api.send(Method::GET, "/v1/topics/t/consume?wait=10s", "").await;
         assert_eq!(status, 200, "the message is still there once the file is restored");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_without_metadata_is_refused_even_if_the_produce_log_cannot_be_listed() {
+    let narad = Simulated::start().await;
+    narad.create("t", serde_json::json!({})).await;
+    narad.put("t", message("x")).await;
+    let (disk, _) = narad.stop().await;
+    disk.remove_file(FILE.as_ref()).unwrap();
+
+    disk.inject(Fault::fail(CallKind::List, Failure::Io).named("produce"));
+
+    for reason in ["/data/ingress/produce", "the metadata are gone"] {
+        let error = open(&disk).await.map(drop).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_22_the_use_of_a_group_is_stored_after_a_failed_attempt() {
+    let narad = Simulated::start().await;
+    narad.create("t", serde_json::json!({})).await;
+    narad.take("t", "g").await;
+    let (disk, clock) = narad.stop().await;
+    let narad = Simulated::start_with(disk, clock, |settings| settings.topic.group_expiry_ms = 1000).await;
+    let fault = narad.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("meta.redb"));
+
+    narad.clock.advance(60 * SECOND);
+    narad.take("t", "g").await;
+
+    until(async || narad.disk.fired(fault) == 1).await;
+    until(async || {
+        let after_a_crash = Simulated::start_on(narad.disk.fork(), narad.clock.clone()).await;
+        let groups = after_a_crash.consumer("t", "").groups().await.unwrap();
+        after_a_crash.stop().await;
+        groups[0].last_active_ms == narad.clock.unix_ms()
+    })
+    .await;
 }
 
 /// A clock that slows down the store's threads.

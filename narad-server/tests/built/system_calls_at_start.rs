@@ -241,3 +241,19 @@ async fn a_start_without_the_boot_id_warns_of_repeated_messages_and_keeps_no_com
         assert_eq!(dir.join("ingress/produce/committed-boot").exists(), has_id);
     }
 }
+
+#[test]
+fn the_copy_of_a_bucket_is_not_served_alone_if_the_look_at_its_marker_fails() {
+    if !can_trace() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (marker, trace) = (dir.path().join("BUCKET"), dir.path().join("trace"));
+    std::fs::write(&marker, "a note").unwrap();
+
+    let ended = Broker::spawn(under_strace(dir.path(), &["statx:error=EIO"], &[marker], &trace))
+        .map(drop)
+        .unwrap_err();
+
+    assert!(ended.said.contains("BUCKET") && ended.said.contains("Input/output error"), "{}", ended.said);
+}

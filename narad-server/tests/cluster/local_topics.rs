@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     disk::DiskExt,
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };
 use narad_server::{
     broker::{
@@ -244,8 +244,14 @@ async fn cl_14_cl_27_a_backup_has_the_local_partitions_and_fails_while_one_is_aw
     let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
     disk.create_dir_all_durable(Path::new("/data")).unwrap();
     restore(&backup, &manifest, |_| true, &disk, Path::new("/data")).unwrap();
-    let single = Broker::open(runtime_on(Arc::new(disk)), default_plugins().unwrap(), &cluster.config);
-    let single = single.await.unwrap();
+    let open =
+        || Broker::open(runtime_on(Arc::new(disk.process())), default_plugins().unwrap(), &cluster.config);
+    // A failed look does not mean that the directory is missing.
+    disk.inject(Fault::fail(CallKind::Metadata, Failure::Io).named("shards/local-*"));
+    let refusal = open().await.unwrap_err().to_string();
+    assert!(refusal.contains("shards/local-"), "{refusal}");
+    disk.crash_process();
+    let single = open().await.unwrap();
     let restored = single.session(Caller::anybody());
     produce(&restored, 3, None).await.unwrap();
     assert_eq!(receive(&restored, 0..4).await.len(), 4);

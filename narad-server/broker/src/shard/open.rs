@@ -7,7 +7,7 @@ use std::{
 };
 
 use narad_core::{
-    disk::Disk,
+    disk::{Disk, if_there},
     plugin::Registry,
     runtime::Runtime,
     store::{Store, StoreOptions},
@@ -323,7 +323,7 @@ fn refuse_lost_metadata(disk: &dyn Disk, store: &Store) -> Result<(), BrokerErro
     let meta_dir = store.meta_dir();
     let missing = RedbMetaStore::is_missing(disk, &meta_dir)
         .map_err(|error| narad_core::Error::io("stat", meta_dir, error))?;
-    if !missing || !holds_files(disk, &store.produce_log_dir()) {
+    if !missing || !holds_files(disk, &store.produce_log_dir())? {
         return Ok(());
     }
     let reason = "the metadata are gone, and messages are there that belong to them: restore the directory from a \
@@ -331,7 +331,8 @@ fn refuse_lost_metadata(disk: &dyn Disk, store: &Store) -> Result<(), BrokerErro
     Err(narad_core::Error::Unusable { path: store.meta_dir(), reason: reason.to_owned() }.into())
 }
 
-/// Returns true if `dir` has entries. If it cannot be listed, the code that opens it next reports the error.
-fn holds_files(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.list(dir).is_ok_and(|entries| !entries.is_empty())
+/// Returns true if `dir` has entries.
+fn holds_files(disk: &dyn Disk, dir: &Path) -> Result<bool, narad_core::Error> {
+    let entries = if_there(disk.list(dir)).map_err(|error| narad_core::Error::io("list", dir, error))?;
+    Ok(entries.is_some_and(|entries| !entries.is_empty()))
 }

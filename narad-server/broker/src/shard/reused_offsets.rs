@@ -9,7 +9,11 @@ use narad_core::{Error, identity::PartitionId, log::Log, store::TopicSpec};
 use narad_meta::{TableChange, Topic, TopicChange};
 use narad_queue::{fanout, leases::Queues};
 
-use super::{Hosted, catalog::Catalog, groups::Groups};
+use super::{
+    Hosted,
+    catalog::{Catalog, unavailable},
+    groups::Groups,
+};
 use crate::BrokerError;
 
 /// The pauses between the attempts to read the files of readers.
@@ -86,7 +90,7 @@ impl Catalog {
             let groups: Vec<_> = groups.iter().map(|group| group.queue().clone()).collect();
             let (store, queues) = (self.store().clone(), Arc::clone(&self.readers.queues));
             let (topic, end, children) =
-                (Arc::clone(spec), log.high_watermark(), self.links_of(&entry).await);
+                (Arc::clone(spec), log.high_watermark(), self.links_of(&entry).await?);
             let work = move || {
                 let children = children.iter().map(|link| link.cut(&store, &topic, partition, end));
                 children.fold(queues.cut(&topic, partition, end, &groups), Result::and)
@@ -110,10 +114,11 @@ impl Catalog {
     }
 
     /// Returns the links to the children of a topic. Only a child's record has the offsets at which it was attached.
-    async fn links_of(&self, parent: &Hosted) -> Vec<fanout::Link> {
+    async fn links_of(&self, parent: &Hosted) -> Result<Vec<fanout::Link>, Error> {
         let (topic, mut links) = (&parent.topic, Vec::new());
         for child in &topic.children {
-            let link = self.meta().topic(&child.name).await.ok().flatten().and_then(|child| child.parent);
+            let link =
+                self.meta().topic(&child.name).await.map_err(unavailable)?.and_then(|child| child.parent);
             links.push(fanout::Link {
                 parent: Arc::clone(&topic.name),
                 parent_id: topic.id,
@@ -125,6 +130,6 @@ impl Catalog {
                 starts: link.map(|link| link.offsets).unwrap_or_default(),
             });
         }
-        links
+        Ok(links)
     }
 }

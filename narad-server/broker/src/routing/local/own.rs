@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::disk::{Disk, DiskExt};
+use narad_core::disk::{Disk, DiskExt, if_there};
 use narad_meta::{FIRST_LOCAL_SHARD, Topic, is_local_shard};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
@@ -91,7 +91,8 @@ impl Shards {
                 Some(open_disk) => open_disk(shard, dir.clone()).await.map_err(failed)?,
                 None => Arc::clone(self.runtime.disk()),
             };
-            if disk.metadata(&dir).is_ok() && !self.known().await?.is_forgotten(shard) {
+            let is_here = if_there(disk.metadata(&dir)).map_err(failed)?.is_some();
+            if is_here && !self.known().await?.is_forgotten(shard) {
                 Box::pin(self.open_shard(shard, disk)).await?;
             }
         }
