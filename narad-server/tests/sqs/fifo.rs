@@ -190,3 +190,22 @@ async fn sq_22_an_expired_handle_gets_the_errors_of_aws() {
     assert!(too_long.message.ends_with("must be an integer between 0 and 43200."), "{too_long:?}");
     assert_eq!(deleted["Failed"][0]["Code"], "ReceiptHandleIsInvalid");
 }
+
+#[tokio::test]
+async fn a_lost_answer_does_not_end_the_lease_that_a_repeat_of_its_attempt_holds() {
+    use narad_server::broker::{Consume, Runs, Settle};
+    let bed = Bed::start().await;
+    bed.create("q.fifo", json!({})).await;
+    bed.send("q.fifo", "a1").await;
+    let (consumer, mut runs) = (bed.session.consumer("q.fifo").unwrap(), Runs::default());
+    runs.attempt = Some(7);
+    let receive = async || consumer.receive(Consume::default(), runs).await.unwrap().deliveries[0].receipt;
+    consumer.settle(receive().await, Settle::Undelivered).await.unwrap();
+    assert_eq!(bed.counts("q.fifo").await, [1, 0, 0], "without a repeat, it goes back");
+    let (lost, repeated) = (receive().await, receive().await);
+
+    consumer.settle(lost, Settle::Undelivered).await.unwrap();
+
+    assert_eq!(bed.receive("q.fifo").await.len(), 0);
+    consumer.settle(repeated, Settle::Ack).await.unwrap();
+}

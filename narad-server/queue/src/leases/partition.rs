@@ -70,6 +70,8 @@ struct Lease {
     deliveries: u32,
     /// How long the lease lasts when it is renewed.
     length: Duration,
+    /// True if the repeat of a request got it too. If one answer is lost, the other may still have arrived.
+    is_repeated: bool,
 }
 
 /// The queue state of one partition.
@@ -276,7 +278,7 @@ impl PartitionQueue {
             self.next = offset.saturating_add(1);
         }
         let deliveries = self.deliveries(offset).saturating_add(1);
-        self.leases.insert(offset, Lease { nonce, expires: None, deliveries, length });
+        self.leases.insert(offset, Lease { nonce, expires: None, deliveries, length, is_repeated: false });
     }
 
     fn next_in_order(&self, end: Offset, caps: Caps) -> Option<Offset> {
@@ -348,6 +350,9 @@ impl PartitionQueue {
 
     /// Returns a record on which no work has begun, for immediate redelivery. This does not count as a delivery.
     pub(super) fn undeliver(&mut self, offset: Offset, nonce: u64, now: Duration) -> Result<(), LeaseGone> {
+        if self.leases.get(&offset).is_some_and(|lease| lease.nonce == nonce && lease.is_repeated) {
+            return Ok(());
+        }
         match self.end_lease(offset, nonce, now)?.deliveries.saturating_sub(1) {
             0 => self.offer(offset),
             // The limit may have been lowered during the lease.

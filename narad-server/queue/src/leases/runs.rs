@@ -165,6 +165,10 @@ impl Gathering<'_> {
                 state.change(receipt.partition, &self.shared.store, |queue| queue.expire(now));
                 state.queue(receipt.partition)?.is_leased(receipt.offset, receipt.nonce).then_some(())?;
             }
+            for (receipt, _) in &leases {
+                state
+                    .change(receipt.partition, &self.shared.store, |queue| queue.note_repeat(receipt.offset));
+            }
             Some(leases)
         })?;
         let mut again = Vec::new();

@@ -88,6 +88,11 @@ impl PartitionQueue {
         self.leases.get(&offset).is_some_and(|lease| lease.nonce == nonce)
     }
 
+    /// Notes that a second request gets the lease of `offset`. From then on, it cannot be returned as undelivered.
+    pub(in crate::leases) fn note_repeat(&mut self, offset: Offset) {
+        self.leases.entry(offset).and_modify(|lease| lease.is_repeated = true);
+    }
+
     /// Leases the message of `key` that comes after the leased message `last`, if it was read before and waits for
     /// nothing else. The lease has no expiry yet.
     pub(in crate::leases) fn take_follower(
