@@ -1,5 +1,6 @@
 //! Move tasks.
 
+use narad_core::testkit::{CallKind, Fault, Gate};
 use serde_json::{Value, json};
 
 use crate::support::{Bed, arn, bodies, redrive, until};
@@ -43,6 +44,22 @@ async fn a_task_takes_messages_back_to_their_source() {
     assert_eq!((bodies(&back).len(), &back[0]["Attributes"]["ApproximateReceiveCount"]), (5, &json!("1")));
     let refused = bed.call("StartMessageMoveTask", json!({ "SourceArn": arn("q") })).await.unwrap_err();
     assert_eq!(refused.message, "Source queue must be configured as a Dead Letter Queue.");
+}
+
+#[tokio::test]
+async fn a_task_runs_although_its_client_has_left_while_it_was_stored() {
+    let (bed, gate) = (with_dead_letters().await, Gate::new());
+    until(async || bed.counts("dead").await[0] == 5).await;
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("meta.redb"));
+    let client = bed.begin("StartMessageMoveTask", json!({ "SourceArn": arn("dead") })).await;
+    until(async || gate.arrived() == 1).await;
+
+    client.set_zero_linger().unwrap();
+    drop(client);
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    gate.open();
+
+    until(async || bed.counts("q").await[0] == 5).await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use narad_server::{
     security::{Access, Caller},
 };
 use serde_json::{Value, json};
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinHandle, time::Instant};
 
 /// Longer than anything takes unless it is stuck.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -94,6 +94,17 @@ impl Sqs {
             .post(self.url("/"))
             .header("x-amz-target", format!("AmazonSQS.{action}"))
             .body(parameters.to_string())
+    }
+
+    /// Sends a request on a connection of its own.
+    pub(crate) async fn begin(&self, action: &str, parameters: Value) -> TcpStream {
+        let (mut stream, body) = (TcpStream::connect(self.addr).await.unwrap(), parameters.to_string());
+        let head = format!("POST / HTTP/1.1\r\nhost: localhost\r\nx-amz-target: AmazonSQS.{action}");
+        stream
+            .write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())
+            .await
+            .unwrap();
+        stream
     }
 
     pub(crate) async fn call(&self, action: &str, parameters: Value) -> Result<Value, Refused> {
@@ -179,7 +190,7 @@ pub(crate) struct Bed {
     pub(crate) broker: Broker,
     pub(crate) session: Session,
     pub(crate) clock: ManualClock,
-    disk: SimDisk,
+    pub(crate) disk: SimDisk,
 }
 
 impl Deref for Bed {

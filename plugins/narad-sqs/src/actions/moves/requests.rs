@@ -1,8 +1,10 @@
 //! `StartMessageMoveTask`, `ListMessageMoveTasks` and `CancelMessageMoveTask`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use narad_broker::BrokerError;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::{
     run::{Run, ends_of},
@@ -85,22 +87,36 @@ pub(crate) async fn start(context: &Context<'_>, request: Request) -> Result<Val
         started_ms: now_ms,
         reported_ms: now_ms,
     };
+    let (state, handle) = (context.state, handle_of(&task));
+    let (broker, session, stop) = (state.broker.clone(), session.clone(), state.stop.clone());
+    let run = Run { broker, session, stop, source: source.topic, destination, ends, since_ms, task };
+    let (answer, stored) = oneshot::channel();
+    {
+        let mut moves = state.moves.lock();
+        while moves.try_join_next().is_some() {}
+        moves.spawn(store_and_run(run, answer));
+    }
+    stored.await.map_err(|_| BrokerError::Stopped)??;
+    Ok(json!({ "TaskHandle": handle }))
+}
+
+/// Stores a new task, answers, and runs the task. A stored task must run even if its client has left.
+async fn store_and_run(run: Run, answer: oneshot::Sender<Result<()>>) {
     let add = |tasks: &mut Vec<Task>| {
         if tasks.iter().any(Task::is_active) {
             return Err(BAD_VALUE.says(
                 "There is already a task running. Only one active task is allowed for a source queue arn at a given time.",
             ));
         }
-        tasks.insert(0, task.clone());
+        tasks.insert(0, run.task.clone());
         Ok(())
     };
-    tasks::update(session, &source.topic, now_ms, add).await?;
-    let (state, handle) = (context.state, handle_of(&task));
-    let (broker, session, stop) = (state.broker.clone(), session.clone(), state.stop.clone());
-    let mut moves = state.moves.lock();
-    while moves.try_join_next().is_some() {}
-    moves.spawn(Run { broker, session, stop, source: source.topic, destination, ends, since_ms, task }.run());
-    Ok(json!({ "TaskHandle": handle }))
+    let stored = tasks::update(&run.session, &run.source, run.task.started_ms, add).await;
+    let is_stored = stored.is_ok();
+    _ = answer.send(stored);
+    if is_stored {
+        run.run().await;
+    }
 }
 
 pub(crate) async fn list(context: &Context<'_>, request: Request) -> Result<Value> {
