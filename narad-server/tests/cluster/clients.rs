@@ -250,3 +250,23 @@ async fn cl_06_a_repeat_after_a_growth_stores_what_the_first_attempt_did_not() {
 
     assert_eq!(stored(&cluster).await, 32);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_closed_its_sending_side_gets_the_message_that_waits_at_another_node() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let cluster = start(calm()).await;
+    let (session, (addr, _serving)) = (cluster.session("a"), crate::local_commands::serve(&cluster).await);
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
+    let request =
+        format!("GET /v1/topics/t/consume?partition={partition} HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    for number in 0..10 {
+        session.producer("t").unwrap().append(partition, vec![message(number, None)]).await.unwrap();
+        let (mut client, mut answer) = (tokio::net::TcpStream::connect(&addr).await.unwrap(), String::new());
+
+        client.write_all(request.as_bytes()).await.unwrap();
+        client.shutdown().await.unwrap();
+
+        client.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{number}: {answer}");
+    }
+}

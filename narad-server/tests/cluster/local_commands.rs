@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Serves the API of node `a` while the stopper lives. Also returns its address.
-async fn serve(cluster: &SimCluster) -> (String, Stopper) {
+pub(crate) async fn serve(cluster: &SimCluster) -> (String, Stopper) {
     let broker = cluster.nodes["a"].broker.clone();
     let (socket, stopper) = (Socket::bind(&Address::loopback(0), true).await.unwrap(), Stopper::default());
     let (addr, listener) = (socket.addr().to_string(), socket.listen(&broker, 100).unwrap());

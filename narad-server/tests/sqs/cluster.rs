@@ -6,6 +6,7 @@ use narad_bucket::testkit::{Faults, SimBucket};
 use narad_core::{clock::SystemClock, testkit::seed};
 use narad_server::broker::{Action, PartitionId};
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
     security::{call, user_of},
@@ -129,4 +130,18 @@ async fn sq_30_an_access_key_works_at_every_node_outlives_the_leader_and_ends_ev
     cluster.session(others[0]).delete_access_key("ann", &key.0).await.unwrap();
 
     until(async || list(Some(&key)).await.is_err_and(|code| code == "InvalidClientTokenId")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_closed_its_sending_side_gets_the_message_that_waits() {
+    let (_cluster, _, sqs, _) = start().await;
+    sqs.send(Q, "a1").await;
+
+    let mut client =
+        sqs.begin("ReceiveMessage", json!({ "QueueUrl": sqs.url(&format!("/000000000000/{Q}")) })).await;
+    client.shutdown().await.unwrap();
+
+    let mut answer = String::new();
+    client.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.contains(r#""Body":"a1""#), "{answer}");
 }

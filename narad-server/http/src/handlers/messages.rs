@@ -101,7 +101,7 @@ pub(crate) async fn consume(
     let deliveries = tokio::select! {
         deliveries = consumer.consume(request) => deliveries?,
         // The client has closed its side, but may still wait for the response. Return what is available now.
-        () = link.left() => consumer.consume(Consume { wait: Duration::ZERO, ..request }).await?,
+        () = link.left(), if !wait.is_zero() => consumer.consume(Consume { wait: Duration::ZERO, ..request }).await?,
     };
     give_back_if_it_breaks(&link, &session, &topic, group, &deliveries);
     let mut response = match (deliveries.first(), max) {

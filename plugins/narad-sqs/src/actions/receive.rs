@@ -58,7 +58,7 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
             biased;
             received = receiving => received?,
             // The client has closed its side, but may still wait for the response.
-            () = context.link.left() => Received::default(),
+            () = context.link.left(), if !consume.wait.is_zero() => Received::default(),
         }
     };
     // As at AWS, a long poll and a FIFO queue just find nothing.
