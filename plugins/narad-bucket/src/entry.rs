@@ -13,6 +13,7 @@
 //! A mark has no payload. It only records the first entry that is still needed, so that older ones can be deleted.
 
 use bytes::{Bytes, BytesMut};
+use prost::Message;
 
 use crate::Position;
 
@@ -32,16 +33,32 @@ pub struct Entry {
 /// Returns the content of an entry with `payload`, or of a mark without one. Entries before `needed` are not needed any
 /// more.
 pub(crate) fn encode(needed: Position, payload: Option<&[u8]>) -> Bytes {
-    let is_mark = u8::from(payload.is_none());
-    let payload = payload.unwrap_or_default();
-    let mut body = BytesMut::with_capacity(HEADER + payload.len());
+    let (is_mark, payload) = (payload.is_none(), payload.unwrap_or_default());
+    encode_with(needed, is_mark, payload.len(), |body| body.extend_from_slice(payload))
+}
+
+/// Like [`encode`], with `message` as the payload. This saves a copy of it.
+pub(crate) fn encode_message(needed: Position, message: &impl Message) -> Bytes {
+    // A buffer that grows always has room.
+    encode_with(needed, false, message.encoded_len(), |body| _ = message.encode(body))
+}
+
+fn encode_with(
+    needed: Position,
+    is_mark: bool,
+    len: usize,
+    put_payload: impl FnOnce(&mut BytesMut),
+) -> Bytes {
+    let mut body = BytesMut::with_capacity(HEADER + len);
     body.extend_from_slice(START);
-    body.extend_from_slice(&[is_mark]);
+    body.extend_from_slice(&[u8::from(is_mark)]);
     body.extend_from_slice(&needed.session.to_be_bytes());
     body.extend_from_slice(&needed.slot.to_be_bytes());
-    let crc = checksum(&body, payload);
-    body.extend_from_slice(&crc.to_be_bytes());
-    body.extend_from_slice(payload);
+    body.resize(HEADER, 0);
+    put_payload(&mut body);
+    let (header, payload) = body.split_at_mut(HEADER);
+    let (fields, crc) = header.split_at_mut(FIELDS);
+    crc.copy_from_slice(&checksum(fields, payload).to_be_bytes());
     body.freeze()
 }
 

@@ -153,11 +153,19 @@ impl SharedLog {
     /// # Errors
     /// `Replaced`.
     pub async fn append_patiently(&self, payload: &[u8]) -> Result<Position, Error> {
+        self.append_encoded(|needed| entry::encode(needed, Some(payload))).await
+    }
+
+    /// Like [`append_patiently`](Self::append_patiently). `encode` gets the first entry that is still needed.
+    pub(crate) async fn append_encoded(
+        &self,
+        encode: impl FnOnce(Position) -> Bytes,
+    ) -> Result<Position, Error> {
         let mut writer = self.writer.lock().await;
         if let Some(earlier) = writer.unconfirmed.clone() {
             self.fill_slot_patiently(&mut writer, earlier).await?;
         }
-        let content = entry::encode(writer.needed, Some(payload));
+        let content = encode(writer.needed);
         self.fill_slot_patiently(&mut writer, content).await
     }
 

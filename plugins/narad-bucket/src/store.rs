@@ -21,6 +21,8 @@ pub(crate) const ATTEMPT: Duration = Duration::from_secs(5);
 const PAGE: Duration = Duration::from_secs(30);
 /// The assumed upload rate of a slow network that several requests share, in bytes per millisecond.
 const SLOW_NETWORK: u64 = 200;
+/// The most bytes that a download reserves before they arrive.
+const MOST_RESERVED: u64 = 64 << 20;
 /// The pause before the second attempt. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -200,11 +202,12 @@ async fn download(
         Err(Error::NotFound { .. }) => return Ok(None),
         found => found?,
     };
-    let (mut body, mut chunks) = (found.into_stream(), Vec::new());
+    let len = found.range.end.saturating_sub(found.range.start).min(MOST_RESERVED);
+    let (mut body, mut content) = (found.into_stream(), Vec::with_capacity(len as usize));
     while let Some(chunk) = within(ATTEMPT, body.try_next()).await? {
-        chunks.push(chunk);
+        content.extend_from_slice(&chunk);
     }
-    Ok(Some(chunks.concat().into()))
+    Ok(Some(content.into()))
 }
 
 pub(crate) async fn within<T>(

@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use narad_core::disk::OpenMode;
+use object_store::PutPayload;
 use prost::Message;
 
 use super::{
@@ -188,22 +189,24 @@ impl Shared {
                 }
             }
         }
-        let len = contents.iter().map(|(.., content)| content.bytes.len()).sum();
+        let len: usize = contents.iter().map(|(.., content)| content.bytes.len()).sum();
         if len == 0 {
             return Ok(Vec::new());
         }
         let object = self.objects.lock().begin_object(len as u64);
         let pack = move || {
-            let (mut packed, mut pieces) = (Vec::with_capacity(len), Vec::new());
+            let (mut parts, mut pieces, mut from) = (Vec::new(), Vec::new(), 0);
             for (file, stays_in_memory, Span { at, bytes }) in contents {
-                let piece = Piece::new(at, &bytes, object, packed.len() as u64);
+                let piece = Piece::new(at, &bytes, object, from);
                 if stays_in_memory {
                     piece.keep(&bytes);
                 }
-                packed.extend_from_slice(&bytes);
+                from += piece.len();
+                parts.push(bytes);
                 pieces.push((file, Extent::of(piece)));
             }
-            (Bytes::from(packed), pieces)
+            // This does not copy a single part.
+            (Bytes::from(PutPayload::from_iter(parts)), pieces)
         };
         let (content, pieces) = self.compute(pack).await?;
         self.create(&self.log.names.data(object), object, &content).await?;

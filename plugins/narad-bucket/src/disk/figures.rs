@@ -33,7 +33,7 @@ impl Shared {
         let (away_for, checkpoint_age) = (self.away_for(), self.checkpoint_age());
         let checkpoint_bytes = self.objects.lock().written_bytes;
         let state = self.state.lock();
-        let sending = state.sending.as_ref().map_or(0, |sending| sending.payload.len());
+        let sending = state.sending.as_ref().map_or(0, |sending| sending.len);
         let (writes, written_bytes, write_time) = state.sent;
         let kept = state.tree.files().filter(|(_, file)| !file.is_excluded);
         Figures {

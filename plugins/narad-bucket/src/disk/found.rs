@@ -39,7 +39,7 @@ impl Found {
             let changes =
                 changes.map_err(|_| Error::Damaged { at: entry.at, reason: "is of another format" })?;
             if changes.checkpoint.is_none() {
-                found.log_size.add(&entry.payload);
+                found.log_size.add(entry.payload.len());
             }
             read.push((entry.at, changes));
         }

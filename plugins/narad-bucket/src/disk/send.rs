@@ -10,7 +10,7 @@ use super::{
     change::{Change, Changes},
     state::{Sending, Shared, State},
 };
-use crate::{Error, Position};
+use crate::{Error, Position, entry::encode_message};
 
 /// The approximate maximum size of an entry.
 const ENTRY_BYTES: usize = 16 << 20;
@@ -30,8 +30,8 @@ impl State {
             }
             self.queue_bytes = self.queue_bytes.saturating_sub(bytes);
             let (first, end) = (self.stored, self.stored + changes.len() as u64);
-            let payload = Changes { first, unix_ms, changes, checkpoint: None }.encode_to_vec().into();
-            self.sending = Some(Sending { end, payload });
+            let changes = Arc::new(Changes { first, unix_ms, changes, checkpoint: None });
+            self.sending = Some(Sending { end, len: changes.encoded_len(), changes });
         }
         self.sending.clone()
     }
@@ -78,18 +78,18 @@ impl Shared {
             state.sending_since = Some(begun);
             (entry, std::mem::take(&mut state.waiting))
         };
-        let appended = self.log.append_patiently(&entry.payload).await;
+        let appended = self.log.append_encoded(|needed| encode_message(needed, &*entry.changes)).await;
         self.state.lock().sending_since = None;
         let at = appended.inspect_err(|_| self.note_replaced())?;
         let mut state = self.state.lock();
         state.sending = None;
         state.stored = entry.end;
         state.log_end = Position { slot: at.slot + 1, ..at };
-        state.log_size.add(&entry.payload);
+        state.log_size.add(entry.len);
         if state.log_size.is_long() {
             self.log_is_long.notify_one();
         }
-        let (took, bytes, queued) = (begun.elapsed(), entry.payload.len(), state.waiting);
+        let (took, bytes, queued) = (begun.elapsed(), entry.len, state.waiting);
         let (writes, all_bytes, time) = state.sent;
         state.sent = (writes + 1, all_bytes + bytes as u64, time + took);
         state.regroup.record(EndedCycle { at: self.opened_at.elapsed(), took, bytes, members, queued });
@@ -106,7 +106,7 @@ impl Shared {
         let at = self.log.append_patiently(&nothing).await.inspect_err(|_| self.note_replaced())?;
         let mut state = self.state.lock();
         state.log_end = at;
-        state.log_size.add(&nothing);
+        state.log_size.add(nothing.len());
         Ok(())
     }
 

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use narad_core::{
     clock::{Clock, SystemClock},
     disk::{Disk, File},
@@ -22,7 +21,7 @@ use tokio::{
 
 use super::{
     Local,
-    change::{Change, CreateFile, Kind},
+    change::{Change, Changes, CreateFile, Kind},
     copy::FETCH_MIB,
     extents::Extent,
     objects::Objects,
@@ -102,9 +101,9 @@ pub(super) struct LogSize {
 }
 
 impl LogSize {
-    pub(super) fn add(&mut self, payload: &[u8]) {
+    pub(super) fn add(&mut self, len: usize) {
         self.entries += 1;
-        self.bytes += payload.len() as u64;
+        self.bytes += len as u64;
     }
 }
 
@@ -146,7 +145,9 @@ pub(super) struct State {
 #[derive(Debug, Clone)]
 pub(super) struct Sending {
     pub(super) end: u64,
-    pub(super) payload: Bytes,
+    pub(super) changes: Arc<Changes>,
+    /// The length of the encoded changes.
+    pub(super) len: usize,
 }
 
 pub(super) fn replaced() -> io::Error {
