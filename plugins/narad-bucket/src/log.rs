@@ -1,6 +1,9 @@
 //! `SharedLog`: the owner's side of the log. It appends entries, sends heartbeats and trims old entries.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use object_store::{ObjectStore, path::Path};
@@ -24,7 +27,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an append waits for the check for a newer session. After a timeout, the next append checks again.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The options of a [`SharedLog`].
+/// The options of a [`SharedLog`]. Disks that get clones of one value share the memory for their writes.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Options {
@@ -46,6 +49,8 @@ pub struct Options {
     /// For a [`BucketDisk`](crate::BucketDisk): false if another service tells who is alive. An idle disk then writes
     /// nothing, and [`wait_for_turn`](crate::wait_for_turn) takes its owner for dead.
     pub sends_heartbeats: bool,
+    /// The bytes that all disks with these options keep in memory until their next checkpoints.
+    pub(crate) held_bytes: Arc<AtomicU64>,
 }
 
 impl Default for Options {
@@ -58,6 +63,7 @@ impl Default for Options {
             write_interval: Duration::ZERO,
             keep_local_bytes: 10 << 30,
             sends_heartbeats: true,
+            held_bytes: Arc::default(),
         }
     }
 }

@@ -19,10 +19,11 @@ use super::{
     content::assemble,
     copy::read_span,
     extents::Extent,
+    held::LogSize,
     manifest::{self, Base},
     piece::{Piece, Span},
     plan::{self, Part},
-    state::{LogSize, Shared},
+    state::Shared,
     tree::{FileState, Tree},
 };
 use crate::{
@@ -142,7 +143,7 @@ impl Shared {
             tree: state.tree.without_excluded(),
             next_change: state.next,
             needed: state.log_end,
-            log_size: state.log_size,
+            log_size: state.held.size(),
             joining: state.joining.iter().map(|(path, &id)| Exclude { path: path.clone(), id }).collect(),
         }
     }
@@ -269,8 +270,7 @@ impl Shared {
             }
         }
         state.log_end = state.log_end.max(confirmed);
-        state.log_size.entries -= log_size.entries;
-        state.log_size.bytes -= log_size.bytes;
+        state.held.free(*log_size);
         self.progress.notify_all();
     }
 }

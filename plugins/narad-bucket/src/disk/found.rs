@@ -8,9 +8,9 @@ use prost::Message;
 
 use super::{
     change::Changes,
+    held::LogSize,
     manifest,
     piece::{Piece, Span},
-    state::LogSize,
     tree::{FileState, Origin, SMALL, Tree},
 };
 use crate::{Entries, Error, Position, SharedLog, store};

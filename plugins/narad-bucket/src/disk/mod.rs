@@ -32,6 +32,7 @@ mod figures;
 mod file;
 mod found;
 mod handle;
+mod held;
 mod local_file;
 mod manifest;
 mod note;

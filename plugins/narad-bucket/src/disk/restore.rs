@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     Local, excluded,
     found::Found,
+    held::Held,
     note::{self, Note},
     reconcile::{Keep, files_of, reconcile},
     state::{LOCAL_ONLY, Shared, State},
@@ -74,7 +75,8 @@ impl Shared {
             found.tree.add(excluded::walk(&*disk, &dir, &name).map_err(local_error)?);
         }
         let Found { tree, next, log_end, log_size, .. } = found;
-        let state = State { tree, next, stored: next, log_end, log_size, ..State::default() };
+        let held = Held::new(log_size, Arc::clone(&options.held_bytes));
+        let state = State { tree, next, stored: next, log_end, held, ..State::default() };
         let shared = Self::new(local, note, (log, heartbeat), state, options);
         if let LocalFiles::Original = files {
             // The bucket lacks the existing local files until this is done.

@@ -85,8 +85,8 @@ impl Shared {
         state.sending = None;
         state.stored = entry.end;
         state.log_end = Position { slot: at.slot + 1, ..at };
-        state.log_size.add(entry.len);
-        if state.log_size.is_long() {
+        state.held.add(entry.len);
+        if state.held.is_long() {
             self.log_is_long.notify_one();
         }
         let (took, bytes, queued) = (begun.elapsed(), entry.len, state.waiting);
@@ -106,7 +106,7 @@ impl Shared {
         let at = self.log.append_patiently(&nothing).await.inspect_err(|_| self.note_replaced())?;
         let mut state = self.state.lock();
         state.log_end = at;
-        state.log_size.add(nothing.len());
+        state.held.add(nothing.len());
         Ok(())
     }
 

@@ -24,6 +24,7 @@ use super::{
     change::{Change, Changes, CreateFile, Kind},
     copy::FETCH_MIB,
     extents::Extent,
+    held::Held,
     objects::Objects,
     tree::{CopyId, FileState, Name, Origin, Tree, sync_waits},
     upkeep::Upkeep,
@@ -39,8 +40,6 @@ pub(super) const LOCAL_ONLY: [&str; 7] =
 pub(super) const SET_ASIDE: &str = "set-aside";
 /// Writes block while more than this many bytes are queued for the bucket.
 const QUEUE_BYTES: usize = 64 << 20;
-/// Writes also block while the log has more than this many bytes, because memory has them too until a checkpoint.
-const HELD_BYTES: u64 = 384 << 20;
 
 /// Lock `names` first, then `writes`, then the lock of a file, then `state`, then `windows`. Never hold `state` during I/O.
 #[derive(Debug)]
@@ -93,20 +92,6 @@ pub(super) enum Effect {
     },
 }
 
-/// The size of a part of the log.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct LogSize {
-    pub(super) entries: u64,
-    pub(super) bytes: u64,
-}
-
-impl LogSize {
-    pub(super) fn add(&mut self, len: usize) {
-        self.entries += 1;
-        self.bytes += len as u64;
-    }
-}
-
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) tree: Tree,
@@ -134,7 +119,7 @@ pub(super) struct State {
     /// The position after the last entry in the log.
     pub(super) log_end: Position,
     /// What the log has got since the last checkpoint began.
-    pub(super) log_size: LogSize,
+    pub(super) held: Held,
     /// How often a file was opened.
     pub(super) open_count: u64,
     pub(super) is_replaced: bool,
@@ -313,7 +298,8 @@ impl Shared {
             let next = state.stored + 1;
             self.wait(&mut state, next)?;
         }
-        while state.log_size.bytes > HELD_BYTES {
+        while state.held.is_full() {
+            self.log_is_long.notify_one();
             self.wait_for_progress(&mut state)?;
         }
         Ok(())
@@ -352,7 +338,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Waits until the next entry or checkpoint is in the bucket.
+    /// Waits until the next entry or checkpoint is in the bucket, for at most a second.
     fn wait_for_progress(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
         if state.is_replaced {
             return Err(replaced());
@@ -361,7 +347,8 @@ impl Shared {
             // The simulation has one thread, so this must not block. The test tries again.
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        self.progress.wait(state);
+        // The checkpoint of another disk can make room too, and that wakes nobody here.
+        self.progress.wait_for(state, Duration::from_secs(1));
         Ok(())
     }
 

@@ -5,17 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{
-    blocking::run_blocking,
-    state::{LogSize, Shared},
-};
+use super::{blocking::run_blocking, state::Shared};
 use crate::{Error, store};
 
-/// Make a checkpoint when the log has this many entries. A start reads each of them, and those that arrive during the
-/// checkpoint.
-const LOG_ENTRIES: u64 = 800;
-/// Make a checkpoint when the log has this many bytes.
-const LOG_BYTES: u64 = 64 << 20;
 /// Make a checkpoint after this time if anything has changed, so that the space of deleted files comes back.
 const INTERVAL: Duration = Duration::from_secs(45);
 /// How often to check what is due.
@@ -44,13 +36,6 @@ enum Work {
     Checkpoint,
     CleanUp,
     Sweep,
-}
-
-impl LogSize {
-    /// Returns true if it is time for a checkpoint.
-    pub(super) fn is_long(self) -> bool {
-        self.entries >= LOG_ENTRIES || self.bytes >= LOG_BYTES
-    }
 }
 
 impl Upkeep {
@@ -105,11 +90,14 @@ impl Shared {
     }
 
     fn is_checkpoint_due(&self) -> bool {
-        let log = self.state.lock().log_size;
+        if self.state.lock().held.is_long() {
+            return true;
+        }
+        let log = self.state.lock().held.size();
         let upkeep = self.upkeep.lock();
         let [failure, ..] = &upkeep.failures;
         let is_late = upkeep.checkpoint_at.elapsed() >= INTERVAL;
-        if log.is_long() || upkeep.is_unfinished {
+        if upkeep.is_unfinished {
             return true;
         }
         is_late && (log.entries > 0 || failure.is_some() || self.objects.lock().is_untidy)
@@ -174,7 +162,7 @@ impl Shared {
 
     /// See [`Figures::checkpoint_age`](super::Figures::checkpoint_age).
     pub(super) fn checkpoint_age(&self) -> Duration {
-        let has_changed = self.state.lock().log_size.entries > 0;
+        let has_changed = self.state.lock().held.size().entries > 0;
         if has_changed || self.awaits_clean_up() {
             self.upkeep.lock().complete_at.elapsed()
         } else {

@@ -193,11 +193,31 @@ async fn only_the_owner_can_prove_that_it_is_the_owner() {
 async fn writes_wait_for_a_checkpoint_when_memory_holds_too_much_of_the_log() {
     let owned = open(&cloud(10)).await;
     let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
-    owned.shared.state.lock().log_size.bytes = 1 << 30;
+    owned.shared.state.lock().held.add(1 << 30);
 
     assert_eq!(file.write_at(b"1", 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
     sleep(Duration::from_secs(2)).await;
     file.write_at(b"1", 0).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn disks_share_their_memory_and_one_without_checkpoints_stops_no_other() {
+    let (options, local) =
+        (Options::default(), || Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() });
+    let stuck = Shared::take_over(local(), Arc::new(cloud(10)), &"a".into(), options.clone()).await.unwrap();
+    let owned = BucketDisk::open(local(), Arc::new(cloud(10)), &"a".into(), options).await.unwrap();
+    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let writes_after = |mib: usize| {
+        owned.shared.state.lock().held.add(mib << 20);
+        file.write_at(b"1", 0).is_ok()
+    };
+    stuck.state.lock().held.add(384 << 20);
+
+    assert_eq!([writes_after(15), writes_after(1)], [true, false]);
+    sleep(Duration::from_millis(500)).await;
+    assert_eq!([writes_after(15), writes_after(1)], [true, false], "after its own checkpoint");
+    drop(stuck);
+    assert_eq!([writes_after(367), writes_after(1)], [true, false]);
 }
 
 /// Gives an owner 50,000 segments of 64 MiB in 200,000 objects. Only their names are real.
