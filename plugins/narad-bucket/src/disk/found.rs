@@ -17,6 +17,8 @@ use crate::{Entries, Error, Position, SharedLog, store};
 
 /// The number of objects to read concurrently.
 const READS: usize = 32;
+/// The most bytes of segments that are preloaded. The rest is fetched when its log opens.
+const SEGMENT_BYTES: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };
 
 /// The state of the directory as read from the bucket.
 #[derive(Default)]
@@ -83,13 +85,20 @@ impl Found {
         log: &SharedLog,
         is_local: impl Fn(&FileState) -> bool,
     ) -> Result<(), Error> {
-        let mut by_object: BTreeMap<Position, Vec<&Piece>> = BTreeMap::new();
-        for piece in
-            self.tree.files_of_a_start().filter(|file| !is_local(file)).flat_map(|file| file.extents.pieces())
-        {
-            if piece.len() < SMALL {
-                by_object.entry(piece.object).or_default().push(piece);
+        let mut small = Vec::new();
+        for file in self.tree.files_of_a_start().filter(|file| !is_local(file)) {
+            let pieces = file.extents.pieces().filter(|piece| piece.len() < SMALL);
+            small.extend(pieces.map(|piece| (if file.is_segment() { piece.len() } else { 0 }, piece)));
+        }
+        // The smallest save the most requests.
+        small.sort_unstable_by_key(|&(counted, piece)| (counted, piece.object, piece.from));
+        let (mut by_object, mut bytes) = (BTreeMap::<Position, Vec<&Piece>>::new(), 0);
+        for (counted, piece) in small {
+            bytes += counted;
+            if bytes > SEGMENT_BYTES {
+                break;
             }
+            by_object.entry(piece.object).or_default().push(piece);
         }
         let loads: Vec<_> = by_object.into_iter().map(|(object, pieces)| load(log, object, pieces)).collect();
         let mut loads = stream::iter(loads).buffer_unordered(READS);

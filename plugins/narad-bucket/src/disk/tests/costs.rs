@@ -220,6 +220,31 @@ async fn disks_share_their_memory_and_one_without_checkpoints_stops_no_other() {
     assert_eq!([writes_after(367), writes_after(1)], [true, false]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_start_preloads_all_state_files_but_only_the_smallest_pieces_of_segments() {
+    let bucket = cloud(0);
+    let owned = open(&bucket).await;
+    for number in 0..40 {
+        let dir = Path::new(DIR).join(format!("p{number}"));
+        owned.create_dir(&dir).unwrap();
+        let (name, len) =
+            [("0.log", 200_000), ("0.log", 100), ("0.log", 200_000), ("state", 250_000)][number % 4];
+        owned.open(&dir.join(name), OpenMode::CreateNew).unwrap().write_all_at(&vec![7; len], 0).unwrap();
+    }
+    let expected = directory_of(&owned.shared).await.unwrap();
+    checkpoint(&owned.shared).await.unwrap();
+
+    let next = own_directory(&SimDisk::new(1), &bucket).await.unwrap();
+
+    let in_memory = [100, 200_000, 250_000].map(|len| {
+        let state = next.state.lock();
+        let pieces = state.tree.files().flat_map(|(_, file)| file.extents.pieces());
+        pieces.filter(|piece| piece.len() == len && piece.in_memory().is_some()).count()
+    });
+    assert_eq!(in_memory, [10, 10, 10], "of 10, 20 and 10");
+    assert!(directory_of(&next).await.unwrap() == expected);
+}
+
 /// Gives an owner 50,000 segments of 64 MiB in 200,000 objects. Only their names are real.
 async fn with_three_terabytes(bucket: &SimBucket) {
     let shared = own_directory(&SimDisk::new(0), bucket).await.unwrap();
