@@ -82,6 +82,13 @@ impl Directory {
         self.retired.lock().contains(&id)
     }
 
+    /// Returns the retired incarnations, if there are some and the directory knows no other.
+    pub(super) fn only_retired(&self) -> Option<Box<[Incarnation]>> {
+        let is_vacant = self.claimed.try_read()?.is_none() && self.histories.lock().is_empty();
+        let retired = self.retired.lock();
+        (is_vacant && !retired.is_empty()).then(|| retired.iter().copied().collect())
+    }
+
     /// Returns the history of the incarnation's partitions. The caller can add to it.
     pub(super) fn history(&self, id: Incarnation) -> Arc<TopicHistory> {
         if self.is_retired(id) {

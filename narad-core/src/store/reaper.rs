@@ -83,6 +83,7 @@ impl Reaper {
                 sweep(store, topic, open) && evict(store, topic, open, now)
             });
             store.remove_leftovers_again();
+            store.topics.free_deleted();
         } else {
             let topics = urgent.iter().filter_map(|name| store.topics.get(name)).collect();
             each_log(store, topics, |topic, open| sweep(store, topic, open));

@@ -107,6 +107,16 @@ impl Topic {
         &self.directory.name
     }
 
+    /// Returns true if the topic has no logs, positions or settings, and `self` is the only way to reach it.
+    pub(super) fn is_unused(self: &Arc<Self>) -> bool {
+        // In this order: a holder of the topic could still pass its consumers on. Only these two hold the directory.
+        Arc::strong_count(self) == 1
+            && Arc::strong_count(&self.consumers) == 1
+            && self.consumers.is_empty()
+            && self.open_count() == 0
+            && self.settings.lock().spec.is_none()
+    }
+
     /// Returns the partition's log if it is open and belongs to this incarnation.
     pub(super) fn find(&self, incarnation: Incarnation, partition: PartitionId) -> Option<Arc<OpenLog>> {
         let logs = self.logs.read();

@@ -383,3 +383,21 @@ fn the_bytes_of_a_topic_are_those_of_its_partitions_open_or_closed_and_files_are
     commit(&store.log(&spec, p(0)).unwrap(), "some bytes");
     assert_eq!(store.stored_bytes(&spec).unwrap(), 2 * open, "an open log has its current size");
 }
+
+#[test]
+fn a_sweep_frees_a_deleted_topic_whose_incarnation_stays_refused() {
+    let bench = Bench::new(seed());
+    let (store, old, new) = (bench.open(), topic("orders", 1), topic("orders", 2));
+    commit(&store.log(&old, p(0)).unwrap(), "old");
+    store.record_position(&old, p(0), position(0, &[]));
+    let policy = topic("orders", 1).retention;
+    store.set_retention("orders", policy.clone());
+    store.delete_topic("orders", old.incarnation).unwrap();
+
+    bench.ticks(&store, 1300);
+
+    assert_eq!(std::sync::Arc::strong_count(&policy), 1);
+    commit(&store.log(&new, p(0)).unwrap(), "new");
+    assert!(matches!(store.log(&old, p(0)), Err(Error::InvalidArgument { name: "incarnation", .. })));
+    assert_eq!(payloads(&store.log(&new, p(0)).unwrap()), ["new"]);
+}

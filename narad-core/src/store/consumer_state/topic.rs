@@ -41,6 +41,10 @@ impl TopicPositions {
         Self { directory, held: Mutex::default() }
     }
 
+    pub(in crate::store) fn is_empty(&self) -> bool {
+        self.held.lock().is_empty()
+    }
+
     /// Returns the position in memory, which may be newer than the files.
     pub(in crate::store) fn recorded(
         &self,
