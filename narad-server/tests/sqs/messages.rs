@@ -1,6 +1,9 @@
 //! Messages of standard queues, and how they meet `/v1`.
 
-use narad_server::broker::{Consume, GroupStart, Headers, Message, NewTopic, Settle, TopicEdit};
+use narad_core::testkit::CallKind;
+use narad_server::broker::{
+    Consume, DeliverTime, GroupStart, Headers, Message, NewTopic, PartitionId, Settle, TopicEdit,
+};
 use serde_json::json;
 
 use crate::support::{Bed, arn, bodies, redrive};
@@ -279,4 +282,36 @@ async fn a_retention_period_that_is_raised_during_a_long_poll_counts() {
     let (received, ()) = tokio::join!(bed.receive_with("q", json!({ "WaitTimeSeconds": 20 })), raise);
 
     assert_eq!(bodies(&received), ["old"]);
+}
+
+#[tokio::test]
+async fn a_count_does_not_read_the_settled_messages_between_those_that_wait() {
+    let bed = Bed::start().await;
+    bed.create("q", json!({})).await;
+    let (producer, consumer) = (bed.session.producer("q").unwrap(), bed.session.consumer("q").unwrap());
+    for batch in 0..200 {
+        let deliver = (batch % 99 == 1).then_some(DeliverTime::After(std::time::Duration::from_secs(900)));
+        let noise: String = (0..100).map(|_| format!("{:x}", rand::random::<u64>())).collect();
+        let message = Message { payload: noise.into(), deliver, ..Message::default() };
+        producer.append(PartitionId(0), vec![message; 10]).await.unwrap();
+        // No consumer sees the last batch.
+        if batch < 199 {
+            for one in
+                consumer.consume(Consume { max: 10, max_bytes: 1 << 20, ..Consume::default() }).await.unwrap()
+            {
+                consumer.settle(one.receipt, Settle::Ack).await.unwrap();
+            }
+        }
+    }
+    drop((producer, consumer));
+    let bed = bed.restart().await;
+    bed.disk.take_calls();
+
+    assert_eq!(bed.counts("q").await, [0, 0, 30]);
+
+    let reads =
+        bed.disk.calls().into_iter().filter(|call| call.kind == CallKind::Read && call.is_on("*.log"));
+    let segment = bed.disk.contents("/data/topics/q/p00000/00000000000000000000.log").unwrap().len() as u64;
+    let read: u64 = reads.map(|call| call.bytes).sum();
+    assert!(read < segment / 2, "{read} of {segment} bytes");
 }

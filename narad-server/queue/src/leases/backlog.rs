@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{QueueError, QueueTopic, Queues, due::Due, partition::Open, shared::Shared};
 
 const READ_RECORDS: usize = 4096;
+/// How many records are read behind settled ones, where more settled ones are likely. Later reads grow.
+const AFTER_GAP: usize = 16;
 const READ_BYTES: usize = 4 << 20;
 
 /// The messages that a group has not settled.
@@ -46,11 +48,23 @@ pub(super) struct Delays {
 }
 
 impl Delays {
-    /// Finds the messages from `from` to `end` that are not due. Reads each record at most once.
-    async fn find(&mut self, shared: &Shared, log: &Log, from: Offset, end: Offset) -> Result<(), Error> {
-        self.read = self.read.max(from);
-        while self.read < end {
-            let most = usize::try_from(end.since(self.read)).unwrap_or(usize::MAX).min(READ_RECORDS);
+    /// Finds the unsettled messages before `end` that are not due. Reads each record at most once.
+    async fn find(
+        &mut self,
+        shared: &Shared,
+        log: &Log,
+        next_unsettled: impl Fn(Offset) -> Offset,
+        end: Offset,
+    ) -> Result<(), Error> {
+        let mut step = AFTER_GAP;
+        loop {
+            let next = next_unsettled(self.read);
+            step = if next > self.read { AFTER_GAP } else { (step * 4).min(READ_RECORDS) };
+            self.read = next;
+            if next >= end {
+                break;
+            }
+            let most = usize::try_from(end.since(next)).unwrap_or(usize::MAX).min(step);
             let batch = match log.read_batch_async(self.read, most, READ_BYTES).await {
                 Err(Error::Expired { oldest, .. }) if oldest > self.read => {
                     self.read = oldest;
@@ -108,7 +122,12 @@ impl Queues {
         shared.assign(&queue);
         let (open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
         let mut delays = delays.lock().await;
-        delays.find(shared, &log, first, end).await?;
+        let next_unsettled = |from: Offset| {
+            queue.with(|state| {
+                state.queue(partition).map_or(from.max(first), |queue| queue.next_unsettled(from))
+            })
+        };
+        delays.find(shared, &log, next_unsettled, end).await?;
         let (delayed, inside) = (delays.count(first..end), delays.count(first.max(from)..end));
         Ok(Backlog { visible: open.all.saturating_sub(open.hidden + inside), leased: open.hidden, delayed })
     }

@@ -25,6 +25,13 @@ impl PartitionQueue {
         !is_aside && (offset < self.base || self.passed.contains(offset))
     }
 
+    /// Returns the first offset from `from` on that is not settled. It can be the end of the log.
+    pub(in crate::leases) fn next_unsettled(&self, from: Offset) -> Offset {
+        let in_line = self.passed.first_absent(from.max(self.base));
+        let aside = self.unsettled.range(from..in_line).next().map_or(in_line, |(offset, _)| offset);
+        self.parked.first(from.get()).map_or(aside, |parked| aside.min(at(parked)))
+    }
+
     /// Returns true if a lease of the message has ended, and it is not settled.
     pub(in crate::leases) fn came_back(&self, offset: Offset) -> bool {
         self.deliveries(offset) > 0
