@@ -107,7 +107,7 @@ impl Topic {
         &self.directory.name
     }
 
-    /// Returns true if the topic has no logs, positions or settings, and `self` is the only way to reach it.
+    /// Returns true if the topic has no logs, positions or spec, and `self` is the only way to reach it.
     pub(super) fn is_unused(self: &Arc<Self>) -> bool {
         // In this order: a holder of the topic could still pass its consumers on. Only these two hold the directory.
         Arc::strong_count(self) == 1

@@ -1,4 +1,4 @@
-//! The map of all topics used since the store was opened. Every request looks one up here.
+//! The map of all topics used since the store was opened, except deleted ones. Every request looks one up here.
 //!
 //! No reference into the map leaves this file, so no caller can hold its lock.
 
@@ -46,12 +46,15 @@ impl Topics {
 
     /// Frees the state of deleted topics that no caller holds, except for their incarnations.
     pub(super) fn free_deleted(&self) {
-        let names: Vec<_> = self.used.iter().map(|topic| Arc::clone(topic.key())).collect();
+        let names: Vec<_> =
+            self.used.iter().filter(|topic| topic.is_unused()).map(|topic| Arc::clone(topic.key())).collect();
         for name in names {
             // Unlike `retain`, this drops the topic's plugins outside the lock.
             self.used.remove_if(&name, |name, topic| {
                 let retired = topic.is_unused().then(|| topic.directory.only_retired()).flatten();
-                retired.map(|retired| self.deleted.lock().insert(Arc::clone(name), retired)).is_some()
+                let Some(retired) = retired else { return false };
+                self.deleted.lock().insert(Arc::clone(name), retired);
+                true
             });
         }
     }

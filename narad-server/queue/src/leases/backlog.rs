@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{QueueError, QueueTopic, Queues, due::Due, partition::Open, shared::Shared};
 
 const READ_RECORDS: usize = 4096;
-/// How many records are read behind settled ones, where more settled ones are likely. Later reads grow.
+/// The size of the first read after settled records. It is small, because more of those are likely to follow.
 const AFTER_GAP: usize = 16;
 const READ_BYTES: usize = 4 << 20;
 

@@ -349,7 +349,9 @@ impl PartitionQueue {
     }
 
     /// Returns a record on which no work has begun, for immediate redelivery. This does not count as a delivery.
+    /// A repeated lease stays in force.
     pub(super) fn undeliver(&mut self, offset: Offset, nonce: u64, now: Duration) -> Result<(), LeaseGone> {
+        self.expire(now);
         if self.leases.get(&offset).is_some_and(|lease| lease.nonce == nonce && lease.is_repeated) {
             return Ok(());
         }

@@ -206,7 +206,7 @@ impl Shared {
                 parts.push(bytes);
                 pieces.push((file, Extent::of(piece)));
             }
-            // This does not copy a single part.
+            // An object with only one part needs no copy.
             (Bytes::from(PutPayload::from_iter(parts)), pieces)
         };
         let (content, pieces) = self.compute(pack).await?;

@@ -14,7 +14,7 @@ const LOG_ENTRIES: u64 = 800;
 const LOG_BYTES: u64 = 64 << 20;
 /// Writes wait while the logs of all disks have this many bytes.
 const FULL_BYTES: u64 = 384 << 20;
-/// Neither limit of bytes applies to a disk that holds less. So it goes on while the checkpoints of another one fail.
+/// A disk below this size ignores both limits of bytes, so that another disk's failing checkpoints cannot stop it.
 const OWN_BYTES: u64 = 16 << 20;
 
 /// The size of a part of the log.

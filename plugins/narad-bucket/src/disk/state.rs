@@ -347,7 +347,7 @@ impl Shared {
             // The simulation has one thread, so this must not block. The test tries again.
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        // The checkpoint of another disk can make room too, and that wakes nobody here.
+        // The checkpoint of another disk can make room too, but does not notify `progress`.
         self.progress.wait_for(state, Duration::from_secs(1));
         Ok(())
     }

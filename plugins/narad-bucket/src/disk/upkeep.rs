@@ -90,14 +90,14 @@ impl Shared {
     }
 
     fn is_checkpoint_due(&self) -> bool {
-        if self.state.lock().held.is_long() {
-            return true;
-        }
-        let log = self.state.lock().held.size();
+        let (is_long, log) = {
+            let held = &self.state.lock().held;
+            (held.is_long(), held.size())
+        };
         let upkeep = self.upkeep.lock();
         let [failure, ..] = &upkeep.failures;
         let is_late = upkeep.checkpoint_at.elapsed() >= INTERVAL;
-        if upkeep.is_unfinished {
+        if is_long || upkeep.is_unfinished {
             return true;
         }
         is_late && (log.entries > 0 || failure.is_some() || self.objects.lock().is_untidy)
