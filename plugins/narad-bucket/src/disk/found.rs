@@ -79,7 +79,7 @@ impl Found {
     }
 
     /// Reads the small pieces that a start needs into memory, with one request for all that share an object. Leaves
-    /// out the files for which `is_local` returns true.
+    /// out the files for which `is_local` returns true, and what exceeds [`SEGMENT_BYTES`].
     pub(super) async fn preload(
         &self,
         log: &SharedLog,

@@ -18,7 +18,7 @@ use crate::Position;
 const OBJECT_BYTES: u64 = 8 << 20;
 /// Small pieces at the end of a segment are joined when the result is this many times as large as the largest of them.
 const FAN_IN: u64 = 8;
-/// The most objects that a start reads for small pieces. Objects that are at least half full of them do not count.
+/// The most objects that a start preloads for small pieces. Objects that are at least half full of them do not count.
 const SCATTERED_OBJECTS: usize = 64;
 /// The most bytes that one checkpoint moves out of old objects, and the most that it takes from directories that are
 /// being included. More would hold up the next checkpoint.
