@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{Client, connect},
-    rt::{TokioExecutor, TokioTimer},
+    rt::TokioExecutor,
 };
 use object_store::{
     ClientConfigKey, ClientOptions, Error, ObjectStore, ObjectStoreScheme, RetryConfig,
@@ -114,9 +114,7 @@ impl HttpConnector for Connector {
         tcp.set_nodelay(true);
         tcp.enforce_http(false);
         let connector = tls.https_or_http().enable_http1().wrap_connector(tcp);
-        // Without a timer, idle connections would keep their buffers for ever.
-        let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
-        Ok(HttpClient::new(Service(client)))
+        Ok(HttpClient::new(Service(Client::builder(TokioExecutor::new()).build(connector))))
     }
 }
 
