@@ -12,7 +12,7 @@ use serde_json::{from_value, json};
 use tokio::time::sleep;
 
 use crate::{
-    sim_cluster::PATIENCE,
+    sim_cluster::{PATIENCE, Point},
     support::{
         NODES, calm, create, message, partition_at, payload, produce, receive, request, start, stored, until,
     },
@@ -259,14 +259,16 @@ async fn a_client_that_has_closed_its_sending_side_gets_the_message_that_waits_a
     let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
     let request =
         format!("GET /v1/topics/t/consume?partition={partition} HTTP/1.1\r\nhost: localhost\r\n\r\n");
-    for number in 0..10 {
-        session.producer("t").unwrap().append(partition, vec![message(number, None)]).await.unwrap();
-        let (mut client, mut answer) = (tokio::net::TcpStream::connect(&addr).await.unwrap(), String::new());
+    session.producer("t").unwrap().append(partition, vec![message("waits", None)]).await.unwrap();
+    let (mut client, mut answer) = (tokio::net::TcpStream::connect(&addr).await.unwrap(), String::new());
+    let leased = cluster.snares.set(Point::After("consume"));
+    client.write_all(request.as_bytes()).await.unwrap();
+    let on_its_way = leased.await;
 
-        client.write_all(request.as_bytes()).await.unwrap();
-        client.shutdown().await.unwrap();
+    client.shutdown().await.unwrap();
+    sleep(Duration::from_millis(200)).await;
+    drop(on_its_way);
 
-        client.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{number}: {answer}");
-    }
+    client.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
