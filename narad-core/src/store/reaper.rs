@@ -1,5 +1,5 @@
 //! Periodic maintenance of open logs: applies retention, closes idle logs, reopens poisoned ones, and releases file
-//! descriptors.
+//! descriptors. It also frees what deleted topics have left.
 //!
 //! One reaper serves all logs of the store. It never waits for a partition's guard: if another thread has it, that thread
 //! is using its files, and the reaper skips the log until the next step. If a reaper hangs on a log, its

@@ -109,7 +109,7 @@ impl Topic {
 
     /// Returns true if the topic has no logs, positions or spec, and `self` is the only way to reach it.
     pub(super) fn is_unused(self: &Arc<Self>) -> bool {
-        // In this order: a holder of the topic could still pass its consumers on. Only these two hold the directory.
+        // Check the topic first, because its holder could still clone `consumers`. Nothing else refers to the directory.
         Arc::strong_count(self) == 1
             && Arc::strong_count(&self.consumers) == 1
             && self.consumers.is_empty()

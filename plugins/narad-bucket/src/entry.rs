@@ -39,7 +39,7 @@ pub(crate) fn encode(needed: Position, payload: Option<&[u8]>) -> Bytes {
 
 /// Like [`encode`], with `message` as the payload. This saves a copy of it.
 pub(crate) fn encode_message(needed: Position, message: &impl Message) -> Bytes {
-    // A buffer that grows always has room.
+    // Encoding fails only if the buffer is full, and `BytesMut` grows.
     encode_with(needed, false, message.encoded_len(), |body| _ = message.encode(body))
 }
 

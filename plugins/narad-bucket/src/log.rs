@@ -27,7 +27,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an append waits for the check for a newer session. After a timeout, the next append checks again.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The options of a [`SharedLog`]. Disks that get clones of one value share the memory for their writes.
+/// The options of a [`SharedLog`]. Disks that are opened with clones of the same options share one limit of memory for writes.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Options {

@@ -72,6 +72,6 @@ pub enum Settle {
     },
     /// The consumer never got the record, or has not touched it. It is delivered again at once, and this delivery does
     /// not count.
-    /// A lease that the repeat of an [attempt](super::Runs::attempt) has got too stays in force.
+    /// This has no effect if a repeated [attempt](super::Runs::attempt) has received the same lease.
     Undelivered,
 }

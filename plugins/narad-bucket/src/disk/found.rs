@@ -90,7 +90,7 @@ impl Found {
             let pieces = file.extents.pieces().filter(|piece| piece.len() < SMALL);
             small.extend(pieces.map(|piece| (if file.is_segment() { piece.len() } else { 0 }, piece)));
         }
-        // The smallest save the most requests.
+        // Each preloaded piece saves a request, so take the smallest first. Only segments count against the limit.
         small.sort_unstable_by_key(|&(counted, piece)| (counted, piece.object, piece.from));
         let (mut by_object, mut bytes) = (BTreeMap::<Position, Vec<&Piece>>::new(), 0);
         for (counted, piece) in small {
