@@ -177,6 +177,10 @@ fn sweep_once(
     let recorded = topic.consumers.recorded(spec.incarnation, partition);
     let stored = if recorded.is_none() { Some(store.read_position(&paths)?) } else { None };
     let log = Log::open(&store.runtime, paths.dir(), spec.log_options(partition))?;
+    // The retention may have changed since the walk began.
+    if let Some(now) = topic.spec().filter(|now| now.incarnation == spec.incarnation) {
+        log.set_retention(now.retention);
+    }
     let position = stored.map(|stored| stored.for_log(log.high_watermark())).or(recorded).unwrap_or_default();
     let swept = catch_unwind(AssertUnwindSafe(|| {
         store.sweep(topic, (spec.incarnation, partition), &log, position.frontier)

@@ -206,6 +206,15 @@ impl Store {
         self.inner.ailments(patience)
     }
 
+    /// Opens the incarnation's logs with `spec` from now on, even for a caller that passes an older one. This lasts until
+    /// the next call for the topic, or until `spec` is dropped. Call it before you change the open logs.
+    #[doc(hidden)]
+    pub fn prefer(&self, spec: &Arc<TopicSpec>) {
+        if let Ok(topic) = self.inner.topics.get_or_create(&spec.name) {
+            topic.prefer(spec);
+        }
+    }
+
     /// Replaces the retention of a topic's open logs at once. Logs that are opened later use their [`TopicSpec`]. Never
     /// blocks on file I/O.
     pub fn set_retention(&self, topic: &str, policy: Arc<dyn RetentionPolicy>) {

@@ -57,7 +57,7 @@ impl Inner {
         if let Some(open) = self.open_log(spec, partition)? {
             return Ok(open.log.clone());
         }
-        let mark = topic.mark();
+        let (spec, mark) = topic.begin_open(spec);
         let prepared = guarded.prepare(self, spec.incarnation);
         // A delete can come between a failed claim and this check.
         if matches!(prepared, Err(Error::Missing { .. })) && !topic.directory.is_retired(spec.incarnation) {
@@ -72,7 +72,7 @@ impl Inner {
             tracing::warn!(topic = %spec.name, %partition, "the partition is empty, but it had messages; they are lost, unless the broker was killed while it wrote the first one");
         }
         let open = OpenLog::new(log.clone(), spec.incarnation, partition, spec.retention.clone(), self.now());
-        topic.install(open, spec, mark);
+        topic.install(open, &spec, mark);
         Ok(log)
     }
 

@@ -39,6 +39,7 @@ pub(super) struct Topic {
     pub(super) missing: Mutex<BTreeSet<PartitionId>>,
     /// True if any partition has a consumer position; `None` until the files were looked at.
     pub(super) consumed: Mutex<Option<bool>>,
+    /// Taken before `logs`.
     settings: Mutex<Settings>,
     /// True while a codec of the topic is being maintained.
     pub(super) maintaining: AtomicBool,
@@ -49,8 +50,18 @@ pub(super) struct Topic {
 struct Settings {
     /// The settings of the last open, with later changes applied.
     spec: Option<TopicSpec>,
+    /// See [`Store::prefer`](super::Store::prefer).
+    preferred: Weak<TopicSpec>,
     retention: Changes<Arc<dyn RetentionPolicy>>,
     codec: Changes<(Arc<dyn Codec>, CodecSet)>,
+}
+
+impl Settings {
+    /// Returns the preferred spec of the incarnation, or else `given`.
+    fn newest(&self, given: &TopicSpec) -> TopicSpec {
+        let preferred = self.preferred.upgrade().filter(|spec| spec.incarnation == given.incarnation);
+        preferred.as_deref().unwrap_or(given).clone()
+    }
 }
 
 /// A setting's latest value, and how often it has changed.
@@ -191,15 +202,20 @@ impl Topic {
         });
     }
 
-    /// Returns the current change counts. Call it before an open; see [`install`](Self::install).
-    pub(super) fn mark(&self) -> Mark {
+    pub(super) fn prefer(&self, spec: &Arc<TopicSpec>) {
+        self.settings.lock().preferred = Arc::downgrade(spec);
+    }
+
+    /// Returns the spec to open a log with, and the current change counts for [`install`](Self::install).
+    pub(super) fn begin_open(&self, given: &TopicSpec) -> (TopicSpec, Mark) {
         let settings = self.settings.lock();
-        Mark { retention: settings.retention.count, codec: settings.codec.count }
+        (settings.newest(given), Mark { retention: settings.retention.count, codec: settings.codec.count })
     }
 
     /// Returns the settings for opening a log of this topic, if they are known.
     pub(super) fn spec(&self) -> Option<TopicSpec> {
-        self.settings.lock().spec.clone()
+        let settings = self.settings.lock();
+        settings.spec.as_ref().map(|spec| settings.newest(spec))
     }
 
     /// Stores the settings of a topic whose logs are not open yet.
@@ -212,45 +228,37 @@ impl Topic {
     /// Adds a log that was opened with `spec` to the map. A retention or codec that was set after `mark` was taken is
     /// applied to it. So if a change and an open overlap, the log gets the new setting, and neither waits for the
     /// other.
-    pub(super) fn install(&self, mut open: OpenLog, spec: &TopicSpec, mark: Mark) -> Arc<OpenLog> {
-        if let Some(cold) = self.cold.lock().get(&open.partition) {
+    pub(super) fn install(&self, mut open: OpenLog, spec: &TopicSpec, mark: Mark) {
+        let partition = open.partition;
+        if let Some(cold) = self.cold.lock().get(&partition) {
             open.inherit_frontier(cold.frontier);
         }
-        let open = Arc::new(open);
-        self.logs.write().insert(open.partition, open.clone());
-        self.cold.lock().remove(&open.partition);
+        // Held until the log is in the map. So nobody finds it with old settings, and a later change finds it.
+        let mut settings = self.settings.lock();
+        let mut spec = settings.newest(spec);
+        if let Some(policy) = settings.retention.since(mark.retention) {
+            open.set_retention(policy.clone());
+            spec.retention = policy;
+        }
+        if let Some((codec, readable)) = settings.codec.since(mark.codec) {
+            set_codec(&open, &codec, &readable);
+            (spec.codec, spec.readable) = (codec, readable);
+        }
+        open.log.set_segment_bytes(spec.segment_bytes);
+        // Partitions are only ever added, so a spec with fewer partitions is out of date.
+        let before = settings.spec.as_ref().filter(|before| before.incarnation == spec.incarnation);
+        let before = before.map(|before| before.partitions);
+        spec.partitions = before.unwrap_or(0).max(spec.partitions);
+        open.log.set_partitions(spec.partitions);
+        if before.is_some_and(|before| before < spec.partitions) {
+            self.open_logs().iter().for_each(|open| open.log.set_partitions(spec.partitions));
+        }
+        settings.spec = Some(spec);
+        self.logs.write().insert(partition, Arc::new(open));
+        drop(settings);
+        self.cold.lock().remove(&partition);
         // Its directory may have been away.
         self.consumed.lock().take_if(|consumed| !*consumed);
-        let (policy, codec) = {
-            let mut settings = self.settings.lock();
-            let (policy, codec) =
-                (settings.retention.since(mark.retention), settings.codec.since(mark.codec));
-            let mut spec = spec.clone();
-            // Partitions are only ever added, so a spec with fewer partitions is out of date.
-            let before = settings.spec.as_ref().filter(|before| before.incarnation == spec.incarnation);
-            let before = before.map(|before| before.partitions);
-            spec.partitions = before.unwrap_or(0).max(spec.partitions);
-            // Under the lock, so that an open beside this one cannot set an older number afterwards.
-            open.log.set_partitions(spec.partitions);
-            if before.is_some_and(|before| before < spec.partitions) {
-                self.open_logs().iter().for_each(|open| open.log.set_partitions(spec.partitions));
-            }
-            if let Some(policy) = &policy {
-                spec.retention = policy.clone();
-            }
-            if let Some((codec, readable)) = &codec {
-                (spec.codec, spec.readable) = (codec.clone(), readable.clone());
-            }
-            settings.spec = Some(spec);
-            (policy, codec)
-        };
-        if let Some(policy) = policy {
-            open.set_retention(policy);
-        }
-        if let Some((codec, readable)) = codec {
-            set_codec(&open, &codec, &readable);
-        }
-        open
     }
 
     pub(super) fn set_retention(&self, policy: &Arc<dyn RetentionPolicy>) {

@@ -153,3 +153,17 @@ fn an_open_with_settings_from_before_the_change_ends_with_the_new_codec() {
     commit(&log, b"first");
     assert_eq!(written(&bench), [6]);
 }
+
+#[test]
+fn a_preferred_spec_overrules_that_of_an_open_only_in_its_incarnation() {
+    let bench = Bench::new(1);
+    let (store, newer, mut successor) = (bench.open(), Arc::new(spec(6)), spec(5));
+    successor.incarnation = topic("orders", 2).incarnation;
+
+    store.prefer(&newer);
+
+    commit(&store.log(&spec(5), p(0)).unwrap(), b"first");
+    assert_eq!(written(&bench), [6]);
+    commit(&store.log(&successor, p(0)).unwrap(), b"first");
+    assert_eq!(written(&bench), [5]);
+}

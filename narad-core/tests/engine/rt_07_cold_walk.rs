@@ -13,7 +13,7 @@ use narad_core::{
     format::Batch,
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{CallKind, Failure, Fault},
+    testkit::{CallKind, Failure, Fault, Gate},
 };
 
 use crate::store_support::{Bench, TakeSettled, at, p, position, topic};
@@ -268,4 +268,21 @@ fn rt_07_a_log_that_is_opened_again_still_knows_what_is_settled() {
 
     minutes(&bench, &store, 3);
     assert_eq!(log.oldest_offset(), at(2));
+}
+
+#[test]
+fn rt_07_a_running_walk_deletes_nothing_under_a_retention_that_was_replaced() {
+    let bench = Bench::new(1);
+    let (store, spec, _) = closed(&bench);
+    let gate = Gate::new();
+    bench.disk.inject(Fault::hold(CallKind::Open, &gate).named("00000000000000000000.log"));
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| minutes(&bench, &store, 60));
+        gate.wait_for(1);
+        store.set_retention("orders", topic("orders", 1).retention);
+        gate.open();
+    });
+
+    assert_eq!(store.log(&spec, p(0)).unwrap().oldest_offset(), at(0));
 }

@@ -197,9 +197,6 @@ impl Catalog {
             Ok(entry) => return Ok(entry),
             Err(before) => before.filter(|before| before.topic.id == topic.id),
         };
-        if let (Ok(spec), Some(before)) = (&built, &before) {
-            self.change_open_logs(spec, before);
-        }
         let built = built.map_err(|why| {
             if before.as_ref().is_none_or(|before| before.check_served().is_ok()) {
                 tracing::error!(topic = %topic.name, %why, "the topic is not served, and nothing of it touched");
@@ -207,6 +204,13 @@ impl Catalog {
             Unserved { why: Arc::new(why), since: self.runtime.clock().monotonic() }
         });
         let entry = Arc::new(Hosted::new(topic, self.role, version, built, history, before.as_deref()));
+        if let Ok(spec) = entry.spec() {
+            // A running request can still open logs with the version that it has looked up.
+            self.store.prefer(spec);
+            if let Some(before) = &before {
+                self.change_open_logs(spec, before);
+            }
+        }
         place.insert(Arc::clone(&entry));
         Ok(entry)
     }

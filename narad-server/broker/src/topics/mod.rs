@@ -13,6 +13,8 @@ mod schemas;
 mod settings;
 mod state;
 mod table;
+#[cfg(test)]
+mod tests;
 mod turns;
 
 pub(crate) use self::{

@@ -1,0 +1,30 @@
+//! A request goes on with the topic that it has looked up, while another request changes it.
+
+use serde_json::{Value, from_value, json};
+
+use crate::{GroupStart, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
+
+async fn create(session: &Session, settings: Value) -> Topic {
+    let new =
+        NewTopic { name: "t".to_owned(), settings: from_value(settings).unwrap(), ..NewTopic::default() };
+    session.create_topic(new).await.unwrap()
+}
+
+fn edit(settings: Value) -> TopicEdit {
+    TopicEdit { settings: from_value(settings).unwrap(), ..TopicEdit::default() }
+}
+
+#[tokio::test]
+async fn a_request_from_before_a_change_opens_logs_with_the_new_settings() {
+    let (broker, session) = start().await;
+    let topic = create(&session, json!({"partitions": 1, "codec": "none"})).await;
+    let before = broker.0.topics.get("t").await.unwrap();
+    session.update_topic(&topic, edit(json!({"codec": "zstd"}))).await.unwrap();
+
+    broker.0.topics.create_group(&before, "g", GroupStart::Latest).await.unwrap();
+
+    let zeros = Message { payload: vec![0; 100_000].into(), ..Message::default() };
+    session.producer("t").unwrap().append(PartitionId(0), vec![zeros]).await.unwrap();
+    let bytes = session.describe("t", None, None).await.unwrap().partitions.remove(0).stats.unwrap().bytes;
+    assert!((1..1000).contains(&bytes), "{bytes} bytes are not compressed");
+}
