@@ -23,7 +23,6 @@ use super::{
     pump,
     shared::Shared,
     signals::Signals,
-    topic::TopicQueue,
 };
 
 /// How many deleted incarnations to remember, so that a late request does not recreate their queue.
@@ -196,14 +195,18 @@ impl Queues {
     /// Applies changed settings of a topic, then serves waiting consumers: a limit may have been raised or a partition
     /// added.
     pub fn configure(&self, topic: &QueueTopic) {
-        for queue in self.shared.queues_of(topic.spec.incarnation) {
-            queue.configure(topic);
-            queue.with(|state| {
-                let partitions = (0..state.topic.spec.partitions).map(PartitionId);
-                partitions.for_each(|partition| state.limit_deliveries(partition, &self.shared.store));
-            });
+        let id = topic.id();
+        {
+            let mut topics = self.shared.topics.write();
+            let is_newer = topics.changed.get(&id.topic).is_none_or(|known| known.version < topic.version);
+            if is_newer && !topics.is_forgotten(id) {
+                topics.changed.insert(id.topic, topic.clone());
+            }
         }
-        self.shared.signals.ready(topic.spec.incarnation, None);
+        for queue in self.shared.queues_of(id.topic) {
+            queue.configure(topic, &self.shared.store);
+        }
+        self.shared.signals.ready(id.topic, None);
     }
 
     /// Serves the waiting consumers of a topic. Call it when retention has deleted messages: they may have held up
@@ -214,8 +217,8 @@ impl Queues {
 
     /// Forgets a deleted topic. Its leases end, waiting consumers get an empty answer, and late requests find nothing.
     pub fn forget(&self, _topic: &str, id: Incarnation) {
-        let queues = self.shared.queues_of(id);
-        self.remove(QueueId { topic: id, group: 0 }, &queues);
+        self.remove(QueueId { topic: id, group: 0 }, u64::MAX);
+        self.shared.topics.write().changed.remove(&id);
         self.shared.details.lock().retain(|(topic, _), _| *topic != id);
         self.shared.searched.lock().retain(|(topic, _), _| *topic != id);
         self.shared.expiries.lock().retain(|(topic, _), _| *topic != id);
@@ -229,7 +232,7 @@ impl Queues {
     /// Forgets a deleted group of a topic, as [`forget`](Self::forget) does with a topic.
     pub fn forget_group(&self, topic: &QueueTopic) {
         let id = topic.id();
-        self.remove(id, self.shared.find(id).as_slice());
+        self.remove(id, id.group);
         for partition in topic.spec.partitions_here() {
             if let Some(details) = self.shared.known_details(id.topic, partition) {
                 details.forget(id.group);
@@ -238,16 +241,17 @@ impl Queues {
         }
     }
 
-    fn remove(&self, id: QueueId, queues: &[Arc<TopicQueue>]) {
-        {
+    /// Ends the queues of a topic's groups, from `id` to `last_group`.
+    fn remove(&self, id: QueueId, last_group: u64) {
+        let queues: Vec<_> = {
             let mut topics = self.shared.topics.write();
             if topics.forgotten.len() >= FORGOTTEN {
                 topics.forgotten.pop_front();
             }
             topics.forgotten.push_back(id);
-            queues.iter().for_each(|queue| drop(topics.by_id.remove(&queue.id)));
-        }
-        for queue in queues {
+            topics.by_id.extract_if(id..=QueueId { group: last_group, ..id }, |_, _| true).collect()
+        };
+        for (_, queue) in queues {
             queue.with(|state| {
                 state.deleted = true;
                 state.cells.clear();

@@ -53,11 +53,18 @@ pub(super) struct Shared {
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     pub(super) by_id: BTreeMap<QueueId, Arc<TopicQueue>>,
+    /// The newest settings of each topic that has changed. The request that creates a queue can have older ones.
+    pub(super) changed: HashMap<Incarnation, QueueTopic>,
     /// Deleted topics and groups. A topic is represented by its default group.
     pub(super) forgotten: VecDeque<QueueId>,
 }
 
 impl Topics {
+    /// Returns true if the group or its topic was deleted.
+    pub(super) fn is_forgotten(&self, id: QueueId) -> bool {
+        self.forgotten.iter().any(|gone| *gone == id || *gone == QueueId { group: 0, ..id })
+    }
+
     /// Returns the queues of all groups of a topic.
     pub(super) fn of(&self, topic: Incarnation) -> impl Iterator<Item = &Arc<TopicQueue>> {
         let (first, last) = (QueueId { topic, group: 0 }, QueueId { topic, group: u64::MAX });
@@ -124,14 +131,16 @@ impl Shared {
     pub(super) fn topic(&self, topic: &QueueTopic) -> Option<Arc<TopicQueue>> {
         let id = topic.id();
         if let Some(queue) = self.find(id) {
-            queue.configure(topic);
+            queue.configure(topic, &self.store);
             return Some(queue);
         }
         let mut topics = self.topics.write();
-        if topics.forgotten.iter().any(|gone| *gone == id || *gone == QueueId { group: 0, ..id }) {
+        if topics.is_forgotten(id) {
             return None;
         }
-        let queue = topics.by_id.entry(id).or_insert_with(|| Arc::new(TopicQueue::new(topic)));
+        let newest = topics.changed.get(&id.topic).filter(|changed| changed.version > topic.version);
+        let topic = QueueTopic { group: topic.group.clone(), ..newest.unwrap_or(topic).clone() };
+        let queue = topics.by_id.entry(id).or_insert_with(|| Arc::new(TopicQueue::new(&topic)));
         Some(Arc::clone(queue))
     }
 }

@@ -133,11 +133,12 @@ impl TopicQueue {
 
     /// Applies settings if they are newer than the current ones. A request that looked the topic up before a change may
     /// arrive after it.
-    pub(super) fn configure(&self, topic: &QueueTopic) {
+    pub(super) fn configure(&self, topic: &QueueTopic, store: &Store) {
         self.with(|state| {
             if topic.version > state.topic.version {
                 state.topic = QueueTopic { group: state.topic.group.clone(), ..topic.clone() };
                 state.apply_settings();
+                state.numbers(None).for_each(|number| state.limit_deliveries(PartitionId(number), store));
             }
         });
     }

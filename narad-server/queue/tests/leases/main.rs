@@ -12,6 +12,7 @@ mod inactive;
 #[path = "../common/newest_segment.rs"]
 mod newest_segment;
 mod race_leases;
+mod settings;
 mod stop;
 mod support;
 mod waiting;
