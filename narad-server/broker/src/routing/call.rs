@@ -3,11 +3,9 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::Topic;
-use narad_produce_log::spans;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     sync::Notify,
@@ -17,12 +15,11 @@ use tokio::{
 use super::{
     Shards, owners,
     served::Served,
-    shards::Node,
-    wire::{self, Header, Refusal, Reply},
+    wire::{Refusal, Reply},
 };
 use crate::{
     BrokerError,
-    cluster::{CallError, View},
+    cluster::CallError,
     shard::{Hosted, Shard, ShardApi},
 };
 
@@ -32,10 +29,6 @@ pub(super) const HAND_OVER: Duration = Duration::from_secs(3);
 pub(super) const TAKEOVER: Duration = Duration::from_secs(12);
 /// The pause before an owner is asked again.
 pub(super) const RETRY: Duration = Duration::from_millis(50);
-/// While a call has no answer, its node is pinged this often.
-pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
-/// A node counts as silent if a ping takes longer. It then gets no calls until it answers one.
-const SILENCE: Duration = Duration::from_secs(2);
 
 /// One thing that a shard or a node can be asked.
 pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -324,103 +317,6 @@ impl Shards {
             if Instant::now() >= until || timeout_at(until, changed).await.is_err() {
                 return (0, Err(Box::pin(self.away(shard, &why)).await));
             }
-        }
-    }
-
-    /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
-    pub(super) async fn send<C: Call>(
-        &self,
-        node: &Node,
-        to: &Arc<str>,
-        shard: Option<u32>,
-        call: &C,
-    ) -> Result<Reply<C::Answer>, CallError> {
-        if node.silent.lock().contains(to) {
-            node.calls.count(C::NAME, "not_sent");
-            return Err(CallError::NotSent("it does not answer".to_owned()));
-        }
-        let request = wire::request(&self.header::<C>(shard), call);
-        let begun = Instant::now();
-        let answered = tokio::select! {
-            biased;
-            answered = node.cluster.call(to, request.map_err(|error| CallError::NotSent(error.to_string()))?) => answered,
-            () = until_replaced(node, to, shard) => Err(CallError::Lost("it was replaced".to_owned())),
-            () = self.until_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
-        };
-        // A connect can time out before a ping does.
-        if matches!(answered, Err(CallError::NotSent(_))) && begun.elapsed() >= PING_PAUSE {
-            self.avoid(node, to);
-        }
-        let reply = answered.and_then(|bytes| {
-            wire::read::<Reply<C::Answer>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
-        });
-        let outcome = match &reply {
-            Ok(Reply { outcome: Some(Ok(_)), .. }) => "ok",
-            Ok(Reply { outcome: Some(Err(_)), .. }) => "refused",
-            Ok(_) => "not_owner",
-            Err(CallError::NotSent(_)) => "not_sent",
-            Err(CallError::Lost(_)) => "lost",
-        };
-        node.calls.count(C::NAME, outcome);
-        reply
-    }
-
-    fn header<C: Call>(&self, shard: Option<u32>) -> Header {
-        let (call, from) = (C::NAME.to_owned(), self.node_id().to_owned());
-        Header { call, shard, from, version: self.version(), traceparent: spans::traceparent() }
-    }
-
-    /// Waits until the node `to` does not answer a ping.
-    async fn until_silent(&self, node: &Node, to: &Arc<str>) {
-        loop {
-            sleep(PING_PAUSE).await;
-            if timeout(SILENCE, node.cluster.call(to, self.ping())).await.is_err() {
-                return self.avoid(node, to);
-            }
-        }
-    }
-
-    /// Makes calls to the node `to` fail at once, until it answers or is no member. A task pings it, so no request waits.
-    fn avoid(&self, node: &Node, to: &Arc<str>) {
-        if !node.silent.lock().insert(Arc::clone(to)) {
-            return;
-        }
-        let (cluster, silent, to) = (Arc::clone(&node.cluster), Arc::clone(&node.silent), Arc::clone(to));
-        let (ping, home, mut view) = (self.ping(), Arc::clone(&self.at_home.tenure), node.view.clone());
-        tokio::spawn(async move {
-            let answers = async {
-                while !matches!(timeout(SILENCE, cluster.call(&to, ping.clone())).await, Ok(Ok(_))) {
-                    sleep(RETRY).await;
-                }
-            };
-            tokio::select! {
-                () = answers => {}
-                _ = view.wait_for(|view| view.member(&to).is_none()) => {}
-                () = home.leaves() => {}
-            }
-            silent.lock().remove(&to);
-        });
-    }
-
-    fn ping(&self) -> Bytes {
-        // Without a version, the node has nothing to catch up with.
-        let header = Header { version: 0, traceparent: None, ..self.header::<Ping>(None) };
-        wire::request(&header, &Ping {}).unwrap_or_default()
-    }
-}
-
-/// Waits until the node `to` has ended, or has not owned `shard` for a moment. The last answers of an owner may arrive
-/// after it has given the shard away.
-async fn until_replaced(node: &Node, to: &str, shard: Option<u32>) {
-    let is_gone = |view: &Arc<View>| match shard {
-        Some(shard) => view.owner(shard).is_none_or(|owner| *owner.id != *to),
-        None => view.member(to).is_none(),
-    };
-    let mut view = node.view.clone();
-    while view.wait_for(is_gone).await.is_ok() {
-        sleep(PING_PAUSE).await;
-        if is_gone(&view.borrow()) {
-            return;
         }
     }
 }

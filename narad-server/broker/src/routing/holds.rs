@@ -10,7 +10,8 @@ use tokio::{
 
 use super::{
     Shards,
-    call::{At, Call, End, Ending, HAND_OVER, PING_PAUSE, RETRY, TAKEOVER, TopicRef},
+    call::{At, Call, End, Ending, HAND_OVER, RETRY, TAKEOVER, TopicRef},
+    send::PING_PAUSE,
 };
 use crate::{
     BrokerError,

@@ -1,8 +1,8 @@
 //! Finds the shard of each partition, in this process or on another node, and makes all shards look like one.
 //!
 //! With one shard, produce, consume and ack go straight to it. Other requests are split into [calls](call::Call), which
-//! run here or travel to the shard's owner (`call.rs`, `wire.rs`). Each file below has the calls for one subject, next
-//! to the code that splits a request and joins the answers.
+//! run here or travel to the shard's owner (`call.rs`, `send.rs`, `wire.rs`). Each file below has the calls for one
+//! subject, next to the code that splits a request and joins the answers.
 
 mod call;
 mod changes;
@@ -20,6 +20,7 @@ mod places;
 mod queues;
 mod reads;
 mod reports;
+mod send;
 mod served;
 mod settle;
 mod shards;
