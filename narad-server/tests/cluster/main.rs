@@ -13,6 +13,7 @@ mod copies;
 mod cuts;
 mod joining;
 mod keys;
+mod late_calls;
 mod listener;
 mod local_commands;
 mod local_faults;

@@ -20,28 +20,42 @@ pub(crate) enum Point {
 }
 
 type Loop = (Point, oneshot::Sender<oneshot::Sender<()>>);
+type Break = (&'static str, oneshot::Sender<(String, Bytes)>);
 
 /// The snares of all nodes.
 #[derive(Clone, Default)]
-pub(crate) struct Snares(Arc<Mutex<Vec<Loop>>>);
+pub(crate) struct Snares {
+    loops: Arc<Mutex<Vec<Loop>>>,
+    breaks: Arc<Mutex<Option<Break>>>,
+}
+
+fn has(request: &[u8], text: &str) -> bool {
+    request.windows(text.len()).any(|part| part == text.as_bytes())
+}
 
 impl Snares {
     /// Catches the next call that fits. The future ends when it is caught. The call goes on when its output is dropped.
     pub(crate) fn set(&self, point: Point) -> impl Future<Output = oneshot::Sender<()>> + use<> {
         let (caught, is_caught) = oneshot::channel();
-        self.0.lock().unwrap().push((point, caught));
+        self.loops.lock().unwrap().push((point, caught));
         async move {
             timeout(PATIENCE, is_caught).await.unwrap_or_else(|_| panic!("no call came {point:?}")).unwrap()
         }
     }
 
+    /// Breaks the connection under the next call that fits. Returns its address and its bytes, which can still arrive.
+    pub(crate) fn break_under(&self, text: &'static str) -> oneshot::Receiver<(String, Bytes)> {
+        let (caught, call) = oneshot::channel();
+        *self.breaks.lock().unwrap() = Some((text, caught));
+        call
+    }
+
     async fn pass(&self, request: &[u8], is_answered: bool) {
-        let has = |text: &str| request.windows(text.len()).any(|part| part == text.as_bytes());
         let fits = |(point, _): &mut Loop| match *point {
-            Point::Before(text) => !is_answered && has(text),
-            Point::After(text) => is_answered && has(text),
+            Point::Before(text) => !is_answered && has(request, text),
+            Point::After(text) => is_answered && has(request, text),
         };
-        let Some((_, caught)) = self.0.lock().unwrap().extract_if(.., fits).next() else { return };
+        let Some((_, caught)) = self.loops.lock().unwrap().extract_if(.., fits).next() else { return };
         let (release, released) = oneshot::channel();
         drop(caught.send(release));
         _ = released.await;
@@ -55,6 +69,10 @@ pub(super) struct Snared(pub(super) SimNetwork, pub(super) Snares);
 impl Network for Snared {
     async fn call(&self, addr: &str, request: Bytes) -> Result<Bytes, NetworkError> {
         let Self(network, snares) = self;
+        if let Some((_, caught)) = snares.breaks.lock().unwrap().take_if(|(text, _)| has(&request, text)) {
+            _ = caught.send((addr.to_owned(), request));
+            return Err(NetworkError::Lost("connection reset".to_owned()));
+        }
         snares.pass(&request, false).await;
         let answer = network.call(addr, request.clone()).await;
         snares.pass(&request, true).await;

@@ -31,7 +31,7 @@ metrics! {
     CLUSTER_UNOWNED = Gauge "narad_cluster_shards_without_owner", "Shards that no node owns, as this one sees them.";
     CLUSTER_EPOCH = Gauge "narad_cluster_shard_epoch", "For each shard that this node serves, the number of owners that it has had.";
     CLUSTER_OPENS = Histogram "narad_cluster_shard_open_seconds", "How long this node took to open a shard, by how it got it: takeover, hand_over.";
-    CLUSTER_CALLS = Counter "narad_cluster_rpc_requests_total", "Calls to other nodes, by outcome: ok, refused, not_owner, not_sent, lost.";
+    CLUSTER_CALLS = Counter "narad_cluster_rpc_requests_total", "Calls to other nodes, by outcome: ok, refused, late, not_owner, not_sent, lost.";
     CLUSTER_METADATA_AGE = Gauge "narad_cluster_metadata_age_seconds", "For how long this node has not reached the leader; 0 while it does.";
     CLUSTER_MOVES = Gauge "narad_cluster_moves", "Moves of partitions in the whole cluster, by state: waiting, copying, switching, blocked.";
     CLUSTER_ETCD = Histogram "narad_cluster_etcd_round_trip_seconds", "How long etcd took to answer the keep-alives of this node.";

@@ -22,7 +22,7 @@ use super::{
     settle,
     shards::shards_in_use,
     snapshots, status,
-    wire::{self, Header},
+    wire::{self, Header, Refusal, Reply},
     writes,
 };
 use crate::{
@@ -144,7 +144,7 @@ impl ShardHost {
     pub async fn answer(&self, request: Bytes) -> Bytes {
         match wire::split_request(&request) {
             Ok((header, arguments)) => self.run_named(&header, arguments).await,
-            Err(error) => wire::reply::<()>(0, Err(error)),
+            Err(error) => wire::not_understood(error),
         }
     }
 
@@ -155,7 +155,7 @@ impl ShardHost {
                     $(<$call>::NAME => Box::pin(self.run::<$call>(header, arguments)),)*
                     other => {
                         let unknown = wire::unreadable(format!("there is no call {other}"));
-                        Box::pin(async { wire::reply::<()>(0, Err(unknown)) })
+                        Box::pin(async { wire::not_understood(unknown) })
                     }
                 }
             };
@@ -223,25 +223,27 @@ impl ShardHost {
             }
             let call = match wire::read::<C>(arguments) {
                 Ok(call) => call,
-                Err(error) => return Some(Err(error)),
+                Err(error) => return Some(Err(error.into())),
             };
             let _running = served.begin_call(call.needs_partitions())?;
             let from = Some(header.from.as_str().into());
             let at =
                 At { shards: Arc::clone(shards), served: Arc::clone(&served), from, version: header.version };
             Some(match at.moved_to(&call).await {
-                Some(shard) => Err(BrokerError::Moved(shard)),
-                None => at.run(call).await,
+                Some(shard) => Err(Refusal::Moved(shard)),
+                None if header.deadline.is_some_and(|time| shards.clocks.has_passed(time)) => {
+                    Err(Refusal::Late)
+                }
+                None => at.run(call).await.map_err(Refusal::from),
             })
         };
         let span = header
             .traceparent
             .as_ref()
             .map_or_else(tracing::Span::none, |parent| spans::call_of_node(C::NAME, &header.from, parent));
-        match run.instrument(span).await {
-            Some(outcome) => wire::reply(shards.version(), outcome),
-            None => wire::not_served(shards.version(), header.shard.and_then(|shard| self.owner_of(shard))),
-        }
+        let outcome = run.instrument(span).await;
+        let owner = header.shard.filter(|_| outcome.is_none()).and_then(|shard| self.owner_of(shard));
+        wire::reply(&Reply { version: shards.version(), time: shards.clocks.now(), outcome, owner })
     }
 
     fn owner_of(&self, shard: u32) -> Option<Arc<str>> {

@@ -6,6 +6,7 @@
 
 mod call;
 mod changes;
+mod clocks;
 mod coordinators;
 mod gather;
 mod holds;

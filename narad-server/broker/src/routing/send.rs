@@ -4,13 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_produce_log::spans;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
     Shards,
     call::{Call, Ping, RETRY},
     shards::Node,
-    wire::{self, Header, Reply},
+    wire::{self, Header, Refusal, Reply},
 };
 use crate::cluster::{CallError, View};
 
@@ -18,9 +18,12 @@ use crate::cluster::{CallError, View};
 pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
 /// A node counts as silent if a ping takes longer. It then gets no calls until it answers one.
 const SILENCE: Duration = Duration::from_secs(2);
+/// A call to a shard must begin within this time. Shorter than `PING_PAUSE + SILENCE`.
+const TO_BEGIN: Duration = Duration::from_secs(2);
 
 impl Shards {
     /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
+    /// If a change that cannot be repeated arrives after this has returned, the node refuses it.
     pub(super) async fn send<C: Call>(
         &self,
         node: &Node,
@@ -28,16 +31,44 @@ impl Shards {
         shard: Option<u32>,
         call: &C,
     ) -> Result<Reply<C::Answer>, CallError> {
+        if shard.is_none() || call.is_waiting() {
+            return self.exchange(node, to, self.header::<C>(shard), call).await;
+        }
+        let begun = Instant::now();
+        loop {
+            // The time grows, so that a large call also gets through a slow link.
+            let until = Instant::now() + TO_BEGIN.max(2 * begun.elapsed());
+            let header =
+                Header { deadline: Some(self.clocks.passed_by(to, until)), ..self.header::<C>(shard) };
+            let reply = self.exchange(node, to, header, call).await;
+            match reply {
+                Ok(Reply { outcome: Some(Err(Refusal::Late)), .. }) => continue,
+                // The call may still be on its way.
+                Err(CallError::Lost(_)) if !C::CAN_REPEAT => sleep_until(until).await,
+                _ => {}
+            }
+            return reply;
+        }
+    }
+
+    /// Sends one request, and counts its outcome.
+    async fn exchange<C: Call>(
+        &self,
+        node: &Node,
+        to: &Arc<str>,
+        header: Header,
+        call: &C,
+    ) -> Result<Reply<C::Answer>, CallError> {
         if node.silent.lock().contains(to) {
             node.calls.count(C::NAME, "not_sent");
             return Err(CallError::NotSent("it does not answer".to_owned()));
         }
-        let request = wire::request(&self.header::<C>(shard), call);
+        let request = wire::request(&header, call);
         let begun = Instant::now();
         let answered = tokio::select! {
             biased;
             answered = node.cluster.call(to, request.map_err(|error| CallError::NotSent(error.to_string()))?) => answered,
-            () = until_replaced(node, to, shard) => Err(CallError::Lost("it was replaced".to_owned())),
+            () = until_replaced(node, to, header.shard) => Err(CallError::Lost("it was replaced".to_owned())),
             () = self.until_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
         };
         // A connect can time out before a ping does.
@@ -47,8 +78,12 @@ impl Shards {
         let reply = answered.and_then(|bytes| {
             wire::read::<Reply<C::Answer>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
         });
+        if let Ok(reply) = &reply {
+            self.clocks.hear(to, reply.time);
+        }
         let outcome = match &reply {
             Ok(Reply { outcome: Some(Ok(_)), .. }) => "ok",
+            Ok(Reply { outcome: Some(Err(Refusal::Late)), .. }) => "late",
             Ok(Reply { outcome: Some(Err(_)), .. }) => "refused",
             Ok(_) => "not_owner",
             Err(CallError::NotSent(_)) => "not_sent",
@@ -60,7 +95,14 @@ impl Shards {
 
     fn header<C: Call>(&self, shard: Option<u32>) -> Header {
         let (call, from) = (C::NAME.to_owned(), self.node_id().to_owned());
-        Header { call, shard, from, version: self.version(), traceparent: spans::traceparent() }
+        Header {
+            call,
+            shard,
+            from,
+            version: self.version(),
+            traceparent: spans::traceparent(),
+            deadline: None,
+        }
     }
 
     /// Waits until the node `to` does not answer a ping.

@@ -22,6 +22,7 @@ use tokio::{
 
 use super::{
     Counts,
+    clocks::Clocks,
     gather::Gathering,
     local::{self, LocalShards},
     metadata::Following,
@@ -57,6 +58,7 @@ pub(crate) struct Shards {
     pub(super) node: Option<Node>,
     pub(super) local: LocalShards,
     pub(super) gathering: Gathering,
+    pub(super) clocks: Clocks,
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
@@ -165,6 +167,7 @@ impl Shards {
             node,
             local: LocalShards::default(),
             gathering: Gathering::default(),
+            clocks: Clocks::new(),
             counts: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use narad_core::format::Offset;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::clocks::NodeTime;
 use crate::{BrokerError, ErrorKind};
 
 /// What comes before the arguments of a call.
@@ -18,12 +19,18 @@ pub(super) struct Header {
     /// The caller's version of the metadata.
     pub(super) version: u64,
     pub(super) traceparent: Option<String>,
+    /// The call must begin before this time, or not at all.
+    #[serde(default)]
+    pub(super) deadline: Option<NodeTime>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Reply<T> {
     /// The version of the metadata at the node that answers.
     pub(super) version: u64,
+    /// The time at that node.
+    #[serde(default)]
+    pub(super) time: NodeTime,
     /// `None` if the node does not serve the shard.
     pub(super) outcome: Option<Result<T, Refusal>>,
     /// Without an outcome: the owner of the shard, as far as the node knows.
@@ -47,6 +54,7 @@ pub(super) enum Refusal {
     Waiting(String),
     Away(String),
     Moved(u32),
+    Late,
     InDoubt(String),
     Other { text: String, kind: ErrorKind, retry_after: Option<Duration> },
 }
@@ -92,6 +100,7 @@ impl From<Refusal> for BrokerError {
             Refusal::Waiting(text) => Self::Waiting(text),
             Refusal::Away(text) => Self::Away(text),
             Refusal::Moved(shard) => Self::Moved(shard),
+            Refusal::Late => Self::Away("the call did not reach the other node in time".to_owned()),
             Refusal::InDoubt(text) => Self::InDoubt(text),
             Refusal::Other { text, kind, retry_after } => Self::Remote { text, kind, retry_after },
         }
@@ -110,14 +119,18 @@ pub(super) fn split_request(mut request: &[u8]) -> Result<(Header, &[u8]), Broke
 }
 
 /// Returns the bytes of a reply. If there are none, the caller says that it cannot read the answer.
-pub(super) fn reply<T: Serialize>(version: u64, outcome: Result<T, BrokerError>) -> Bytes {
-    let reply = Reply { version, outcome: Some(outcome.map_err(Refusal::from)), owner: None };
-    rmp_serde::to_vec_named(&reply).unwrap_or_default().into()
+pub(super) fn reply<T: Serialize>(reply: &Reply<T>) -> Bytes {
+    rmp_serde::to_vec_named(reply).unwrap_or_default().into()
 }
 
-/// Returns the reply of a node that does not serve the shard.
-pub(super) fn not_served(version: u64, owner: Option<Arc<str>>) -> Bytes {
-    rmp_serde::to_vec_named(&Reply::<()> { version, outcome: None, owner }).unwrap_or_default().into()
+/// Returns the reply to a request that this node cannot read.
+pub(super) fn not_understood(error: BrokerError) -> Bytes {
+    reply::<()>(&Reply {
+        version: 0,
+        time: NodeTime::default(),
+        outcome: Some(Err(error.into())),
+        owner: None,
+    })
 }
 
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BrokerError> {

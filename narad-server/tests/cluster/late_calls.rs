@@ -1,0 +1,95 @@
+//! A call between nodes arrives late, or never.
+
+use std::{fmt::Debug, time::Duration};
+
+use narad_cluster::Network;
+use narad_server::broker::{BrokerError, TopicEdit};
+use serde_json::{from_value, json};
+use tokio::time::sleep;
+
+use crate::{
+    sim_cluster::{Point, SimCluster},
+    support::{calm, contents, create, partition_at, produce, receive, start, stored},
+};
+
+/// Lets `request` fail by a broken connection under `call`, runs `meanwhile`, and then delivers that call.
+async fn delivered_late<T: Debug>(
+    cluster: &SimCluster,
+    call: &'static str,
+    request: impl Future<Output = Result<T, BrokerError>>,
+    meanwhile: impl Future<Output = Result<T, BrokerError>>,
+) {
+    let mut caught = cluster.snares.break_under(call);
+    request.await.unwrap_err();
+    meanwhile.await.unwrap();
+    let (addr, bytes) = caught.try_recv().unwrap();
+    cluster.network.call(&addr, bytes).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_purge_drops_no_later_message() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let topic = create(&session, "t", json!({})).await;
+    let later = async {
+        for node in ["a", "c"] {
+            produce(&session, node, Some(partition_at(&cluster, &topic, node))).await?;
+        }
+        Ok(())
+    };
+
+    delivered_late(&cluster, "purge", session.consumer("t").unwrap().purge(), later).await;
+
+    receive(&session, ["a", "c"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_change_undoes_no_later_one() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let topic = create(&session, "t", json!({})).await;
+    let keep_for = |ms: u64| {
+        let settings = from_value(json!({"retention_ms": ms})).unwrap();
+        session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() })
+    };
+
+    delivered_late(&cluster, "change_metadata", keep_for(3_600_000), keep_for(0)).await;
+
+    // After a change of its own, a node has the leader's metadata.
+    create(&session, "other", json!({})).await;
+    assert_eq!(session.topic("t").await.unwrap().settings.retention_ms, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_produce_does_not_land_behind_a_later_one() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let partition = partition_at(&cluster, &create(&session, "t", json!({"ordered": true})).await, "c");
+    let [failed, later] = ["failed", "later"].map(|text| produce(&session, text, Some(partition)));
+
+    delivered_late(&cluster, "failed", failed, later).await;
+
+    assert_eq!(stored(&cluster).await, 1);
+    assert_eq!(contents(&session, "t", partition).await, ["later"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_gets_through_a_slow_link_once() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
+    let attempts = [(); 5].map(|()| cluster.snares.set(Point::Before("large")));
+    let slow_link = async {
+        for attempt in attempts {
+            let _held = attempt.await;
+            sleep(Duration::from_millis(2100)).await;
+        }
+    };
+
+    tokio::select! {
+        produced = produce(&session, "large", Some(partition)) => produced.unwrap(),
+        () = slow_link => panic!("each attempt is too late"),
+    }
+
+    assert_eq!(stored(&cluster).await, 1);
+}
