@@ -93,3 +93,14 @@ async fn a_call_gets_through_a_slow_link_once() {
 
     assert_eq!(stored(&cluster).await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_ends_although_the_call_that_ends_it_never_arrives() {
+    let cluster = start(calm()).await;
+    // A creation holds two locks.
+    let ends = [(); 2].map(|()| cluster.snares.set(Point::Before("end")));
+    create(&cluster.session("b"), "first", json!({})).await;
+    let _held = futures_util::future::join_all(ends).await;
+
+    assert_eq!(&*create(&cluster.session("a"), "second", json!({})).await.name, "second");
+}

@@ -18,7 +18,7 @@ use crate::{
     shard::{Hosted, OtherShards, ShardApi},
 };
 
-/// A hold ends after this time, in case the call that ends it was lost.
+/// A hold ends after this time, in case its holder hangs or cannot be reached.
 const LONGEST: Duration = Duration::from_secs(60);
 
 /// The locks of one shard.
@@ -66,8 +66,17 @@ struct Release {
     id: u64,
 }
 
+impl Release {
+    fn new(shards: &Arc<Shards>, shard: u32) -> Self {
+        let id = rand::random();
+        shards.holds.insert(id);
+        Self { shards: Arc::clone(shards), shard, id }
+    }
+}
+
 impl Drop for Release {
     fn drop(&mut self) {
+        self.shards.holds.remove(&self.id);
         let (shards, shard, id) = (Arc::clone(&self.shards), self.shard, self.id);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { shards.call(shard, End { id }, HAND_OVER).await });
@@ -76,10 +85,6 @@ impl Drop for Release {
 }
 
 impl Shards {
-    fn hold(&self, id: u64, lock: Lock) -> Hold {
-        Hold { id, lock, process: self.at_home.tenure.id }
-    }
-
     /// Keeps other nodes from creating topics and tokens, and from changing the routes between topics.
     pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
         if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
@@ -95,8 +100,8 @@ impl Shards {
 
     /// Takes a lock at the leader, and catches up with the changes of its last holder.
     pub(super) async fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> Result<Held, BrokerError> {
-        let release = Release { shards: Arc::clone(self), shard: 0, id: rand::random() };
-        self.reach(self.call(0, self.hold(release.id, lock), TAKEOVER).await?, TAKEOVER).await?;
+        let release = Release::new(self, 0);
+        self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
         Ok(Held(vec![Box::new(release)]))
     }
 
@@ -107,9 +112,8 @@ impl Shards {
         lock: Lock,
     ) -> (Held, Result<(), BrokerError>) {
         let hold = |&shard: &u32| {
-            let (release, lock) =
-                (Release { shards: Arc::clone(self), shard, id: rand::random() }, lock.clone());
-            async move { (self.call(shard, self.hold(release.id, lock), HAND_OVER).await.map(drop), release) }
+            let (release, lock) = (Release::new(self, shard), lock.clone());
+            async move { (self.call(shard, Hold { id: release.id, lock }, HAND_OVER).await.map(drop), release) }
         };
         let holds: Vec<_> = shards.iter().map(hold).collect();
         let (outcomes, releases): (Vec<_>, Vec<_>) =
@@ -123,8 +127,6 @@ impl Shards {
 pub(super) struct Hold {
     id: u64,
     lock: Lock,
-    /// The holder's answer to [`WhichProcess`].
-    process: u64,
 }
 
 impl Call for Hold {
@@ -183,27 +185,30 @@ async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
     }
 }
 
-/// Returns a number that changes with each start of a node.
+/// Returns true if the node has not let go of a hold.
 #[derive(Serialize, Deserialize)]
-pub(super) struct WhichProcess {}
+pub(super) struct StillHolds {
+    id: u64,
+}
 
-impl Call for WhichProcess {
-    const NAME: &'static str = "which_process";
-    type Answer = u64;
+impl Call for StillHolds {
+    const NAME: &'static str = "still_holds";
+    type Answer = bool;
 
-    async fn run(self, at: &At) -> Result<u64, BrokerError> {
-        Ok(at.shards.at_home.tenure.id)
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        Ok(at.shards.holds.contains(&self.id))
     }
 }
 
-/// Waits until the calling process has ended. A node that restarts at once stays a member, so it must be asked.
-async fn holder_died(at: &At, process: u64) {
+/// Waits until the caller has died or let go. It must be asked, because its [`End`] can be lost, and a node that restarts
+/// at once stays a member.
+async fn abandoned(at: &At, id: u64) {
     let Some((node, from)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return pending().await };
-    let restarted = async {
+    let given_up = async {
         loop {
             sleep(PING_PAUSE).await;
-            let reply = at.shards.send(node, from, None, &WhichProcess {}).await;
-            if reply.is_ok_and(|reply| matches!(reply.outcome, Some(Ok(now)) if now != process)) {
+            let reply = at.shards.send(node, from, None, &StillHolds { id }).await;
+            if reply.is_ok_and(|reply| matches!(reply.outcome, Some(Ok(false)))) {
                 return;
             }
         }
@@ -211,15 +216,15 @@ async fn holder_died(at: &At, process: u64) {
     let mut view = node.view.clone();
     tokio::select! {
         _ = view.wait_for(|view| view.member(from).is_none()) => {}
-        () = restarted => {}
+        () = given_up => {}
     }
 }
 
 /// Waits until a hold may end.
-async fn keep(at: &At, ending: Ending, Hold { lock, process, .. }: Hold) {
+async fn keep(at: &At, ending: Ending, Hold { id, lock }: Hold) {
     tokio::select! {
         () = ending.asked() => {}
-        () = holder_died(at, process) => {}
+        () = abandoned(at, id) => {}
         () = sleep(LONGEST) => {}
     }
     let Lock::Retention(topic) = lock else { return };

@@ -191,7 +191,7 @@ impl ShardHost {
             changes::AcceptLoss,
             changes::RemoveFiles,
             holds::Hold,
-            holds::WhichProcess,
+            holds::StillHolds,
             keys::EncodeProbe,
             keys::DecodeProbes,
             local::Version,

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use dashmap::DashMap;
+use dashmap::{DashMap, DashSet};
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::{disk::Disk, runtime::Runtime};
 use narad_meta::is_local_shard;
@@ -63,6 +63,8 @@ pub(crate) struct Shards {
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
+    /// The ids of the locks that this process holds or waits for.
+    pub(super) holds: DashSet<u64>,
     /// What a single broker shows to front ends instead of a cluster.
     pub(super) view_alone: watch::Sender<Arc<View>>,
     /// The shards that coordinate the names of each slot, as far as this process has looked them up.
@@ -171,6 +173,7 @@ impl Shards {
             counts: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),
+            holds: DashSet::new(),
             dead_letters: OnceLock::new(),
         });
         shards.common.others.set(Arc::<Self>::downgrade(&shards));
