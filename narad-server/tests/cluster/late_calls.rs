@@ -50,7 +50,7 @@ async fn a_failed_change_undoes_no_later_one() {
     let topic = create(&session, "t", json!({})).await;
     let keep_for = |ms: u64| {
         let settings = from_value(json!({"retention_ms": ms})).unwrap();
-        session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() })
+        Box::pin(session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }))
     };
 
     delivered_late(&cluster, "change_metadata", keep_for(3_600_000), keep_for(0)).await;
@@ -103,4 +103,18 @@ async fn a_lock_ends_although_the_call_that_ends_it_never_arrives() {
     let _held = futures_util::future::join_all(ends).await;
 
     assert_eq!(&*create(&cluster.session("a"), "second", json!({})).await.name, "second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_fails_if_a_lost_call_may_have_leased_its_messages() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
+    create(&session, "target", json!({})).await;
+    produce(&session, "waits", Some(partition)).await.unwrap();
+
+    drop(cluster.snares.break_under("pick"));
+    let moved = session.consumer("t").unwrap().redrive(Some("target"), 10).await;
+
+    assert!(matches!(moved, Err(BrokerError::InDoubt(_))), "{moved:?}");
 }

@@ -339,6 +339,8 @@ pub(super) struct Pick {
 
 impl Call for Pick {
     const NAME: &'static str = "pick";
+    /// A repeat would not find the messages that the first call has leased, and the redrive would seem complete.
+    const CAN_REPEAT: bool = false;
     type Answer = Vec<Delivery>;
 
     fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
