@@ -31,8 +31,12 @@ use crate::{Error, Network, NetworkError, TlsFiles};
 const CONNECT: Duration = Duration::from_secs(2);
 /// For so long after a failed connect, calls fail at once with its error.
 const AFTER_FAILURE: Duration = Duration::from_millis(50);
-/// A connection is pinged this often while it has calls, and given up if the answer takes as long.
+/// A caller is pinged this often, and its connection is given up if the answer takes as long.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// A caller pings after this much silence.
+const PING_AFTER: Duration = Duration::from_secs(2);
+/// It gives the connection up if the answer takes this long, because a new one may work.
+const PING_WAIT: Duration = Duration::from_secs(6);
 /// How many bytes one call, and all calls of a connection, may send before the other side has read them.
 const WINDOWS: (u32, u32) = (4 << 20, 32 << 20);
 /// Each waiting consumer is a stream, and may be cancelled at any time.
@@ -232,7 +236,8 @@ async fn shake_hands(
     let mut builder = client::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_interval(PING_AFTER)
+        .keep_alive_timeout(PING_WAIT)
         .initial_stream_window_size(WINDOWS.0)
         .initial_connection_window_size(WINDOWS.1);
     let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(not_sent)?;

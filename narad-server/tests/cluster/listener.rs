@@ -1,6 +1,6 @@
 //! The listener for other nodes, over real sockets on loopback.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -112,4 +112,13 @@ async fn cl_30_only_a_node_with_a_certificate_is_let_in_and_changed_files_count(
         std::fs::copy(from, to).unwrap();
     }
     call(&addr, None, Some(&other)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_connection_that_stays_silent_is_given_up() {
+    let (_never_serves, addr) = network(Some("secret"), None).await;
+
+    let outcome = tokio::time::timeout(Duration::from_secs(30), call(&addr, Some("secret"), None)).await;
+
+    assert!(matches!(outcome, Ok(Err(NetworkError::Lost(_)))), "{outcome:?}");
 }
