@@ -57,6 +57,10 @@ fn first_schema(
     Ok(())
 }
 
+fn adds_schema(change: &TopicChange) -> bool {
+    change.schema.as_ref().is_some_and(|schema| !schema.is_removal())
+}
+
 /// Stores `topic` with `change`, and passes on what its children share.
 fn update(
     transaction: &WriteTransaction,
@@ -202,7 +206,7 @@ impl MetaStore for RedbMetaStore {
             return Ok(topic);
         }
         let name = name.to_owned();
-        let takes_room = change.schema.as_ref().is_some_and(|schema| !schema.is_removal());
+        let takes_room = adds_schema(&change);
         let work = move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;
             let topic = expect_topic(&topics, &name, id)?;
@@ -220,17 +224,21 @@ impl MetaStore for RedbMetaStore {
     ) -> Result<Result<Topic, TableRefusal>, MetaError> {
         let name = name.to_owned();
         // A purge changes the table, and must work on a full disk.
-        self.making_room(move |transaction: &WriteTransaction, version| {
+        let takes_room = adds_schema(&change);
+        let work = move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;
             let topic = expect_topic(&topics, &name, id)?;
+            if table.topic_version.is_some_and(|expected| expected != topic.version) {
+                return Ok(Err(TableRefusal::Outdated));
+            }
             match table.applied_to(&topic.table) {
                 Ok(table) => {
                     update(transaction, &mut topics, Topic { table, ..topic }, &change, version).map(Ok)
                 }
                 Err(refusal) => Ok(Err(refusal)),
             }
-        })
-        .await
+        };
+        if takes_room { self.writing(work).await } else { self.making_room(work).await }
     }
 
     async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {

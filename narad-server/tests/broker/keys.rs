@@ -211,3 +211,20 @@ async fn messages_in_clear_in_the_produce_log_need_no_key_that_the_topic_can_onl
         assert_eq!(changed.unwrap().settings.codec, Some(codec));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_changes_to_different_keys_at_once_the_later_is_refused() {
+    let (narad, keys) = (Simulated::start().await, tempfile::tempdir().unwrap());
+    let topic = narad.create("secrets", json!({})).await;
+    let change_to = |file: &str, key| {
+        let settings =
+            serde_json::from_value(json!({"codec": codec(&keys.path().join(file), &[key])})).unwrap();
+        narad.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() })
+    };
+
+    let (first, second) = narad.overlap(change_to("one", ONE), change_to("other", OTHER_ONE)).await;
+
+    first.unwrap();
+    assert!(second.unwrap_err().to_string().contains("key 1 is not"));
+    narad.put("secrets", message("served")).await;
+}

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use narad_core::{
     clock::Clock,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{ManualClock, SimDisk, seed},
+    testkit::{CallKind, Fault, Gate, ManualClock, SimDisk, seed},
 };
 use narad_server::broker::{
     Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionReport,
@@ -72,6 +72,22 @@ impl Simulated {
     pub(crate) async fn restart(self) -> Self {
         let (disk, clock) = self.stop().await;
         Self::start_on(disk, clock).await
+    }
+
+    /// Runs `second` while the change of `first` is on its way into the metadata, so that its checks do not see it.
+    pub(crate) async fn overlap<A: Future, B: Future>(&self, first: A, second: B) -> (A::Output, B::Output) {
+        let gate = Gate::new();
+        self.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("meta.redb"));
+        let second = async {
+            until(async || gate.arrived() > 0).await;
+            let open = async {
+                // Nothing shows that `second` has made its checks.
+                tokio::time::sleep(SECOND / 2).await;
+                gate.open();
+            };
+            tokio::join!(second, open).0
+        };
+        tokio::join!(first, second)
     }
 
     /// Moves only the wall clock.

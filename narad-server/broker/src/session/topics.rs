@@ -142,7 +142,7 @@ impl Session {
             .with("schema", edit.schema.is_some().then_some(true));
         self.audited(change, |session| async move {
             session.still_owned(&topic).await?;
-            session.parts.topics.update(&session.caller, &topic, edit).await
+            session.parts.topics.update(&session.caller, &topic, &TableChange::default(), edit).await
         })
         .await
     }

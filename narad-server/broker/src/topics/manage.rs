@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{
-    Durability, GivenSettings, MetaError, SchemaChange, TableChange, Topic, TopicChange, TopicSettings,
+    Durability, GivenSettings, SchemaChange, TableChange, TableRefusal, Topic, TopicChange, TopicSettings,
 };
 use narad_security::{Caller, quotas::Exceeded};
 
@@ -158,11 +158,12 @@ impl Topics {
         Ok(Description { topic: entry.record(), schema, partitions })
     }
 
-    /// Changes `topic`, but never a later topic of the same name.
+    /// Changes `topic`, and in the same step its table, but never a later topic of the same name.
     pub(crate) async fn update(
         self: &Arc<Self>,
         caller: &Caller,
         topic: &Topic,
+        table: &TableChange,
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
         let _route = match edit.settings.dead_letter {
@@ -172,14 +173,12 @@ impl Topics {
         loop {
             let entry = self.same(topic).await?;
             let change = self.change_of(caller, &entry.topic, &edit).await?;
-            if change.is_empty() {
+            if change.is_empty() && table.is_empty() {
                 // The new schema is the same as the current one.
                 return Ok(entry.record());
             }
-            match self.apply(entry, change).await {
-                // Another version was added meanwhile, but the client gave no base version. Try again.
-                Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
-                    if edit.schema_base_version.is_none() => {}
+            match self.apply(entry, table.clone(), change).await {
+                Err(BrokerError::Table(TableRefusal::Outdated)) => {}
                 outcome => return outcome,
             }
         }
@@ -194,18 +193,27 @@ impl Topics {
                 return Ok(entry.record());
             }
             let schema = Some(SchemaChange::removal(entry.topic.schema_version));
-            let changed = self.apply(entry, TopicChange { schema, ..TopicChange::default() }).await;
-            if !matches!(changed, Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))) {
-                return changed;
+            match self
+                .apply(entry, TableChange::default(), TopicChange { schema, ..TopicChange::default() })
+                .await
+            {
+                Err(BrokerError::Table(TableRefusal::Outdated)) => {}
+                outcome => return outcome,
             }
         }
     }
 
-    async fn apply(
+    /// Stores a change that was checked against `entry`. Refuses a schema or a codec as `Outdated` if the topic has
+    /// changed since, because each must fit the one before it.
+    pub(crate) async fn apply(
         self: &Arc<Self>,
         entry: Arc<TopicEntry>,
+        mut table: TableChange,
         change: TopicChange,
     ) -> Result<Topic, BrokerError> {
+        if change.schema.is_some() || change.settings.codec.is_some() {
+            table.only_at(entry.topic.version);
+        }
         let is_shared = change.settings.durability == Some(Durability::Shared);
         if is_shared && !entry.topic.nodes.is_empty() {
             // A move cannot switch while a change runs.
@@ -215,7 +223,7 @@ impl Topics {
             let topic = &entry.topic;
             let moves = is_shared && topic.is_beside_bucket();
             let _last_turn = if moves { Some(topics.shards.home.move_to_bucket(topic).await?) } else { None };
-            let topic = topics.meta.update_topic(&topic.name, topic.id, change).await?;
+            let topic = topics.meta.update_table(&topic.name, topic.id, table, change).await??;
             topics.shards.catch_up(&entry.hosted).await?;
             Ok(topic)
         })

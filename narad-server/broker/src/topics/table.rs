@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use narad_meta::{TableChange, Topic, TopicChange};
 use narad_security::Caller;
 
-use super::{TopicEdit, TopicEntry, Topics};
+use super::{TopicEdit, Topics};
 use crate::BrokerError;
 
 /// The keys of a table that belong to the broker begin with this.
@@ -42,30 +42,10 @@ impl Topics {
         if edit.settings.durability.is_some() {
             return Err(BrokerError::invalid("durability", "change it apart from the table"));
         }
-        let _route = match edit.settings.dead_letter {
-            Some(_) => Some(self.lock_routes().await?),
-            None => None,
-        };
-        let entry = self.same(topic).await?;
-        let change = match edit == TopicEdit::default() {
-            true => TopicChange::default(),
-            false => self.change_of(caller, &entry.topic, &edit).await?,
-        };
-        self.store_table(entry, table, change).await
-    }
-
-    pub(crate) async fn store_table(
-        self: &Arc<Self>,
-        entry: Arc<TopicEntry>,
-        table: TableChange,
-        change: TopicChange,
-    ) -> Result<Topic, BrokerError> {
-        self.change(|topics| async move {
-            let topic = topics.meta.update_table(&entry.topic.name, entry.topic.id, table, change).await??;
-            topics.shards.catch_up(&entry.hosted).await?;
-            Ok(topic)
-        })
-        .await
+        if edit == TopicEdit::default() {
+            return self.apply(self.same(topic).await?, table, TopicChange::default()).await;
+        }
+        self.update(caller, topic, &table, edit).await
     }
 
     /// Returns the names of the topics whose dead-letter topic is `target`, in order.
