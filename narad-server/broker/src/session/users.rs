@@ -22,7 +22,7 @@ impl Session {
             session.check_admin()?;
             new.check()?;
             session.check_may_give(&new.grants)?;
-            session.parts.users.create(new).await
+            session.parts.users.create(&session.caller, new).await
         })
         .await
     }
@@ -106,7 +106,7 @@ impl Session {
                 must_confirm && current.is_none(),
                 "current_password: required to change your own password",
             )?;
-            session.parts.users.set_password(user, new, current).await
+            session.parts.users.set_password(caller, user, new, current).await
         })
         .await
     }

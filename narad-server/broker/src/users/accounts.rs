@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use narad_core::units::secret::{MAX_PASSWORD_BYTES, Secret};
 use narad_meta::{GivenUserLimits, Grant, MetaError, User, UserChange, UserName};
-use narad_security::generate_password;
+use narad_security::{Caller, generate_password};
 
 use super::Users;
 use crate::{BrokerError, tasks::blocking};
@@ -74,14 +74,14 @@ impl Users {
     }
 
     /// # Errors
-    /// `Invalid`; `UserExists`.
-    pub(crate) async fn create(self: &Arc<Self>, new: NewUser) -> Result<User, BrokerError> {
+    /// `Invalid`; `UserExists`; `Forbidden`.
+    pub(crate) async fn create(self: &Arc<Self>, caller: &Caller, new: NewUser) -> Result<User, BrokerError> {
         let name = new.check()?;
         if new.name == ROOT {
             // The name is reserved for root, also while security is off and root does not exist yet.
             return Err(BrokerError::UserExists(new.name));
         }
-        let mut user = self.record(name, new.password).await?;
+        let mut user = self.unless_revoked(caller, self.record(name, new.password)).await??;
         user.grants = new.grants;
         user.limits.set(new.limits);
         let users = Arc::clone(self);
@@ -121,17 +121,24 @@ impl Users {
     /// `Forbidden` if `current` is wrong; `Throttled`; `NoUser`; `UserChanged`.
     pub(crate) async fn set_password(
         self: &Arc<Self>,
+        caller: &Caller,
         user: User,
         new: Secret,
         current: Option<Secret>,
     ) -> Result<(), BrokerError> {
-        if let Some(current) = &current
-            && self.authenticator.verify(&user.name, current).await?.is_none()
-        {
-            return Err(BrokerError::forbidden("current_password: wrong password"));
-        }
-        let if_password = current.is_some().then_some(user.password);
-        let password = Some(self.authenticator.hash(new.clone()).await?);
+        let hashing = async {
+            if let Some(current) = &current
+                && self.authenticator.verify(&user.name, current).await?.is_none()
+            {
+                return Err(BrokerError::forbidden("current_password: wrong password"));
+            }
+            Ok(self.authenticator.hash(new.clone()).await?)
+        };
+        let is_own = caller.is(&user.name);
+        let password =
+            Some(if is_own { hashing.await? } else { self.unless_revoked(caller, hashing).await?? });
+        // A user's own change must not undo a reset that runs beside it.
+        let if_password = (current.is_some() || is_own).then_some(user.password);
         let (users, name) = (Arc::clone(self), user.name);
         let change = async move {
             let user =
@@ -169,6 +176,21 @@ impl Users {
         }
     }
 
+    /// Waits for `hashing`, which can stand in a long line. Fails if `caller` has stopped being an admin meanwhile.
+    async fn unless_revoked<T>(
+        &self,
+        caller: &Caller,
+        hashing: impl Future<Output = T>,
+    ) -> Result<T, BrokerError> {
+        let is_admin = |now: Option<Caller>| now.is_some_and(|now| now.is_admin());
+        let was_admin = is_admin(self.authenticator.renew(caller).await?);
+        let hashed = hashing.await;
+        if was_admin && !is_admin(self.authenticator.renew(caller).await?) {
+            return Err(BrokerError::forbidden("your login or your rights ended while the request waited"));
+        }
+        Ok(hashed)
+    }
+
     async fn record(&self, name: UserName, password: Secret) -> Result<User, BrokerError> {
         Ok(User::new(name, self.authenticator.hash(password).await?, self.clock.unix_ms()))
     }
@@ -185,4 +207,47 @@ pub(crate) fn check_password(name: &'static str, password: &Secret) -> Result<()
         return Ok(());
     }
     Err(BrokerError::invalid(name, format!("1 to {MAX_PASSWORD_BYTES} bytes, not {bytes}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::{Broker, Session, tests::start};
+
+    fn admin(name: &str) -> NewUser {
+        let grants = from_value(json!([{"action": "admin"}])).unwrap();
+        NewUser { name: name.to_owned(), password: "p".into(), grants, limits: GivenUserLimits::default() }
+    }
+
+    async fn with_ann() -> (Broker, Session, Caller) {
+        let (broker, root) = start().await;
+        root.create_user(admin("ann")).await.unwrap();
+        let ann = broker.authenticate("ann", &"p".into()).await.unwrap().unwrap();
+        (broker, root, ann)
+    }
+
+    #[tokio::test]
+    async fn a_running_change_of_ones_own_password_does_not_undo_a_reset() {
+        let (broker, root, ann) = with_ann().await;
+        let before = root.user("ann").await.unwrap();
+        root.set_password("ann", "reset".into(), None).await.unwrap();
+
+        let own = broker.0.users.set_password(&ann, before, "own".into(), None).await;
+
+        assert!(matches!(own, Err(BrokerError::UserChanged(_))), "{own:?}");
+    }
+
+    #[tokio::test]
+    async fn a_request_that_waits_for_a_hash_ends_with_the_rights_of_its_caller() {
+        let (broker, root, ann) = with_ann().await;
+        let mut creation = Box::pin(broker.0.users.create(&ann, admin("bob")));
+        assert!((&mut creation).now_or_never().is_none());
+
+        root.set_grants("ann", Vec::new()).await.unwrap();
+
+        assert_eq!(creation.await.unwrap_err().kind(), crate::ErrorKind::Forbidden);
+    }
 }
