@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::FileKind,
+    disk::{FileKind, if_there},
     identity::{Incarnation, PartitionId},
 };
 
@@ -102,7 +102,10 @@ impl Inner {
                 Owner::Unmarked | Owner::Illegible => None,
                 Owner::NoDirectory => continue,
             };
-            let entries = disk.list(paths.dir()).map_err(|error| Error::io("list", paths.dir(), error))?;
+            let entries =
+                if_there(disk.list(paths.dir())).map_err(|error| Error::io("list", paths.dir(), error))?;
+            // Its topic may just have been deleted.
+            let Some(entries) = entries else { continue };
             let numbers = entries.iter().filter(|entry| entry.kind == FileKind::Directory);
             let numbers = numbers.filter_map(|entry| layout::partition_number(entry.name.to_str()?));
             let highest = numbers.max();

@@ -1,7 +1,7 @@
 //! An interrupted adoption leaves the whole topic, or none.
 
 use narad_core::testkit::{CallKind, Failure, Fault};
-use narad_server::broker::{Consume, GivenSettings, GroupStart};
+use narad_server::broker::{BrokerError, Consume, GivenSettings, GroupStart};
 use serde_json::json;
 
 use crate::simulated::{Simulated, message, text};
@@ -40,4 +40,18 @@ async fn a_restored_topic_is_never_without_its_groups() {
             return assert!(sync > 1, "no sync has failed");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_a_topic_that_is_being_deleted_is_not_adopted() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({})).await;
+    narad.put("t", message("deleted")).await;
+    let (delete, adopt) =
+        (narad.session.delete_topic(&topic), narad.session.adopt_topic("t", GivenSettings::default()));
+
+    let (deleted, adopted) = narad.overlap(delete, CallKind::Rename, "*", adopt).await;
+
+    deleted.unwrap();
+    assert!(matches!(adopted, Err(BrokerError::NoDirectory(_))), "{adopted:?}");
 }

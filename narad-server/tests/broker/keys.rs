@@ -222,7 +222,9 @@ async fn of_two_changes_to_different_keys_at_once_the_later_is_refused() {
         narad.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() })
     };
 
-    let (first, second) = narad.overlap(change_to("one", ONE), change_to("other", OTHER_ONE)).await;
+    let (first, second) = narad
+        .overlap(change_to("one", ONE), CallKind::SyncData, "meta.redb", change_to("other", OTHER_ONE))
+        .await;
 
     first.unwrap();
     assert!(second.unwrap_err().to_string().contains("key 1 is not"));

@@ -74,10 +74,16 @@ impl Simulated {
         Self::start_on(disk, clock).await
     }
 
-    /// Runs `second` while the change of `first` is on its way into the metadata, so that its checks do not see it.
-    pub(crate) async fn overlap<A: Future, B: Future>(&self, first: A, second: B) -> (A::Output, B::Output) {
+    /// Runs `second` while `first` is held at a `call` on `file`.
+    pub(crate) async fn overlap<A: Future, B: Future>(
+        &self,
+        first: A,
+        call: CallKind,
+        file: &str,
+        second: B,
+    ) -> (A::Output, B::Output) {
         let gate = Gate::new();
-        self.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("meta.redb"));
+        self.disk.inject(Fault::hold(call, &gate).named(file));
         let second = async {
             until(async || gate.arrived() > 0).await;
             let open = async {

@@ -92,7 +92,7 @@ pub(super) fn is_at_limit(shard: &Shard, hosted: &Hosted, group: Option<&str>) -
     queue_of(shard, hosted, group).is_ok_and(|(queue, _)| shard.queues.is_at_limit(&queue))
 }
 
-async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
+pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
     match error {
         QueueError::Storage(error) => reads::failed(shard, hosted, error).await,
         QueueError::Gone => match shard.catalog.same(&hosted.topic).await {

@@ -197,7 +197,10 @@ impl ShardApi for Shard {
         from: Offset,
         most: usize,
     ) -> Result<Vec<Delivery>, BrokerError> {
-        Ok(self.queues.pick(hosted.queue()?, partition, from, most).await?)
+        match self.queues.pick(hosted.queue()?, partition, from, most).await {
+            Ok(deliveries) => Ok(deliveries),
+            Err(error) => Err(leases::failed(self, hosted, error).await),
+        }
     }
 
     fn settle(

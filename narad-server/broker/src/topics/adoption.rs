@@ -32,6 +32,9 @@ impl Topics {
     ) -> Result<Topic, BrokerError> {
         let (caller, name) = (caller.clone(), directory.to_owned());
         self.change(|topics| async move {
+            topics.adoptable(name.clone()).await?;
+            // Its topic may just have been deleted. That delete would then end the adopted one too.
+            drop(topics.deletes.write().await);
             let directory = topics.adoptable(name).await?;
             let record = topics.shards.home.restored_record(&directory).await?;
             let settings = match &record {

@@ -243,7 +243,7 @@ impl Topics {
     /// removed next. Anything that a crash leaves behind is never served again.
     pub(crate) async fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<(), BrokerError> {
         self.change(|topics| async move {
-            let topic = &entry.topic;
+            let (topic, _deleting) = (&entry.topic, topics.deletes.read().await);
             topics.meta.delete_topic(&topic.name, topic.id).await?;
             topics.try_to_catch_up(&entry).await;
             topics.forget(topic);

@@ -26,6 +26,8 @@ pub(crate) struct Topics {
     pub(super) defaults: Defaults,
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: tokio::sync::Mutex<()>,
+    /// A running delete holds the read lock, until the topic's directory is gone.
+    pub(super) deletes: tokio::sync::RwLock<()>,
     pub(super) version: tokio::sync::watch::Receiver<u64>,
     pub(super) senders: tokio::sync::RwLock<Senders>,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
@@ -82,6 +84,7 @@ impl Topics {
             shards,
             defaults: Defaults::of(settings),
             routes: tokio::sync::Mutex::default(),
+            deletes: tokio::sync::RwLock::default(),
             entries: DashMap::default(),
         }
     }
