@@ -192,7 +192,13 @@ impl ProduceLog {
 
     /// Waits until the messages of the topic that were acknowledged before the call are in their partitions.
     pub async fn clear_of(&self, id: Incarnation) {
-        self.inner.lanes.clear_of(id).await;
+        self.inner.lanes.clear_of(id, false).await;
+    }
+
+    /// Like [`clear_of`](Self::clear_of), but leaves out the partitions whose last commit has failed.
+    #[doc(hidden)]
+    pub async fn clear_of_working(&self, id: Incarnation) {
+        self.inner.lanes.clear_of(id, true).await;
     }
 
     /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call.

@@ -127,6 +127,13 @@ impl ProduceLogs {
         }
     }
 
+    /// See [`ProduceLog::clear_of_working`].
+    pub(super) async fn clear_of_working(&self, topic: Incarnation) {
+        for log in self.all() {
+            log.clear_of_working(topic).await;
+        }
+    }
+
     /// See [`ProduceLog::close`].
     pub(super) async fn close(&self, deadline: Duration) {
         let local = async {

@@ -143,7 +143,7 @@ pub(super) async fn end(
 }
 
 pub(super) async fn arrived(shard: &Shard, hosted: &Hosted) {
-    _ = timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
+    _ = timeout(ARRIVAL, shard.produce_logs.clear_of_working(hosted.topic.id)).await;
 }
 
 pub(super) async fn ends(shard: &Shard, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {

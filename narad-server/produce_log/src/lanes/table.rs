@@ -163,10 +163,13 @@ impl Lanes {
 
     /// Waits for the messages of the topic that the produce log has now. Once they are in their lanes, it neither
     /// hurries other topics nor wakes for their commits.
-    pub(crate) async fn clear_of(&self, id: Incarnation) {
+    pub(crate) async fn clear_of(&self, id: Incarnation, skips_failing: bool) {
         let end = self.state.lock().logged;
         for route in self.until(|state| (state.entered >= end).then(|| state.hurry_topic(id, end))).await {
             while let Some(progress) = self.progress_below(&route, end) {
+                if skips_failing && self.state.lock().failing.of(&route).is_some() {
+                    break;
+                }
                 progress.await;
             }
         }

@@ -88,3 +88,19 @@ async fn the_produce_log_opens_on_a_full_disk_and_a_later_checkpoint_is_written(
     produce_log.close(BOUND).await;
     assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 1u64.to_be_bytes());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_the_working_partitions_ends_while_another_fails() {
+    let (produce_log, fake) = open(&SimDisk::new(seed()), quick()).await;
+    fake.set_unavailable(0, true);
+    let mut stuck = message(0, "stuck");
+    stuck.pinned = true;
+    produce_log.produce(vec![stuck]).await.unwrap();
+    until("the failure", || !produce_log.failing().is_empty()).await;
+    produce_log.produce(vec![message(1, "arrives")]).await.unwrap();
+
+    tokio::time::timeout(BOUND, produce_log.clear_of_working(ID)).await.unwrap();
+
+    assert_eq!(fake.payloads("orders", ID, 1), ["arrives"]);
+    assert!(!produce_log.is_clear_of(ID));
+}
