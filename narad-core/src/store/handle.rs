@@ -166,6 +166,15 @@ impl Store {
         }
     }
 
+    /// Postpones the closing of a topic's idle logs, for a caller that keeps its own handles. They still release their
+    /// descriptors.
+    #[doc(hidden)]
+    pub fn keep_open(&self, topic: &str) {
+        if let Some(topic) = self.inner.topics.get(topic) {
+            *topic.wanted_at.lock() = self.inner.now();
+        }
+    }
+
     /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: up to 8).
     /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
     pub fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {

@@ -184,6 +184,7 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
         open.log.release_space();
         open.log.release_files();
     }
+    let idle = idle.min(now.saturating_sub(*topic.wanted_at.lock()));
     if store.options.idle_eviction.is_none_or(|limit| idle < limit) || open.log.is_poisoned() {
         return true;
     }

@@ -41,6 +41,8 @@ pub(super) struct Topic {
     pub(super) consumed: Mutex<Option<bool>>,
     /// Taken before `logs`.
     settings: Mutex<Settings>,
+    /// See [`Store::keep_open`](super::Store::keep_open).
+    pub(super) wanted_at: Mutex<Duration>,
     /// True while a codec of the topic is being maintained.
     pub(super) maintaining: AtomicBool,
 }
@@ -109,6 +111,7 @@ impl Topic {
                 missing: Mutex::default(),
                 consumed: Mutex::default(),
                 settings: Mutex::default(),
+                wanted_at: Mutex::default(),
                 maintaining: AtomicBool::new(false),
             }
         })

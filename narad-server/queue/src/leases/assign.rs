@@ -20,10 +20,16 @@ use super::{
 
 /// A batch from a backlog consists of about this many runs of consecutive records. Each run costs a read.
 const RUNS: usize = 4;
+/// How often the store hears of consumers. Otherwise it would close quiet logs, and the next consume would scan them.
+const KEEP_OPEN: Duration = Duration::from_secs(1);
 
 impl State {
     /// Serves consumers in order until no consumer at the head of a line can get a record.
     pub(super) fn assign(&mut self, shared: &Shared, now: Duration) {
+        if now >= self.keep_open_at && !self.waiters.is_empty() {
+            self.keep_open_at = now.saturating_add(KEEP_OPEN);
+            shared.store.keep_open(&self.topic.spec.name);
+        }
         let mut heads: BinaryHeap<_> = self.waiters.heads(&self.active).into_iter().map(Reverse).collect();
         while let Some(Reverse(Head { ticket, partition, max })) = heads.pop() {
             let grants = match partition {

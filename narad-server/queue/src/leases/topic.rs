@@ -61,6 +61,8 @@ pub(super) struct State {
     pub(super) alarm: Option<Duration>,
     /// When the pump will try again to open partitions.
     pub(super) retry_at: Duration,
+    /// When the store must next hear that the topic has consumers.
+    pub(super) keep_open_at: Duration,
     /// True while a task moves messages to the dead-letter topic.
     pub(super) is_moving: bool,
     /// True if the dead-letter topic did not take all messages of the last round.
@@ -118,6 +120,7 @@ impl TopicQueue {
             deleted: false,
             alarm: None,
             retry_at: Duration::ZERO,
+            keep_open_at: Duration::ZERO,
             is_moving: false,
             move_fails: false,
             attempts: Attempts::default(),

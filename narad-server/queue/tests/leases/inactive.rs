@@ -149,3 +149,21 @@ async fn a_consume_finds_the_record_that_retention_has_freed() {
     bed.log(1).sweep(None).unwrap();
     assert_eq!(bed.now().await.as_deref(), Some("b"));
 }
+
+#[tokio::test]
+async fn quiet_logs_stay_open_for_as_long_as_consumers_come() {
+    let (bed, clock) = crate::clock::bed();
+    let pass = |minutes| {
+        clock.advance(Duration::from_mins(minutes));
+        bed.store.tick();
+    };
+
+    for _ in 0..4 {
+        assert_eq!(bed.now().await, None);
+        pass(20);
+    }
+
+    assert_eq!(bed.store.counts().evicted, 0);
+    pass(11);
+    assert_eq!(bed.store.counts().evicted, 3);
+}
