@@ -14,13 +14,15 @@ pub(super) struct SavedLease {
     nonce: u64,
     left: Duration,
     length: Duration,
+    #[serde(default)]
+    is_repeated: bool,
 }
 
 impl SavedQueue {
     /// Adds the open leases of `queue`, which must have been saved with their deliveries.
     pub(in crate::leases) fn with_leases_of(mut self, queue: &PartitionQueue, now: Duration) -> Self {
-        let save = |(&offset, &Lease { nonce, expires, length, .. })| {
-            Some(SavedLease { offset, nonce, left: expires?.checked_sub(now)?, length })
+        let save = |(&offset, &Lease { nonce, expires, length, is_repeated, .. })| {
+            Some(SavedLease { offset, nonce, left: expires?.checked_sub(now)?, length, is_repeated })
         };
         self.leases = queue.leases.iter().filter_map(save).collect();
         self
@@ -34,7 +36,7 @@ impl SavedQueue {
 impl PartitionQueue {
     /// Leases the messages again that were leased in `saved`, from which this queue was just restored.
     pub(in crate::leases) fn resume_leases(&mut self, saved: &SavedQueue, now: Duration) {
-        for &SavedLease { offset, nonce, left, length } in &saved.leases {
+        for &SavedLease { offset, nonce, left, length, is_repeated } in &saved.leases {
             // The next save has no leases.
             (self.has_details, self.has_changed) = (true, true);
             // It was leased in a run, behind earlier messages of its key.
@@ -50,6 +52,9 @@ impl PartitionQueue {
             self.unsettled.change(offset, |message| message.deliveries -= 1);
             self.start_reading(offset, nonce, length);
             _ = self.begin(offset, nonce, now.saturating_add(left));
+            if is_repeated {
+                self.note_repeat(offset);
+            }
         }
     }
 
@@ -81,11 +86,13 @@ mod tests {
         }
         queue.undeliver(at(0), 0, seconds(100)).unwrap();
         queue.ack(at(2), 2, seconds(100)).unwrap();
+        queue.note_repeat(at(1));
         let saved = queue.save(true, Now::at(0)).unwrap().with_leases_of(&queue, seconds(110));
 
         let (mut next, _) = PartitionQueue::restore(&saved, &ConsumerPosition::default(), at(0), at(5));
         next.resume_leases(&saved, seconds(0));
 
+        next.undeliver(at(1), 1, seconds(0)).unwrap();
         let free: Vec<_> = std::iter::from_fn(|| next.take(seconds(19), at(5), CAPS, 9)).collect();
         assert_eq!(free, [at(0), at(4)]);
         assert_eq!(next.ack(at(1), 1, seconds(19)), Ok(()));
