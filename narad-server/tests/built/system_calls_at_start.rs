@@ -56,6 +56,7 @@ const FAULTS: &[Fault] = &[
     ("pread64:error=EIO", "ingress/produce/00000000000000000000.log", Start::Ends),
     ("fdatasync:error=EIO", "ingress/produce/00000000000000000000.log", Start::Ends),
     ("statx:error=EIO", "ingress-local", Start::Ends),
+    ("statx:error=EIO", "ingress/produce/committed-boot", Start::Ends),
     ("openat:error=EIO", "ingress/produce/hwm", Start::Serves),
     ("openat:error=EIO", "ingress/produce/checkpoint", Start::Serves),
     ("pread64:error=EIO", "ingress/produce/checkpoint", Start::Serves),

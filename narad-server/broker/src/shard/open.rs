@@ -124,14 +124,14 @@ impl Shard {
         let plugins = Plugins::new(Arc::clone(&common.registry), settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
         let sync = plugins.produce_log_sync()?;
-        let (last_run, files) = {
+        let (last_run, Files { store, metadata, metastore }) = {
             let (runtime, dir, options) = (runtime.clone(), dir.clone(), common.options.clone());
             let open = move || {
-                (LastRun::read(&**runtime.disk(), &dir), open_files(&runtime, &dir, options, metadata))
+                let last_run = LastRun::read(&**runtime.disk(), &dir)?;
+                open_files(&runtime, &dir, options, metadata).map(|files| (last_run, files))
             };
-            blocking(open).await?
+            blocking(open).await??
         };
-        let Files { store, metadata, metastore } = files?;
         let bucket = Bucket::of(&runtime);
         let meta = Metadata::new(metadata, bucket.clone());
 

@@ -9,7 +9,13 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use narad_core::{disk::Disk, format::Offset, identity::PartitionId, store::PartitionHistory};
+use narad_core::{
+    Error,
+    disk::{Disk, if_there},
+    format::Offset,
+    identity::PartitionId,
+    store::PartitionHistory,
+};
 use narad_meta::{Learned, Topic};
 use narad_produce_log::Dispatched;
 
@@ -30,13 +36,20 @@ pub(super) struct LastRun {
 
 impl LastRun {
     /// Call it before the store opens, because each start writes to `LOCK`. Blocking.
-    pub(super) fn read(disk: &dyn Disk, data_dir: &Path) -> Self {
-        let modified_ms =
-            |name: &str| disk.metadata(&data_dir.join(name)).ok().map(|entry| entry.modified_ms);
+    pub(super) fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Self, Error> {
+        let modified_ms = |name: &str| {
+            let path = data_dir.join(name);
+            match if_there(disk.metadata(&path)) {
+                // The open of the store names a file in the place of a directory.
+                Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
+                Err(error) => Err(Error::io("stat", path, error)),
+                Ok(entry) => Ok(entry.map(|entry| entry.modified_ms)),
+            }
+        };
         // A bucket does not keep the times of directories, and some archives give all files the same time.
-        let starts_ms = modified_ms("ingress").zip(modified_ms("LOCK"));
+        let starts_ms = modified_ms("ingress")?.zip(modified_ms("LOCK")?);
         let starts_ms = starts_ms.filter(|(first, last)| first != last && disk.replica().is_none());
-        Self { is_later_release: modified_ms("ingress/produce/committed-boot").is_some(), starts_ms }
+        Ok(Self { is_later_release: modified_ms("ingress/produce/committed-boot")?.is_some(), starts_ms })
     }
 
     /// Returns true if a topic without a history must have had a directory.
