@@ -4,7 +4,7 @@ use narad_core::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{BrokerError, Consume, GivenSettings, GroupStart};
 use serde_json::json;
 
-use crate::simulated::{Simulated, message, text};
+use crate::simulated::{Simulated, hold, message, text, while_held};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_topic_is_never_without_its_groups() {
@@ -50,7 +50,8 @@ async fn the_directory_of_a_topic_that_is_being_deleted_is_not_adopted() {
     let (delete, adopt) =
         (narad.session.delete_topic(&topic), narad.session.adopt_topic("t", GivenSettings::default()));
 
-    let (deleted, adopted) = narad.overlap(delete, CallKind::Rename, "*", adopt).await;
+    let gate = hold(&narad.disk, CallKind::Rename, "*");
+    let (deleted, adopted) = tokio::join!(delete, while_held(&gate, adopt));
 
     deleted.unwrap();
     assert!(matches!(adopted, Err(BrokerError::NoDirectory(_))), "{adopted:?}");

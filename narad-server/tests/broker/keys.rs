@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::{
     http_support::{self, Narad},
-    simulated::{Simulated, message},
+    simulated::{Simulated, hold, message, while_held},
 };
 
 const ONE: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";
@@ -222,9 +222,9 @@ async fn of_two_changes_to_different_keys_at_once_the_later_is_refused() {
         narad.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() })
     };
 
-    let (first, second) = narad
-        .overlap(change_to("one", ONE), CallKind::SyncData, "meta.redb", change_to("other", OTHER_ONE))
-        .await;
+    let gate = hold(&narad.disk, CallKind::SyncData, "meta.redb");
+    let (first, second) =
+        tokio::join!(change_to("one", ONE), while_held(&gate, change_to("other", OTHER_ONE)));
 
     first.unwrap();
     assert!(second.unwrap_err().to_string().contains("key 1 is not"));

@@ -31,6 +31,8 @@ mod metadata_comes_back;
 mod metrics;
 mod positions_beyond;
 mod race_delete;
+#[cfg(feature = "bucket")]
+mod race_durability;
 mod race_links;
 mod race_messages;
 mod retention_consumed;

@@ -74,28 +74,6 @@ impl Simulated {
         Self::start_on(disk, clock).await
     }
 
-    /// Runs `second` while `first` is held at a `call` on `file`.
-    pub(crate) async fn overlap<A: Future, B: Future>(
-        &self,
-        first: A,
-        call: CallKind,
-        file: &str,
-        second: B,
-    ) -> (A::Output, B::Output) {
-        let gate = Gate::new();
-        self.disk.inject(Fault::hold(call, &gate).named(file));
-        let second = async {
-            until(async || gate.arrived() > 0).await;
-            let open = async {
-                // Nothing shows that `second` has made its checks.
-                tokio::time::sleep(SECOND / 2).await;
-                gate.open();
-            };
-            tokio::join!(second, open).0
-        };
-        tokio::join!(first, second)
-    }
-
     /// Moves only the wall clock.
     pub(crate) fn step_clock(&self, hours: i64) {
         self.clock.set_unix_ms(self.clock.unix_ms() + hours * 3_600_000);
@@ -177,6 +155,24 @@ pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
         }
     };
     tokio::time::timeout(PATIENCE, wait).await.expect("what is waited for does not come, or its check hangs");
+}
+
+/// Holds each `call` on `file` until the gate opens.
+pub(crate) fn hold(disk: &SimDisk, call: CallKind, file: &str) -> Gate {
+    let gate = Gate::new();
+    disk.inject(Fault::hold(call, &gate).named(file));
+    gate
+}
+
+/// Begins `request` once other work waits at `gate`, and lets that go on a moment later.
+pub(crate) async fn while_held<F: Future>(gate: &Gate, request: F) -> F::Output {
+    until(async || gate.arrived() > 0).await;
+    let open = async {
+        // Nothing shows that the request has made its checks.
+        tokio::time::sleep(SECOND / 2).await;
+        gate.open();
+    };
+    tokio::join!(request, open).0
 }
 
 pub(crate) fn message(payload: &str) -> Message {

@@ -32,9 +32,9 @@ impl Topics {
     ) -> Result<Topic, BrokerError> {
         let (caller, name) = (caller.clone(), directory.to_owned());
         self.change(|topics| async move {
-            topics.adoptable(name.clone()).await?;
+            let _route = topics.routes.lock().await;
             // Its topic may just have been deleted. That delete would then end the adopted one too.
-            drop(topics.deletes.write().await);
+            topics.deletes.ended(&topics.adoptable(name.clone()).await?.topic).await;
             let directory = topics.adoptable(name).await?;
             let record = topics.shards.home.restored_record(&directory).await?;
             let settings = match &record {
@@ -42,7 +42,6 @@ impl Topics {
                 None => settings,
             };
             let settings = fitting(settings, &directory)?;
-            let _route = topics.routes.lock().await;
             topics
                 .check_dead_letter(&caller, &directory.topic, &settings, &TopicSettings::default(), None)
                 .await?;

@@ -6,7 +6,7 @@ use narad_core::identity::Incarnation;
 use narad_meta::{ChildLink, MAX_DELAY_MS, MetaError, NewLink, Topic, TopicName};
 use narad_queue::fanout::Lag;
 
-use super::{ChildOf, TopicEntry, Topics};
+use super::{ChildOf, TopicEntry, Topics, routes::RoutesLock};
 use crate::BrokerError;
 
 /// A child of a topic.
@@ -44,18 +44,20 @@ impl Topics {
         .await
     }
 
-    /// Creates `child` as a child of the topic that `of` names. The caller holds the lock for routes.
+    /// Creates `child` as a child of the topic that `of` names.
     pub(super) async fn create_child(
         self: &Arc<Self>,
         child: Topic,
         schema: Option<Arc<str>>,
         of: ChildOf,
+        route: RoutesLock,
     ) -> Result<Topic, BrokerError> {
         self.check_child_of_dead_letters(&of.parent.name, &child.name, of.delay_ms).await?;
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         self.change(|topics| async move {
-            topics.shards.prepare(&child).await?;
+            let _route = route;
+topics.prepare(&child).await?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let topic = topics.meta.create_child(child, schema, link).await?.child;

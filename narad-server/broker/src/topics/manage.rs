@@ -8,7 +8,7 @@ use narad_meta::{
 };
 use narad_security::{Caller, quotas::Exceeded};
 
-use super::{TopicEntry, Topics};
+use super::{TopicEntry, Topics, routes::RoutesLock};
 use crate::{
     BrokerError,
     shard::{PartitionReport, ShardApi},
@@ -86,7 +86,7 @@ impl Topics {
         super::table::check_keys(table)?;
         let NewTopic { name, settings, schema, parent } = new;
         let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
-        let _route = self.lock_routes().await?;
+        let route = self.lock_routes().await?;
         self.check_may_own_another(caller).await?;
         let above = parent.as_ref().map(|of| &*of.parent.name);
         self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
@@ -95,16 +95,27 @@ impl Topics {
         self.shards.place(&mut topic, is_spread).await?;
         self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
         if let Some(parent) = parent {
-            return self.create_child(topic, schema, parent).await;
+            return self.create_child(topic, schema, parent, route).await;
         }
         self.change(|topics| async move {
-            topics.shards.prepare(&topic).await?;
+            let _route = route;
+            topics.prepare(&topic).await?;
             let topic = topics.meta.create_topic_with_schema(topic, schema).await?;
             topics.shards.introduce(&topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, partitions = topic.settings.partitions, "topic created");
             Ok(topic)
         })
         .await
+    }
+
+    /// Prepares the place of a new topic's directory. The caller holds the lock for routes until the topic is stored.
+    pub(super) async fn prepare(&self, topic: &Topic) -> Result<(), BrokerError> {
+        // A delete could free the name just in time for the metastore, and the topic would inherit the old place.
+        if let Some(existing) = self.meta.topic(&topic.name).await? {
+            return Err(BrokerError::TopicExists { existing: existing.name });
+        }
+        self.deletes.ended(&topic.name).await;
+        self.shards.prepare(topic).await
     }
 
     /// Fails if the caller already owns its maximum number of topics. No other topic may be created concurrently.
@@ -166,18 +177,18 @@ impl Topics {
         table: &TableChange,
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
-        let _route = match edit.settings.dead_letter {
-            Some(_) => Some(self.lock_routes().await?),
-            None => None,
-        };
         loop {
+            let route = match edit.settings.dead_letter {
+                Some(_) => Some(self.lock_routes().await?),
+                None => None,
+            };
             let entry = self.same(topic).await?;
             let change = self.change_of(caller, &entry.topic, &edit).await?;
             if change.is_empty() && table.is_empty() {
                 // The new schema is the same as the current one.
                 return Ok(entry.record());
             }
-            match self.apply(entry, table.clone(), change).await {
+            match self.apply(entry, table.clone(), change, route).await {
                 Err(BrokerError::Table(TableRefusal::Outdated)) => {}
                 outcome => return outcome,
             }
@@ -193,10 +204,8 @@ impl Topics {
                 return Ok(entry.record());
             }
             let schema = Some(SchemaChange::removal(entry.topic.schema_version));
-            match self
-                .apply(entry, TableChange::default(), TopicChange { schema, ..TopicChange::default() })
-                .await
-            {
+            let change = TopicChange { schema, ..TopicChange::default() };
+            match self.apply(entry, TableChange::default(), change, None).await {
                 Err(BrokerError::Table(TableRefusal::Outdated)) => {}
                 outcome => return outcome,
             }
@@ -210,6 +219,7 @@ impl Topics {
         entry: Arc<TopicEntry>,
         mut table: TableChange,
         change: TopicChange,
+        route: Option<RoutesLock>,
     ) -> Result<Topic, BrokerError> {
         if change.schema.is_some() || change.settings.codec.is_some() {
             table.only_at(entry.topic.version);
@@ -220,7 +230,7 @@ impl Topics {
             Box::pin(self.shards.share(&entry.topic)).await?;
         }
         self.change(|topics| async move {
-            let topic = &entry.topic;
+            let (topic, _route) = (&entry.topic, route);
             let moves = is_shared && topic.is_beside_bucket();
             let _last_turn = if moves { Some(topics.shards.home.move_to_bucket(topic).await?) } else { None };
             let topic = topics.meta.update_table(&topic.name, topic.id, table, change).await??;
@@ -243,7 +253,7 @@ impl Topics {
     /// removed next. Anything that a crash leaves behind is never served again.
     pub(crate) async fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<(), BrokerError> {
         self.change(|topics| async move {
-            let (topic, _deleting) = (&entry.topic, topics.deletes.read().await);
+            let (topic, _deleting) = (&entry.topic, topics.deletes.begin(&entry.topic.name));
             topics.meta.delete_topic(&topic.name, topic.id).await?;
             topics.try_to_catch_up(&entry).await;
             topics.forget(topic);

@@ -5,6 +5,7 @@
 
 mod adoption;
 mod counters;
+mod deletes;
 mod groups;
 mod links;
 mod manage;

@@ -1,21 +1,33 @@
 //! Checks the routes that messages take between topics, as copies for children and as dead letters.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use narad_meta::{Action, GivenSettings, TopicSettings};
 use narad_security::Caller;
-use tokio::sync::MutexGuard;
+use tokio::{sync::OwnedMutexGuard, time::timeout};
 
 use super::Topics;
 use crate::{BrokerError, routing::Held};
+
+/// How often a change that waits for the lock looks whether the bucket is away.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// The lock for routes. Move it into the change, which can outlast its request.
+pub(crate) type RoutesLock = (OwnedMutexGuard<()>, Held);
 
 impl Topics {
     /// Takes the lock for new topics and for changes of the routes between them.
     ///
     /// # Errors
     /// `ReplicaAway`.
-    pub(super) async fn lock_routes(&self) -> Result<(MutexGuard<'_, ()>, Held), BrokerError> {
-        let routes = self.routes.lock().await;
+    pub(super) async fn lock_routes(&self) -> Result<RoutesLock, BrokerError> {
+        let mut turn = pin!(Arc::clone(&self.routes).lock_owned());
+        let routes = loop {
+            self.meta.check_worth_waiting()?;
+            if let Ok(routes) = timeout(LOOK, &mut turn).await {
+                break routes;
+            }
+        };
         self.meta.check_worth_waiting()?;
         Ok((routes, self.shards.hold_routes().await?))
     }

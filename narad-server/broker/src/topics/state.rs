@@ -9,7 +9,10 @@ use narad_core::{identity::PartitionId, runtime::Runtime};
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{TopicLife, counters::PartitionCounters, schemas::Schemas, settings::Defaults, table::Senders};
+use super::{
+    TopicLife, counters::PartitionCounters, deletes::Deletes, schemas::Schemas, settings::Defaults,
+    table::Senders,
+};
 use crate::{
     BrokerError,
     routing::Shards,
@@ -25,9 +28,8 @@ pub(crate) struct Topics {
     pub(super) shards: Arc<Shards>,
     pub(super) defaults: Defaults,
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
-    pub(super) routes: tokio::sync::Mutex<()>,
-    /// A running delete holds the read lock, until the topic's directory is gone.
-    pub(super) deletes: tokio::sync::RwLock<()>,
+    pub(super) routes: Arc<tokio::sync::Mutex<()>>,
+    pub(super) deletes: Deletes,
     pub(super) version: tokio::sync::watch::Receiver<u64>,
     pub(super) senders: tokio::sync::RwLock<Senders>,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
@@ -83,8 +85,8 @@ impl Topics {
             meta,
             shards,
             defaults: Defaults::of(settings),
-            routes: tokio::sync::Mutex::default(),
-            deletes: tokio::sync::RwLock::default(),
+            routes: Arc::default(),
+            deletes: Deletes::default(),
             entries: DashMap::default(),
         }
     }

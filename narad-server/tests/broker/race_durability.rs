@@ -1,0 +1,116 @@
+//! The bucket keeps a topic exactly if its record says `shared`, whatever else happens to its name at the same time.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use narad_bucket::{
+    BucketDisk, Local, Options,
+    testkit::{Faults, SimBucket},
+};
+use narad_core::{
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{CallKind, SimDisk, seed},
+};
+use narad_server::broker::{
+    Broker, BrokerError, Consume, NewTopic, PartitionId, Readiness, Topic, default_plugins,
+};
+use serde_json::{from_value, json};
+
+use crate::{
+    http_support::config,
+    session,
+    simulated::{PATIENCE, hold, message, text, until, while_held},
+};
+
+struct Machine {
+    bucket: SimBucket,
+    disk: SimDisk,
+    runtime: Runtime,
+    broker: Broker,
+}
+
+impl Machine {
+    async fn new() -> Self {
+        Self::open(SimBucket::new(seed(), Faults::default()), SimDisk::new(seed())).await.ready().await
+    }
+
+    async fn open(bucket: SimBucket, disk: SimDisk) -> Self {
+        let local = Local { disk: Arc::new(disk.process()), dir: "/data".into() };
+        let mut options = Options::default();
+        options.write_interval = Duration::ZERO;
+        let copy = BucketDisk::open(local, Arc::new(bucket.clone()), &"narad".into(), options).await.unwrap();
+        let mut options = RuntimeOptions::default();
+        options.disk = Arc::new(copy);
+        let runtime = Runtime::new(options);
+        let broker = Broker::open(runtime.clone(), default_plugins().unwrap(), &config(Path::new("/data")))
+            .await
+            .unwrap();
+        Self { bucket, disk, runtime, broker }
+    }
+
+    async fn ready(self) -> Self {
+        until(async || matches!(self.broker.readiness().await, Readiness::Ready { .. })).await;
+        self
+    }
+
+    async fn stop(self) -> (SimBucket, SimDisk) {
+        self.broker.close(PATIENCE).await.unwrap();
+        self.runtime.disk().replica().unwrap().settled().await.unwrap();
+        self.disk.crash_process();
+        (self.bucket, self.disk)
+    }
+
+    async fn create(&self, name: &str, durability: &str) -> Result<Topic, BrokerError> {
+        let settings = from_value(json!({"partitions": 1, "durability": durability})).unwrap();
+        session(&self.broker)
+            .create_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() })
+            .await
+    }
+
+    async fn put(&self, payload: &str) {
+        session(&self.broker)
+            .producer("t")
+            .unwrap()
+            .append(PartitionId(0), vec![message(payload)])
+            .await
+            .unwrap();
+    }
+
+    /// Adds a message to `t`, and returns what a broker on another machine then delivers.
+    async fn survivors(self) -> Result<Vec<String>, BrokerError> {
+        self.put("new").await;
+        let next = Self::open(self.stop().await.0, SimDisk::new(seed())).await.ready().await;
+        let request = Consume { max: 10, max_bytes: 1000, ..Consume::default() };
+        let leased = session(&next.broker).consumer("t").unwrap().consume(request).await;
+        next.stop().await;
+        Ok(leased?.iter().map(text).collect())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_created_beside_a_delete_does_not_inherit_its_place() {
+    let narad = Machine::new().await;
+    let (old, admin) = (narad.create("t", "local").await.unwrap(), session(&narad.broker));
+
+    let gate = hold(&narad.disk, CallKind::Write, "meta.redb");
+    let (deleted, created) =
+        tokio::join!(admin.delete_topic(&old), while_held(&gate, narad.create("t", "shared")));
+    deleted.unwrap();
+    if let Err(BrokerError::TopicExists { .. }) = created {
+        narad.create("t", "shared").await.unwrap();
+    }
+
+    assert_eq!(narad.survivors().await.unwrap(), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unconfirmed_creation_keeps_others_from_its_name() {
+    let narad = Machine::new().await;
+    let gate = hold(&narad.disk, CallKind::Write, "meta.redb");
+    let first = narad.create("t", "shared").await;
+
+    let second = while_held(&gate, narad.create("t", "local")).await;
+
+    assert!(matches!(first, Err(BrokerError::Unconfirmed)), "{first:?}");
+    assert!(matches!(second, Err(BrokerError::TopicExists { .. })), "{second:?}");
+    assert_eq!(narad.survivors().await.unwrap(), ["new"]);
+}
