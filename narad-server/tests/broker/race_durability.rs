@@ -11,7 +11,7 @@ use narad_core::{
     testkit::{CallKind, SimDisk, seed},
 };
 use narad_server::broker::{
-    Broker, BrokerError, Consume, NewTopic, PartitionId, Readiness, Topic, default_plugins,
+    Broker, BrokerError, Consume, NewTopic, PartitionId, Readiness, Topic, TopicEdit, default_plugins,
 };
 use serde_json::{from_value, json};
 
@@ -113,4 +113,36 @@ async fn an_unconfirmed_creation_keeps_others_from_its_name() {
     assert!(matches!(first, Err(BrokerError::Unconfirmed)), "{first:?}");
     assert!(matches!(second, Err(BrokerError::TopicExists { .. })), "{second:?}");
     assert_eq!(narad.survivors().await.unwrap(), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_does_not_undo_a_move_to_the_bucket() {
+    let narad = Machine::new().await;
+    // The start comes to `t` after all these.
+    for number in 0..60 {
+        narad.create(&format!("a{number}"), "local").await.unwrap();
+    }
+    let topic = narad.create("t", "local").await.unwrap();
+    let (bucket, disk) = narad.stop().await;
+    let edit =
+        TopicEdit { settings: from_value(json!({"durability": "shared"})).unwrap(), ..TopicEdit::default() };
+
+    let narad = Machine::open(bucket, disk).await;
+    session(&narad.broker).update_topic(&topic, edit).await.unwrap();
+
+    assert_eq!(narad.ready().await.survivors().await.unwrap(), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_copies_a_shared_topic_that_lies_outside_the_bucket() {
+    let narad = Machine::new().await;
+    narad.create("t", "shared").await.unwrap();
+    narad.runtime.disk().replica().unwrap().exclude(Path::new("/data/topics/t")).unwrap();
+    narad.put("old").await;
+    let (bucket, disk) = narad.stop().await;
+    let (bucket, _) = Machine::open(bucket, SimDisk::new(seed())).await.ready().await.stop().await;
+
+    let narad = Machine::open(bucket, disk).await.ready().await;
+
+    assert_eq!(narad.survivors().await.unwrap(), ["old", "new"]);
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use narad_core::{Error, identity::PartitionId};
-use narad_meta::{Durability, GivenSettings, Topic, TopicChange};
+use narad_meta::{Durability, GivenSettings, MetaError, Topic, TopicChange};
 use tokio::{sync::OwnedRwLockWriteGuard, time::timeout};
 
 use super::{Hosted, Role, Shard, produce_logs::stuck};
@@ -18,6 +18,16 @@ const MOVE_WAIT: Duration = Duration::from_secs(5);
 
 /// Includes a directory below `topics/` in the bucket, or excludes it.
 pub(super) async fn place(
+    shard: &Shard,
+    directory: &str,
+    durability: Option<Durability>,
+) -> Result<(), BrokerError> {
+    // The corrections go by the records of the start, and would undo this.
+    correct_once(shard).await?;
+    set_place(shard, directory, durability).await
+}
+
+async fn set_place(
     shard: &Shard,
     directory: &str,
     durability: Option<Durability>,
@@ -91,17 +101,41 @@ async fn require_all_files(shard: &Shard, entry: &Hosted) -> Result<(), BrokerEr
     }
 }
 
-/// Corrects a topic that is stored as local although the bucket has it. Either the broker died while it moved the
-/// topic, or a data directory with local topics was copied to a new bucket.
-pub(super) async fn correct(shard: &Shard, topic: Topic) -> Result<Topic, BrokerError> {
-    if !topic.is_beside_bucket() || shard.bucket.replica().is_none() || shard.role != Role::First {
-        return Ok(topic);
+/// Makes the records of all topics agree with the places of their directories, once after a start.
+pub(super) async fn correct_once(shard: &Shard) -> Result<(), BrokerError> {
+    if shard.bucket.replica().is_none() || shard.role != Role::First {
+        return Ok(());
     }
-    match place(shard, &topic.name, topic.settings.durability).await {
+    let correct_all = || async {
+        for topic in shard.meta.all_topics().await? {
+            correct(shard, &topic).await?;
+        }
+        Ok(())
+    };
+    shard.places_corrected.get_or_try_init(correct_all).await.copied()
+}
+
+/// Gives a topic to the bucket if its record or its directory says so.
+async fn correct(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
+    if !topic.is_beside_bucket() {
+        // Release c0c0e65 could leave a shared topic outside. If its files are on another disk, they must stay welcome.
+        let (store, name) = (shard.store.clone(), Arc::clone(&topic.name));
+        if blocking(move || store.has_files(&name)).await?.unwrap_or(false)
+            && let Err(error) = set_place(shard, &topic.name, Some(Durability::Shared)).await
+        {
+            tracing::error!(topic = %topic.name, %error, "the bucket lacks this topic; the next start tries again");
+        }
+        return Ok(());
+    }
+    match set_place(shard, &topic.name, topic.settings.durability).await {
+        // The broker died while it moved the topic, or its data directory was copied to a new bucket.
         Err(BrokerError::InBucket(_)) => {
             let settings = GivenSettings { durability: Some(Durability::Shared), ..GivenSettings::default() };
-            Ok(shard.meta.update_topic(&topic.name, topic.id, TopicChange::from(settings)).await?)
+            match shard.meta.update_topic(&topic.name, topic.id, TopicChange::from(settings)).await {
+                Ok(_) | Err(MetaError::NotFound { .. }) => Ok(()),
+                Err(error) => Err(error.into()),
+            }
         }
-        placed => placed.map(|()| topic),
+        placed => placed,
     }
 }

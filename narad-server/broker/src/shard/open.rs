@@ -182,6 +182,7 @@ impl Shard {
             groups,
             fanout,
             copies_stopped: tokio::sync::OnceCell::new(),
+            places_corrected: tokio::sync::OnceCell::new(),
             links: tokio::sync::Mutex::default(),
             startup,
             data_dir: DataDir::new(dir),

@@ -106,10 +106,11 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
 }
 
 async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
+    durability::correct_once(shard).await?;
     let version = *shard.meta.version().borrow();
     let mut entries = Vec::new();
     for topic in shard.meta.all_topics().await?.into_iter().filter(|topic| shard.catalog.concerns(topic)) {
-        entries.push(shard.catalog.adopt(durability::correct(shard, topic).await?, version).await?);
+        entries.push(shard.catalog.adopt(topic, version).await?);
     }
     let specs = entries.iter().filter_map(|entry| entry.spec().ok().map(|spec| TopicSpec::clone(spec)));
     let (store, specs) = (shard.store.clone(), specs.collect::<Vec<_>>());

@@ -30,6 +30,8 @@ pub(crate) struct Shard {
     pub(super) fanout: Fanout,
     /// Set when [`stop_copies`](Self::stop_copies) has waited.
     pub(super) copies_stopped: tokio::sync::OnceCell<()>,
+    /// See [`durability::correct_once`](super::durability::correct_once).
+    pub(super) places_corrected: tokio::sync::OnceCell<()>,
     /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
     pub(super) links: tokio::sync::Mutex<()>,
     pub(super) startup: Startup,
