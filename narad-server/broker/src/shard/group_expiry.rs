@@ -95,7 +95,7 @@ async fn is_unused_everywhere(shard: &Shard, topic: &Topic, group: &Group, expir
 }
 
 /// Removes a group, unless another shard may have used it within `expiry`.
-async fn remove(shard: &Arc<Shard>, group: &KnownGroup, expiry: Duration) {
+async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
     let Ok(topics) = shard.meta.all_topics().await else { return };
     let Some(topic) = topics.iter().find(|topic| topic.id == group.record.topic) else { return };
     if !is_unused_everywhere(shard, topic, &group.record, expiry).await {
@@ -106,19 +106,24 @@ async fn remove(shard: &Arc<Shard>, group: &KnownGroup, expiry: Duration) {
     let reports = stats::partitions(shard, entry, None, Some(name)).await;
     let unread = reports.ok().filter(|reports| reports.len() == entry.partitions().count());
     let unread = unread.and_then(|reports| total_lag(&reports));
-    let (owner, hosted, record) = (Arc::clone(shard), Arc::clone(entry), group.record.clone());
+    let (owner, hosted, known) = (Arc::clone(shard), Arc::clone(entry), Arc::clone(group));
     let removed = shard.meta.change(async move {
-        owner.meta.delete_group(record).await?;
-        follow::topic(&owner, &hosted).await
+        // A consumer may have come during the waits for files and for the bucket.
+        if known.idle_ms(&**owner.runtime.clock()) < millis(expiry) {
+            return Ok(false);
+        }
+        owner.meta.delete_group(known.record.clone()).await?;
+        follow::topic(&owner, &hosted).await.map(|()| true)
     });
     match removed.await {
-        Ok(()) if unread.is_none() => {
+        Ok(false) => {}
+        Ok(true) if unread.is_none() => {
             tracing::warn!(%topic, group = %name, "removed an unused consumer group whose lag is not known");
         }
-        Ok(()) if unread != Some(0) => {
+        Ok(true) if unread != Some(0) => {
             tracing::warn!(%topic, group = %name, unread, "removed an unused consumer group that had not read all messages");
         }
-        Ok(()) => tracing::info!(%topic, group = %name, "removed an unused consumer group"),
+        Ok(true) => tracing::info!(%topic, group = %name, "removed an unused consumer group"),
         Err(error) => {
             tracing::warn!(%topic, group = %name, %error, "an unused consumer group could not be removed")
         }
@@ -129,4 +134,24 @@ async fn remove(shard: &Arc<Shard>, group: &KnownGroup, expiry: Duration) {
 pub(super) async fn store_uses(shard: &Shard) {
     // The leader may be away.
     _ = within(shard.metastore.is_none().then_some(LEADER_WAIT), store(shard, &shard.groups.all())).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{GroupStart, NewTopic, tests::start};
+
+    #[tokio::test]
+    async fn a_group_stays_if_it_is_used_after_the_sweep_has_chosen_it() {
+        let (broker, session) = start().await;
+        session.create_topic(NewTopic { name: "t".to_owned(), ..NewTopic::default() }).await.unwrap();
+        session.consumer("t").unwrap().create_group("g", GroupStart::Latest).await.unwrap();
+        let shard = &broker.0.shards.home;
+        let group = shard.groups.all().pop().unwrap();
+        let _in_use = group.begin(&**shard.runtime.clock());
+
+        remove(shard, &group, Duration::from_millis(1)).await;
+
+        assert_eq!(shard.meta.groups().await.unwrap().len(), 1);
+    }
 }
