@@ -87,6 +87,23 @@ fn update(
     Ok(topic)
 }
 
+impl RedbMetaStore {
+    /// Returns true if a topic of this name was ever deleted. Reads the names of all deleted topics.
+    #[doc(hidden)]
+    pub async fn was_deleted(&self, name: Arc<str>) -> Result<bool, MetaError> {
+        self.reading(move |transaction| {
+            let Some(deleted) = open_if_there(transaction, DELETED)? else { return Ok(false) };
+            for entry in deleted.iter()? {
+                if entry?.1.value() == &*name {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+        .await
+    }
+}
+
 #[async_trait]
 impl MetaStore for RedbMetaStore {
     fn version(&self) -> watch::Receiver<u64> {

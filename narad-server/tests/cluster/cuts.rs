@@ -107,3 +107,20 @@ async fn a_node_that_has_lost_its_membership_makes_no_change_without_its_lock() 
 
     assert!(refusal.to_string().contains("node c is cut off from etcd"), "{refusal}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_is_not_used_again_while_a_node_may_serve_its_deleted_topic() {
+    let cluster = start(calm()).await;
+    let leader = cluster.session("a");
+    let topic = create(&leader, "t", json!({})).await;
+    let again = || leader.create_topic(NewTopic { name: "t".to_owned(), ..NewTopic::default() });
+
+    cluster.nodes["c"].to_nodes.set_cut(true);
+    leader.delete_topic(&topic).await.unwrap();
+
+    let refusal = again().await.unwrap_err().to_string();
+    assert!(refusal.contains("node c may still serve the deleted topic t"), "{refusal}");
+    create(&leader, "another-name", json!({})).await;
+    cluster.nodes["c"].to_nodes.set_cut(false);
+    until("the name is free", async || again().await.is_ok()).await;
+}

@@ -165,6 +165,16 @@ impl Call for Prepare {
     type Answer = ();
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
+        // A node that has missed the delete would accept messages for the old topic, and then drop them.
+        if let Some(store) = at.shard().metastore().filter(|_| at.shards.is_node())
+            && store.was_deleted(Arc::clone(&self.name)).await?
+            && let Some(node) = at.shards.member_behind(at.version).await
+        {
+            let name = self.name;
+            return Err(BrokerError::Away(format!(
+                "node {node} may still serve the deleted topic {name}: wait until it reaches the leader, or stop it"
+            )));
+        }
         at.shard().prepare(&self.name, self.durability).await
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use narad_meta::{
     Group, MetaError, MetaStore, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
@@ -142,6 +142,25 @@ impl Shards {
             outcome
         };
         self.meta.change(Box::pin(change)).await
+    }
+
+    /// Returns a member that does not confirm within [`HAND_OVER`] that it has `version`. Waits for no silent one.
+    pub(super) async fn member_behind(&self, version: u64) -> Option<Arc<str>> {
+        let node = self.node.as_ref()?;
+        let until = Instant::now() + HAND_OVER;
+        let unless_confirmed = |member: Arc<str>| async move {
+            while node.view.borrow().member(&member).is_some() {
+                match self.send(node, &member, None, &Ping {}).await {
+                    Ok(reply) if reply.version >= version => break,
+                    _ if Instant::now() >= until || node.silent.lock().contains(&member) => {
+                        return Some(member);
+                    }
+                    _ => sleep(RETRY).await,
+                }
+            }
+            None
+        };
+        join_all(self.other_members().into_iter().map(unless_confirmed)).await.into_iter().flatten().next()
     }
 
     /// Returns the version of the metadata that this process has.
