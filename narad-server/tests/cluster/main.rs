@@ -22,6 +22,7 @@ mod many_leases;
 mod metadata;
 mod move_aborts;
 mod move_faults;
+mod move_races;
 mod moves;
 mod one_broker;
 mod owners;

@@ -74,7 +74,7 @@ impl Shards {
         self.compare_keys(codec).await?;
         let call = CheckKeys { codec: codec.cloned(), topic: topic.map(TopicRef::of) };
         match topic {
-            Some(topic) => self.call_each(&topic.shards(), call, HAND_OVER).await.into_iter().collect(),
+            Some(topic) => self.call_all_partitions(topic, call).await.map(drop),
             None => unless_away(self.call_each(&self.numbers(), call, Duration::ZERO).await),
         }
     }

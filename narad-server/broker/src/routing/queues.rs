@@ -80,7 +80,7 @@ impl Shards {
         group: Option<&str>,
     ) -> Result<(), BrokerError> {
         let call = Purge { queue: Queue::of(hosted, group) };
-        self.call_each(&hosted.topic.shards(), call, HAND_OVER).await.into_iter().collect()
+        self.call_all_partitions(&hosted.topic, call).await.map(drop)
     }
 
     /// See [`ShardApi::backlog`].
@@ -90,8 +90,8 @@ impl Shards {
         since_ms: Option<i64>,
     ) -> Result<Backlog, BrokerError> {
         let call = Count { topic: TopicRef::of(&hosted.topic), since_ms };
-        let counts = self.call_each(&hosted.topic.shards(), call, HAND_OVER).await;
-        counts.into_iter().try_fold(Backlog::default(), |sum, count| Ok(sum + count?))
+        let counts = self.call_all_partitions(&hosted.topic, call).await?;
+        Ok(counts.into_iter().fold(Backlog::default(), |sum, count| sum + count))
     }
 
     /// See [`ShardApi::dead_moved`]. Leaves out shards that are away.

@@ -14,7 +14,7 @@ use narad_core::{Error, format::Offset, identity::Incarnation, store::TopicDirec
 use narad_meta::{Durability, Topic};
 use tokio::time::timeout;
 
-use super::{Hosted, Shard, durability, former_codecs, idempotency, leases, writes};
+use super::{Hosted, Role, Shard, durability, former_codecs, idempotency, leases, writes};
 use crate::{
     BrokerError,
     tasks::{blocking, periodically},
@@ -221,8 +221,8 @@ async fn is_deleted(shard: &Shard, id: Incarnation) -> Result<bool, BrokerError>
     Ok(shard.meta.is_deleted(id).await?)
 }
 
-/// Removes the files of the topics that were deleted while the shard was away. Shard 0 never is: it has the metastore.
-/// There, such a directory was put in place to be adopted.
+/// Removes the files of the topics that were deleted without a call to this shard. Not for shard 0 of a single broker:
+/// there, such a directory was put in place to be adopted.
 async fn remove_missed(shard: &Arc<Shard>) {
     let store = shard.store.clone();
     let Ok(Ok(directories)) = blocking(move || store.directories()).await else { return };
@@ -239,7 +239,7 @@ async fn remove_missed(shard: &Arc<Shard>) {
 /// Deletes quarantined directories and forgets unused codecs, now and every few minutes until the shard is dropped.
 pub(super) fn tidy_periodically(shard: &Arc<Shard>) {
     periodically(shard, Duration::ZERO, RECLAIM_INTERVAL, |shard| async move {
-        if shard.metastore.is_none() {
+        if shard.role != Role::First {
             remove_missed(&shard).await;
         }
         reclaim(&shard, |_| true).await;

@@ -253,7 +253,10 @@ impl Topics {
     /// removed next. Anything that a crash leaves behind is never served again.
     pub(crate) async fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<(), BrokerError> {
         self.change(|topics| async move {
-            let (topic, _deleting) = (&entry.topic, topics.deletes.begin(&entry.topic.name));
+            let _deleting = topics.deletes.begin(&entry.topic.name);
+            // This change may have waited for a move to another shard.
+            let entry = topics.same(&entry.topic).await?;
+            let topic = &entry.topic;
             topics.meta.delete_topic(&topic.name, topic.id).await?;
             topics.try_to_catch_up(&entry).await;
             topics.forget(topic);

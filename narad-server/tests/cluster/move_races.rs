@@ -1,0 +1,59 @@
+//! A partition moves after a request has looked its topic up.
+
+use std::time::Duration;
+
+use narad_server::broker::{NewTopic, PartitionId, Session, Topic};
+use serde_json::{from_value, json};
+
+use crate::{
+    sim_cluster::{Point, SimCluster},
+    support::{calm, move_to, produce, request, start, stored, until},
+};
+
+/// Returns a cluster whose topic `t` has one message in its only partition, at `c`, and a session at `b`.
+async fn one_message_at_c() -> (SimCluster, Session, Topic) {
+    let cluster = start(calm()).await;
+    let (session, settings) = (cluster.session("b"), from_value(json!({"partitions": 1})).unwrap());
+    let topic = session
+        .create_topic(NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() })
+        .await
+        .unwrap();
+    move_to(&cluster, "t", PartitionId(0), "c").await;
+    produce(&session, "x", None).await.unwrap();
+    assert_eq!(stored(&cluster).await, 1);
+    (cluster, session, topic)
+}
+
+/// Holds the `call` of `request` back until the partition is at the leader.
+async fn beside_a_move<F: Future>(cluster: &SimCluster, call: &'static str, request: F) -> F::Output {
+    let caught = cluster.snares.set(Point::Before(call));
+    let moved = async {
+        let _held = caught.await;
+        move_to(cluster, "t", PartitionId(0), "a").await;
+    };
+    tokio::join!(request, moved).0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_count_and_a_purge_follow_the_partition() {
+    let (cluster, session, _) = one_message_at_c().await;
+    let consumer = session.consumer("t").unwrap();
+
+    let count = beside_a_move(&cluster, "backlog", session.backlog("t", None)).await.unwrap();
+    move_to(&cluster, "t", PartitionId(0), "c").await;
+    beside_a_move(&cluster, "purge", consumer.purge()).await.unwrap();
+
+    assert_eq!(count.visible, 1);
+    assert_eq!(consumer.consume(request(Duration::ZERO)).await.unwrap().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delete_removes_the_files_from_the_new_shard() {
+    let (cluster, session, topic) = one_message_at_c().await;
+
+    beside_a_move(&cluster, "NoBackup", session.delete_topic(&topic)).await.unwrap();
+
+    let has_files =
+        || cluster.disks["a"].paths().iter().any(|path| path.to_string_lossy().contains("topics/t/"));
+    until("the files are gone", async || !has_files()).await;
+}
