@@ -6,8 +6,11 @@ use narad_core::disk::Disk;
 use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, cluster::Order};
 use serde_json::json;
 
-use crate::support::{
-    NODES, calm, create, is_degraded, partition_at, produce, receive, start, stored, until,
+use crate::{
+    sim_cluster::Point,
+    support::{
+        NODES, calm, create, is_degraded, partition_at, produce, receive, shard_at, start, stored, until,
+    },
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,4 +170,18 @@ async fn every_node_frees_the_memory_of_a_deleted_topic() {
     cluster.session("a").delete_topic(&topic).await.unwrap();
 
     until("b has dropped the topic", async || elsewhere.strong_count() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_partition_is_away_until_its_owner_knows_it() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({})).await;
+    let settings = serde_json::from_value(json!({"partitions": 6})).unwrap();
+
+    let _no_news = Vec::from_iter((0..100).map(|_| cluster.snares.set(Point::After("fetch_metadata"))));
+    let grown = session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
+
+    let new = grown.partitions_in(shard_at(&cluster, "c")).last();
+    assert_eq!(produce(&session, "x", new).await.unwrap_err().kind(), ErrorKind::Unavailable);
 }

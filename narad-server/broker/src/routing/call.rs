@@ -106,11 +106,15 @@ impl At {
         topic.moved.get(&partition).copied().filter(|&shard| Some(shard) != self.shard().role().number())
     }
 
-    /// Turns `NoTopic` and `NoGroup` into `Away` if the metadata here are older than the caller's.
+    /// Turns an unknown topic, group or partition into `Away` if the metadata here are older than the caller's.
     pub(super) fn unless_behind(&self, error: BrokerError) -> BrokerError {
         let is_behind = *self.shard().metadata().version().borrow() < self.version;
         match error {
-            BrokerError::NoTopic(_) | BrokerError::NoGroup { .. } if is_behind => {
+            BrokerError::NoTopic(_)
+            | BrokerError::NoGroup { .. }
+            | BrokerError::Invalid { name: "partition", .. }
+                if is_behind =>
+            {
                 BrokerError::Away(format!("node {} lacks the newest metadata", self.shards.node_id()))
             }
             error => error,

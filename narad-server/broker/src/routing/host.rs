@@ -234,7 +234,7 @@ impl ShardHost {
                 None if header.deadline.is_some_and(|time| shards.clocks.has_passed(time)) => {
                     Err(Refusal::Late)
                 }
-                None => at.run(call).await.map_err(Refusal::from),
+                None => at.run(call).await.map_err(|error| at.unless_behind(error).into()),
             })
         };
         let span = header
