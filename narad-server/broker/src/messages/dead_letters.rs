@@ -64,6 +64,9 @@ impl Messages {
     async fn copy_dead(&self, letters: &[DeadLetter], copied: &mut [bool]) -> Result<(), BrokerError> {
         let Some(first) = letters.first() else { return Ok(()) };
         let entry = self.topics.get(&first.topic.name).await?;
+        if entry.topic.id != first.topic.incarnation {
+            return Err(BrokerError::NoTopic(first.topic.name.to_string()));
+        }
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
         let target = &self.topics.get(&name).await?;
         // Each shard fails alone. What the others have stored must not be copied again.

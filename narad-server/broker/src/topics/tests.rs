@@ -2,7 +2,7 @@
 
 use serde_json::{Value, from_value, json};
 
-use crate::{GroupStart, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
+use crate::{Consume, GroupStart, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
 
 async fn create(session: &Session, settings: Value) -> Topic {
     let new =
@@ -27,4 +27,21 @@ async fn a_request_from_before_a_change_opens_logs_with_the_new_settings() {
     session.producer("t").unwrap().append(PartitionId(0), vec![zeros]).await.unwrap();
     let bytes = session.describe("t", None, None).await.unwrap().partitions.remove(0).stats.unwrap().bytes;
     assert!((1..1000).contains(&bytes), "{bytes} bytes are not compressed");
+}
+
+#[tokio::test]
+async fn a_request_for_a_deleted_topic_leaves_its_successor_alone() {
+    let (broker, session) = start().await;
+    let old = create(&session, json!({"partitions": 1})).await;
+    let before = broker.0.topics.get("t").await.unwrap();
+    // As a shard sees a delete whose call it has missed.
+    broker.0.shards.meta.delete_topic("t", old.id).await.unwrap();
+    create(&session, json!({"partitions": 1})).await;
+    let message = Message { payload: "x".into(), ..Message::default() };
+    session.producer("t").unwrap().append(PartitionId(0), vec![message]).await.unwrap();
+
+    broker.0.topics.create_group(&before, "g", GroupStart::Latest).await.unwrap_err();
+
+    let leased = session.consumer("t").unwrap().consume(Consume { max: 1, ..Consume::default() }).await;
+    assert_eq!(leased.unwrap().len(), 1);
 }
