@@ -88,7 +88,7 @@ impl At {
     /// Looks a topic up, with its current settings and groups.
     pub(super) async fn topic(&self, topic: &TopicRef) -> Result<Arc<Hosted>, BrokerError> {
         let found = self.shard().topic(&topic.name).await?.filter(|found| found.topic.id == topic.id);
-        let hosted = found.ok_or_else(|| self.unless_behind(BrokerError::NoTopic(topic.name.to_string())))?;
+        let hosted = found.ok_or_else(|| BrokerError::NoTopic(topic.name.to_string()))?;
         self.shard().keep_up(&hosted).await?;
         Ok(hosted)
     }

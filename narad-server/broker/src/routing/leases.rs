@@ -315,7 +315,7 @@ impl Call for Lease {
         };
         let deliveries = tokio::select! {
             biased;
-            consumed = consume => consumed.map_err(|error| at.unless_behind(error))?,
+            consumed = consume => consumed?,
             () = ending.asked() => Vec::new(),
         };
         // The proof may have run out during the wait.

@@ -303,9 +303,7 @@ impl Call for Stats {
     }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        let reports =
-            at.shard().stats(&*at.topic(&self.topic).await?, self.only, self.group.as_deref()).await;
-        reports.map_err(|error| at.unless_behind(error))
+        at.shard().stats(&*at.topic(&self.topic).await?, self.only, self.group.as_deref()).await
     }
 }
 

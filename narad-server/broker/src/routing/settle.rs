@@ -134,8 +134,7 @@ impl At {
         if self.shards.is_node()
             && let Some(first) = receipts.first()
         {
-            let resumed = self.shard().resume_leases(&hosted, queue.group.as_deref(), first.partition).await;
-            resumed.map_err(|error| self.unless_behind(error))?;
+            self.shard().resume_leases(&hosted, queue.group.as_deref(), first.partition).await?;
         }
         Ok(hosted)
     }
