@@ -240,14 +240,11 @@ impl MetaStore for RedbMetaStore {
         change: TopicChange,
     ) -> Result<Result<Topic, TableRefusal>, MetaError> {
         let name = name.to_owned();
-        // A purge changes the table, and must work on a full disk.
+        // All other changes must work on a full disk, such as that of a purge.
         let takes_room = adds_schema(&change);
         let work = move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;
             let topic = expect_topic(&topics, &name, id)?;
-            if table.topic_version.is_some_and(|expected| expected != topic.version) {
-                return Ok(Err(TableRefusal::Outdated));
-            }
             match table.applied_to(&topic.table) {
                 Ok(table) => {
                     update(transaction, &mut topics, Topic { table, ..topic }, &change, version).map(Ok)

@@ -15,8 +15,6 @@ pub type Table = Arc<BTreeMap<String, String>>;
 pub struct TableChange {
     expected: Vec<(String, Option<String>)>,
     new: Vec<(String, Option<String>)>,
-    #[serde(default)]
-    pub(crate) topic_version: Option<u64>,
 }
 
 /// Why a [`TableChange`] was not made.
@@ -26,10 +24,6 @@ pub enum TableRefusal {
     /// A key does not have the expected value.
     #[error("the key {0} of the table was changed meanwhile")]
     Changed(String),
-    /// The topic does not have the expected version.
-    #[doc(hidden)]
-    #[error("the topic was changed meanwhile")]
-    Outdated,
     /// The table would be too large.
     #[error("the table would have {0} bytes; at most {MAX_TABLE_BYTES} are kept")]
     TooLarge(usize),
@@ -46,12 +40,6 @@ impl TableChange {
     pub fn only_if(&mut self, key: impl Into<String>, value: Option<String>) -> &mut Self {
         self.expected.push((key.into(), value));
         self
-    }
-
-    /// Makes the change only if the table's topic still has this version.
-    #[doc(hidden)]
-    pub fn only_at(&mut self, topic_version: u64) {
-        self.topic_version = Some(topic_version);
     }
 
     /// Returns true if it sets nothing.

@@ -76,6 +76,6 @@ impl Messages {
         // Only now: a message that was named under the new value could be purged, and still keep its repeats out.
         let mut table = TableChange::default();
         table.set(PURGE, Some(format!("{:x}", rand::random::<u64>())));
-        self.topics.apply(entry, table, TopicChange::default(), None).await.map(drop)
+        self.topics.apply(entry, table, TopicChange::default()).await.map(drop)
     }
 }

@@ -109,6 +109,8 @@ impl Waits {
 pub(crate) struct TopicLife {
     /// Picks the partition of the next message without a key.
     pub(crate) turns: Turns,
+    /// Held while a new codec or schema is checked against the current one, and stored.
+    pub(super) changes: tokio::sync::Mutex<()>,
     /// Consumes that returned no message.
     pub(crate) empty: AtomicU64,
     /// Leases renewed.

@@ -57,7 +57,7 @@ impl Topics {
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         self.change(|topics| async move {
             let _route = route;
-topics.prepare(&child).await?;
+            topics.prepare(&child).await?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let topic = topics.meta.create_child(child, schema, link).await?.child;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{
-    Durability, GivenSettings, SchemaChange, TableChange, TableRefusal, Topic, TopicChange, TopicSettings,
+    Durability, GivenSettings, MetaError, SchemaChange, TableChange, Topic, TopicChange, TopicSettings,
 };
 use narad_security::{Caller, quotas::Exceeded};
 
-use super::{TopicEntry, Topics, routes::RoutesLock};
+use super::{TopicEntry, Topics};
 use crate::{
     BrokerError,
     shard::{PartitionReport, ShardApi},
@@ -177,19 +177,24 @@ impl Topics {
         table: &TableChange,
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
+        let must_fit_the_last = edit.schema.is_some() || edit.settings.codec.is_some();
+        let life = Arc::clone(&self.same(topic).await?.life);
+        let _turn = if must_fit_the_last { Some(self.in_line(life.changes.lock()).await?) } else { None };
+        let _route = match edit.settings.dead_letter {
+            Some(_) => Some(self.lock_routes().await?),
+            None => None,
+        };
         loop {
-            let route = match edit.settings.dead_letter {
-                Some(_) => Some(self.lock_routes().await?),
-                None => None,
-            };
             let entry = self.same(topic).await?;
             let change = self.change_of(caller, &entry.topic, &edit).await?;
-            if change.is_empty() && table.is_empty() {
+            if change.is_empty() && *table == TableChange::default() {
                 // The new schema is the same as the current one.
                 return Ok(entry.record());
             }
-            match self.apply(entry, table.clone(), change, route).await {
-                Err(BrokerError::Table(TableRefusal::Outdated)) => {}
+            match self.apply(entry, table.clone(), change).await {
+                // Another version was added meanwhile, but the client gave no base version. Try again.
+                Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
+                    if edit.schema_base_version.is_none() => {}
                 outcome => return outcome,
             }
         }
@@ -205,32 +210,27 @@ impl Topics {
             }
             let schema = Some(SchemaChange::removal(entry.topic.schema_version));
             let change = TopicChange { schema, ..TopicChange::default() };
-            match self.apply(entry, TableChange::default(), change, None).await {
-                Err(BrokerError::Table(TableRefusal::Outdated)) => {}
+            match self.apply(entry, TableChange::default(), change).await {
+                Err(BrokerError::Meta(MetaError::SchemaMoved { .. })) => {}
                 outcome => return outcome,
             }
         }
     }
 
-    /// Stores a change that was checked against `entry`. Refuses a schema or a codec as `Outdated` if the topic has
-    /// changed since, because each must fit the one before it.
+    /// Stores a change that was checked against `entry`.
     pub(crate) async fn apply(
         self: &Arc<Self>,
         entry: Arc<TopicEntry>,
-        mut table: TableChange,
+        table: TableChange,
         change: TopicChange,
-        route: Option<RoutesLock>,
     ) -> Result<Topic, BrokerError> {
-        if change.schema.is_some() || change.settings.codec.is_some() {
-            table.only_at(entry.topic.version);
-        }
         let is_shared = change.settings.durability == Some(Durability::Shared);
         if is_shared && !entry.topic.nodes.is_empty() {
             // A move cannot switch while a change runs.
             Box::pin(self.shards.share(&entry.topic)).await?;
         }
         self.change(|topics| async move {
-            let (topic, _route) = (&entry.topic, route);
+            let topic = &entry.topic;
             let moves = is_shared && topic.is_beside_bucket();
             let _last_turn = if moves { Some(topics.shards.home.move_to_bucket(topic).await?) } else { None };
             let topic = topics.meta.update_table(&topic.name, topic.id, table, change).await??;

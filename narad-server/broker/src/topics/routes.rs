@@ -9,11 +9,11 @@ use tokio::{sync::OwnedMutexGuard, time::timeout};
 use super::Topics;
 use crate::{BrokerError, routing::Held};
 
-/// How often a change that waits for the lock looks whether the bucket is away.
+/// How often a change that waits for a lock checks whether the bucket is away.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// The lock for routes. Move it into the change, which can outlast its request.
-pub(crate) type RoutesLock = (OwnedMutexGuard<()>, Held);
+/// The lock for routes. A creation moves it into its change, which can outlast the request.
+pub(super) type RoutesLock = (OwnedMutexGuard<()>, Held);
 
 impl Topics {
     /// Takes the lock for new topics and for changes of the routes between them.
@@ -21,15 +21,18 @@ impl Topics {
     /// # Errors
     /// `ReplicaAway`.
     pub(super) async fn lock_routes(&self) -> Result<RoutesLock, BrokerError> {
-        let mut turn = pin!(Arc::clone(&self.routes).lock_owned());
-        let routes = loop {
+        Ok((self.in_line(Arc::clone(&self.routes).lock_owned()).await?, self.shards.hold_routes().await?))
+    }
+
+    /// Waits for a lock that other changes hold, unless the bucket has long been silent.
+    pub(super) async fn in_line<F: Future>(&self, lock: F) -> Result<F::Output, BrokerError> {
+        let mut lock = pin!(lock);
+        loop {
             self.meta.check_worth_waiting()?;
-            if let Ok(routes) = timeout(LOOK, &mut turn).await {
-                break routes;
+            if let Ok(guard) = timeout(LOOK, &mut lock).await {
+                return self.meta.check_worth_waiting().map(|()| guard);
             }
-        };
-        self.meta.check_worth_waiting()?;
-        Ok((routes, self.shards.hold_routes().await?))
+        }
     }
 
     /// Checks the dead-letter settings of a request. `parent` is the parent of a topic that is being created.

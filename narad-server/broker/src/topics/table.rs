@@ -43,7 +43,7 @@ impl Topics {
             return Err(BrokerError::invalid("durability", "change it apart from the table"));
         }
         if edit == TopicEdit::default() {
-            return self.apply(self.same(topic).await?, table, TopicChange::default(), None).await;
+            return self.apply(self.same(topic).await?, table, TopicChange::default()).await;
         }
         self.update(caller, topic, &table, edit).await
     }
