@@ -230,3 +230,14 @@ async fn of_two_changes_to_different_keys_at_once_the_later_is_refused() {
     assert!(second.unwrap_err().to_string().contains("key 1 is not"));
     narad.put("secrets", message("served")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_key_does_not_take_its_number() {
+    let keys = tempfile::tempdir().unwrap();
+    let narad = with_topic(&codec(&keys.path().join("first"), &[TWO]), &["before"]).await;
+
+    set_codec(&narad, &codec(&keys.path().join("refused"), &[OTHER_ONE])).await.is(400);
+
+    set_codec(&narad, &codec(&keys.path().join("both"), &[ONE, TWO])).await.is(200);
+    narad.stop().await;
+}

@@ -114,7 +114,7 @@ impl Catalog {
         let (plugins, store) = (Arc::clone(self.plugins()), self.store().clone());
         let today = self.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
         let check = move || {
-            let mut spec = plugins.spec(&changed, None)?;
+            let mut spec = plugins.trial_spec(&changed)?;
             let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
             let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return Ok(()) };
             // Any topic can read with the default keys, even if it never wrote with them.

@@ -12,8 +12,8 @@ use narad_core::{
     format::CodecNumber,
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{
-        Codec, CodecSet, PluginContext, PluginKind, Registry, RegistryError, RetentionPolicy, SilentWake,
-        SyncPolicy, WakeNotifier,
+        Codec, CodecSet, PluginContext, PluginKind, PluginPlace, Registry, RegistryError, RetentionPolicy,
+        SilentWake, SyncPolicy, WakeNotifier,
     },
     store::{Store, TopicSpec},
 };
@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use super::{
     configured::{AGE, retention_of},
     stored_sizes,
+    trial::Trial,
 };
 use crate::{BrokerError, settings::Storage};
 
@@ -93,13 +94,27 @@ impl Plugins {
         topic: &Topic,
         before: Option<(&Topic, &TopicSpec)>,
     ) -> Result<TopicSpec, RegistryError> {
+        self.build(topic, before, |place| place)
+    }
+
+    /// Like [`spec`](Self::spec), for a change that may still be refused. The plugins change no file.
+    pub(crate) fn trial_spec(&self, topic: &Topic) -> Result<TopicSpec, RegistryError> {
+        self.build(topic, None, |place| Arc::new(Trial(place)))
+    }
+
+    fn build(
+        &self,
+        topic: &Topic,
+        before: Option<(&Topic, &TopicSpec)>,
+        place: fn(Arc<dyn PluginPlace>) -> Arc<dyn PluginPlace>,
+    ) -> Result<TopicSpec, RegistryError> {
         let store = self.store_of(topic);
         let before = before.filter(|(earlier, _)| {
             earlier.id == topic.id && self.store_of(earlier).is_some() == store.is_some()
         });
         let log = LogIdentity::partition(Arc::clone(&topic.name), topic.id, PartitionId(0));
         let context = match store {
-            Some(store) => PluginContext::new(log).in_place(store.plugin_place(&topic.name, topic.id)),
+            Some(store) => PluginContext::new(log).in_place(place(store.plugin_place(&topic.name, topic.id))),
             None => PluginContext::new(log),
         };
         let same_codecs = |earlier: &Topic| {
