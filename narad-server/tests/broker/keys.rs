@@ -191,19 +191,19 @@ async fn a_change_cannot_drop_the_key_of_messages_that_are_still_in_the_produce_
 
     assert!(refusal.contains("key 1"), "{refusal}");
     assert_eq!(simulated.broker.gauges().await.backlog, 1);
+    change(json!({"codec": "none"})).await.unwrap();
+    change(settings("new", &[TWO])).await.expect_err("also not by way of another codec");
     change(settings("both", &[ONE, TWO])).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_in_clear_in_the_produce_log_need_no_key_that_the_topic_can_only_read_with() {
+async fn messages_in_clear_in_the_produce_log_do_not_keep_a_topic_from_being_encrypted() {
     let (keys, simulated) = (tempfile::tempdir().unwrap(), Simulated::start().await);
     let topic = simulated.create("plain", json!({})).await;
     simulated.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
     simulated.session.producer("plain").unwrap().produce(message("waits")).await.unwrap();
 
-    for codec in
-        [codec(&keys.path().join("old"), &[ONE]), json!("none"), codec(&keys.path().join("new"), &[TWO])]
-    {
+    for codec in [codec(&keys.path().join("old"), &[ONE]), json!("none")] {
         let settings = serde_json::from_value(json!({"codec": codec})).unwrap();
         let changed =
             simulated.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await;

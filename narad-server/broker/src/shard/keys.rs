@@ -10,7 +10,7 @@ use narad_core::{
     plugin::{Codec, FrameContext, PluginError, RegistryError, StoredFrames},
     store::TopicSpec,
 };
-use narad_meta::{Topic, TopicName, TopicSettings};
+use narad_meta::{Topic, TopicName, TopicSettings, plugin_name};
 use serde_json::Value;
 
 use super::catalog::Catalog;
@@ -110,7 +110,8 @@ impl Catalog {
     ) -> Result<(), BrokerError> {
         self.check_keys_of_others(codec)?;
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
-        (changed.settings.codec, changed.former_codecs) = (codec.cloned(), Vec::new());
+        changed.settings.codec = codec.cloned();
+        let formers = std::mem::take(&mut changed.former_codecs);
         let (plugins, store) = (Arc::clone(self.plugins()), self.store().clone());
         let today = self.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
         let check = move || {
@@ -118,7 +119,9 @@ impl Catalog {
             let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
             let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return Ok(()) };
             // Any topic can read with the default keys, even if it never wrote with them.
-            let has_backlog = has_backlog && today.is_some_and(|today| today.codec.number() == old.number());
+            let has_written = today.is_some_and(|today| today.codec.number() == old.number())
+                || formers.iter().any(|former| plugin_name(former) == Some(old.name()));
+            let has_backlog = has_backlog && has_written;
             spec.codec = Arc::new(Successor { old, new: spec.codec, has_backlog });
             store.check_keys(&spec)
         };
