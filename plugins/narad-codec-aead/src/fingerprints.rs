@@ -1,7 +1,7 @@
 //! Notes which key each number stands for in a topic, and refuses another key under that number.
 //!
 //! The file has one line for each key: its number, a colon, and its fingerprint in hexadecimal digits. Frames hold the
-//! same two values in clear. So a topic without the file is judged by its frames.
+//! same two values in clear. So a topic without the file is judged by its frames and its encrypted files.
 
 use std::collections::BTreeSet;
 
@@ -35,6 +35,13 @@ impl Fingerprints {
             .concat()
     }
 
+    /// Adds the key of an encrypted frame or file.
+    fn note(&mut self, stored: &[u8]) {
+        if let Ok(parts) = take_apart(stored) {
+            self.0.insert((parts.prefix.key_id, u32::from_be_bytes(parts.prefix.fingerprint)));
+        }
+    }
+
     fn knows(&self, id: u32) -> bool {
         self.0.iter().any(|(known, _)| *known == id)
     }
@@ -66,11 +73,12 @@ pub(crate) fn check(
     if known.knows(keys.active()) {
         return Ok(());
     }
-    let visited = frames.visit(&mut |_, stored| {
-        if let Ok(parts) = take_apart(stored) {
-            known.0.insert((parts.prefix.key_id, u32::from_be_bytes(parts.prefix.fingerprint)));
-        }
-    });
+    let visited = frames.visit(&mut |_, stored| known.note(stored));
+    // A key can have encrypted a dictionary, but no frame yet.
+    if let Some(dir) = dir {
+        let names = dir.list().unwrap_or_default().into_iter().filter(|name| name != FILE);
+        names.filter_map(|name| dir.read(&name).ok()?).for_each(|stored| known.note(&stored));
+    }
     let checked = known.check(keys);
     if checked.is_ok() {
         known.0.extend(pair(keys, keys.active()));

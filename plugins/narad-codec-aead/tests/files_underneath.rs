@@ -22,7 +22,9 @@ use narad_core::{
     format::{CodecNumber, Offset, Record},
     identity::LogIdentity,
     origin,
-    plugin::{Codec, FrameContext, NoConfig, PluginContext, PluginDir, PluginError, Registry, Sample},
+    plugin::{
+        Codec, FrameContext, NoConfig, PluginContext, PluginDir, PluginError, Registry, Sample, StoredFrames,
+    },
     testkit::{SimDisk, seed},
 };
 use serde_json::json;
@@ -173,4 +175,23 @@ fn after_a_rotation_it_is_encrypted_anew_so_that_the_old_key_may_go() {
     codec.maintain(&Sample::new(&[])).unwrap();
     assert!(!codec.wants_sample());
     assert_eq!(rig.build(&[TWO], orders()).1, found());
+}
+
+struct NoFrames;
+
+impl StoredFrames for NoFrames {
+    fn visit(&self, _: &mut dyn FnMut(&FrameContext<'_>, &[u8])) -> narad_core::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn a_key_that_has_encrypted_only_a_file_cannot_be_replaced() {
+    let rig = Rig::taught();
+    let check = |key: &str| rig.build(&[key], orders()).0.check_keys(&NoFrames);
+
+    let refusal = check(&TWO.replacen("2:", "1:", 1)).unwrap_err().to_string();
+
+    assert!(refusal.contains("key 1"), "{refusal}");
+    check(ONE).unwrap();
 }
