@@ -39,6 +39,11 @@ impl Log {
         Arc::clone(&self.0.codecs().given)
     }
 
+    /// Returns true if the log can read encrypted frames.
+    pub(crate) fn can_decrypt(&self) -> bool {
+        self.0.codecs().readable.any_encrypts()
+    }
+
     /// Replaces the codec for frames begun from now on. Older frames stay readable if their codec is in `readable`, to
     /// which `codec` is always added. Never blocks on file I/O.
     ///

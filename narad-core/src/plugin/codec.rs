@@ -241,6 +241,12 @@ impl CodecSet {
         Self::default()
     }
 
+    /// Returns true if one of the codecs encrypts.
+    #[cfg(feature = "engine")]
+    pub(crate) fn any_encrypts(&self) -> bool {
+        self.codecs.values().any(|codec| codec.encrypts())
+    }
+
     /// Adds a codec. It replaces a codec of the same name and number.
     ///
     /// # Errors

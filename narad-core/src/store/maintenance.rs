@@ -82,7 +82,7 @@ fn maintain(store: &Inner, topic: &Topic, codec: &dyn Codec, logs: &[Arc<OpenLog
         let ends: Vec<Offset> = logs.iter().map(|open| open.log.high_watermark()).collect();
         let grown =
             logs.iter().zip(&ends).filter(|(open, end)| open.sampled.load(Ordering::Relaxed) < end.get());
-        let records = sample(store, grown.map(|(open, _)| &**open).collect());
+        let records = sample(store, codec, grown.map(|(open, _)| &**open).collect());
         if records.is_empty() {
             return Ok(None);
         }
@@ -108,16 +108,21 @@ fn maintain(store: &Inner, topic: &Topic, codec: &dyn Codec, logs: &[Arc<OpenLog
 }
 
 /// Returns the newest records, an equal share from each log. Unreadable records are left out.
-fn sample(store: &Inner, logs: Vec<&OpenLog>) -> Vec<Record> {
+fn sample(store: &Inner, codec: &dyn Codec, logs: Vec<&OpenLog>) -> Vec<Record> {
     let (share, bytes) = (SAMPLE_RECORDS / logs.len().max(1), SAMPLE_BYTES / logs.len().max(1));
     let (mut records, mut room) = (Vec::new(), SAMPLE_BYTES);
     for open in logs {
         store.maintenance.beat.at_work(store.now());
         let (end, oldest) = (open.log.high_watermark(), open.log.oldest_offset());
-        let behind = end.get().saturating_sub(u64::try_from(share.max(1)).unwrap_or(u64::MAX));
-        let from = Offset::new(behind).unwrap_or(oldest).max(oldest);
-        // Skip a log that was closed meanwhile or cannot be read.
-        let Ok(batch) = open.log.read_batch(from, share.max(1), bytes) else { continue };
+        let mut behind = end.get().saturating_sub(u64::try_from(share.max(1)).unwrap_or(u64::MAX));
+        if !codec.encrypts() && open.log.can_decrypt() {
+            // The codec may store parts of its sample in clear.
+            behind = behind.max(open.codec_since.load(Ordering::SeqCst));
+        }
+        let read = |from| open.log.read_batch(Offset::new(from)?.max(oldest), share.max(1), bytes).ok();
+        // Older records may need what the codec loads only with a sample. Skip a log that cannot be read at all.
+        let last = end.get().saturating_sub(1).max(behind);
+        let Some(batch) = read(behind).or_else(|| read(last)) else { continue };
         for record in batch.records {
             let size = record.size();
             if records.len() < SAMPLE_RECORDS && size <= room {

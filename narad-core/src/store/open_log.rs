@@ -55,6 +55,8 @@ pub(super) struct OpenLog {
     seen_next: AtomicU64,
     /// Where the log ended when its codec last saw a sample of it.
     pub(super) sampled: AtomicU64,
+    /// Where the log ended when it got its codec. Earlier frames can have another one.
+    pub(super) codec_since: AtomicU64,
 }
 
 impl OpenLog {
@@ -68,6 +70,7 @@ impl OpenLog {
         let seen_next = AtomicU64::new(log.next_offset().get());
         let end_at_open = Mutex::new(Some(log.high_watermark()));
         Self {
+            codec_since: AtomicU64::new(log.next_offset().get()),
             log,
             incarnation,
             partition,

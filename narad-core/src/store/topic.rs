@@ -4,7 +4,10 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Weak, atomic::AtomicBool},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -298,10 +301,13 @@ impl Topic {
 }
 
 fn set_codec(open: &OpenLog, codec: &Arc<dyn Codec>, readable: &CodecSet) {
+    // No sample may reach back while the codec changes.
+    open.codec_since.store(u64::MAX, Ordering::SeqCst);
     if let Err(error) = open.log.set_codec(codec.clone(), readable.clone()) {
         // The caller has already combined the two without a conflict.
         tracing::error!(log = %open.log.identity(), %error, "could not change the codec of an open log");
     }
+    open.codec_since.store(open.log.next_offset().get(), Ordering::SeqCst);
 }
 
 impl Tenant for Topic {

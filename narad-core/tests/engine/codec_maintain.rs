@@ -11,7 +11,7 @@ use std::{
 
 use narad_core::{
     format::{Batch, CodecNumber},
-    plugin::{Codec, FrameContext, PluginError, Sample},
+    plugin::{Codec, CodecSet, FrameContext, PluginError, Sample},
     store::{Store, TopicSpec},
 };
 
@@ -161,4 +161,50 @@ fn an_error_and_a_panic_are_contained_and_counted_and_the_next_time_comes() {
     assert_eq!(codec.samples(), [[b"a".to_vec()]], "what it could not do is tried again");
     commit(&store, &spec, 0, [b"still taken".to_vec()]);
     store.close().unwrap();
+}
+
+/// Stores records unchanged, but says that it encrypts.
+#[derive(Debug)]
+struct Secretive;
+
+impl Codec for Secretive {
+    fn number(&self) -> CodecNumber {
+        CodecNumber::new(6).unwrap()
+    }
+    fn name(&self) -> &str {
+        "secretive"
+    }
+    fn encode(&self, frame: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+        Verbatim.encode(frame, raw, out)
+    }
+    fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+        Verbatim.decode(frame, stored, out)
+    }
+    fn encrypts(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn older_records_stay_out_of_the_sample_if_they_are_encrypted_or_unreadable() {
+    for (is_readable, reopens) in [(true, false), (true, true), (false, true)] {
+        let bench = Bench::new(1);
+        let (mut store, mut spec, codec) = rig(&bench);
+        (spec.codec, spec.readable) = (Arc::new(Secretive), CodecSet::new());
+        commit(&store, &spec, 0, [b"secret".to_vec()]);
+        spec.codec = codec.clone();
+        if is_readable {
+            spec.readable.insert(Arc::new(Secretive)).unwrap();
+        }
+        store.set_codec("orders", &spec.codec, spec.readable.clone()).unwrap();
+        if reopens {
+            store.close().unwrap();
+            store = bench.open();
+        }
+
+        commit(&store, &spec, 0, [b"public".to_vec()]);
+        pass(&bench, &store);
+
+        assert_eq!(codec.samples(), [[b"public".to_vec()]], "readable: {is_readable}, reopens: {reopens}");
+    }
 }
