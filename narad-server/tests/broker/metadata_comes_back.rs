@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::{
     session,
-    simulated::{SECOND, Simulated, message, until},
+    simulated::{SECOND, Simulated, hold, message, until},
 };
 
 const FILE: &str = "/data/meta/meta.redb";
@@ -175,6 +175,22 @@ async fn ms_22_the_use_of_a_group_is_stored_after_a_failed_attempt() {
         groups[0].last_active_ms == narad.clock.unix_ms()
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_22_a_group_serves_no_consumer_while_its_expiry_is_being_stored() {
+    let (disk, clock) = Simulated::start().await.stop().await;
+    let narad = Simulated::start_with(disk, clock, |settings| settings.topic.group_expiry_ms = 1000).await;
+    narad.create("t", serde_json::json!({})).await;
+    narad.take("t", "g").await;
+    let gate = hold(&narad.disk, CallKind::SyncData, "meta.redb");
+
+    narad.clock.advance(2 * SECOND);
+    until(async || gate.arrived() > 0).await;
+    let consumed = narad.consumer("t", "g").consume(Default::default()).await;
+    gate.open();
+
+    assert!(consumed.unwrap_err().to_string().contains("group g is being removed"));
 }
 
 /// A clock that slows down the store's threads.

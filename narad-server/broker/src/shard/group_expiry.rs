@@ -108,12 +108,18 @@ async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
     let unread = unread.and_then(|reports| total_lag(&reports));
     let (owner, hosted, known) = (Arc::clone(shard), Arc::clone(entry), Arc::clone(group));
     let removed = shard.meta.change(async move {
-        // A consumer may have come during the waits for files and for the bucket.
-        if known.idle_ms(&**owner.runtime.clock()) < millis(expiry) {
-            return Ok(false);
-        }
-        owner.meta.delete_group(known.record.clone()).await?;
-        follow::topic(&owner, &hosted).await.map(|()| true)
+        known.is_expiring.store(true, Ordering::SeqCst);
+        let removed = async {
+            // A consumer may have come during the waits for files and for the bucket.
+            if known.idle_ms(&**owner.runtime.clock()) < millis(expiry) {
+                return Ok(false);
+            }
+            owner.meta.delete_group(known.record.clone()).await?;
+            follow::topic(&owner, &hosted).await.map(|()| true)
+        };
+        let removed = removed.await;
+        known.is_expiring.store(false, Ordering::SeqCst);
+        removed
     });
     match removed.await {
         Ok(false) => {}
@@ -148,7 +154,7 @@ mod tests {
         session.consumer("t").unwrap().create_group("g", GroupStart::Latest).await.unwrap();
         let shard = &broker.0.shards.home;
         let group = shard.groups.all().pop().unwrap();
-        let _in_use = group.begin(&**shard.runtime.clock());
+        let _in_use = group.begin(&**shard.runtime.clock()).unwrap();
 
         remove(shard, &group, Duration::from_millis(1)).await;
 

@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicI64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -28,6 +28,8 @@ pub(super) struct KnownGroup {
     queue: leases::Group,
     /// Running consumes and acks.
     uses: AtomicUsize,
+    /// True while it is being removed as unused.
+    pub(super) is_expiring: AtomicBool,
     /// When the last use ended, in milliseconds of the monotonic clock. Negative if that was before the process began.
     idle_since: AtomicI64,
     /// It is not removed before this time.
@@ -46,7 +48,7 @@ pub(super) struct InUse<'a> {
 impl Drop for InUse<'_> {
     fn drop(&mut self) {
         self.group.idle_since.store(millis(self.clock.monotonic()), Ordering::Relaxed);
-        self.group.uses.fetch_sub(1, Ordering::Relaxed);
+        self.group.uses.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -61,6 +63,7 @@ impl KnownGroup {
         Self {
             queue,
             uses: AtomicUsize::new(0),
+            is_expiring: AtomicBool::new(false),
             idle_since: AtomicI64::new(millis(clock.monotonic()).saturating_sub(idle)),
             kept_until,
             stored_active_ms: AtomicI64::new(record.last_active_ms),
@@ -77,14 +80,23 @@ impl KnownGroup {
         QueueTopic { group: self.queue.clone(), ..topic.clone() }
     }
 
-    pub(super) fn begin<'a>(self: &Arc<Self>, clock: &'a dyn Clock) -> InUse<'a> {
-        self.uses.fetch_add(1, Ordering::Relaxed);
-        InUse { group: Arc::clone(self), clock }
+    /// # Errors
+    /// `Waiting` while the group expires. Its consumer would otherwise believe that it goes on.
+    pub(super) fn begin<'a>(self: &Arc<Self>, clock: &'a dyn Clock) -> Result<InUse<'a>, BrokerError> {
+        self.uses.fetch_add(1, Ordering::SeqCst);
+        let in_use = InUse { group: Arc::clone(self), clock };
+        if self.is_expiring.load(Ordering::SeqCst) {
+            return Err(BrokerError::Waiting(format!(
+                "group {} is being removed as unused",
+                self.record.name
+            )));
+        }
+        Ok(in_use)
     }
 
     /// Returns how long the group has not been used, in milliseconds.
     pub(super) fn idle_ms(&self, clock: &dyn Clock) -> i64 {
-        if self.uses.load(Ordering::Relaxed) > 0 {
+        if self.uses.load(Ordering::SeqCst) > 0 {
             return 0;
         }
         millis(clock.monotonic()).saturating_sub(self.idle_since.load(Ordering::Relaxed))

@@ -170,7 +170,7 @@ fn queue_of<'a>(
     let queue = hosted.queue()?;
     let Some(name) = group else { return Ok((Cow::Borrowed(queue), None)) };
     let group = shard.groups.get(&hosted.topic, name)?;
-    Ok((Cow::Owned(group.queue_of(queue)), Some(group.begin(&**shard.runtime.clock()))))
+    Ok((Cow::Owned(group.queue_of(queue)), Some(group.begin(&**shard.runtime.clock())?)))
 }
 
 /// Loads the positions of a topic's groups, which retention needs. A partition that fails stops no other.
