@@ -133,16 +133,31 @@ async fn a_start_does_not_undo_a_move_to_the_bucket() {
     assert_eq!(narad.ready().await.survivors().await.unwrap(), ["new"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_start_copies_a_shared_topic_that_lies_outside_the_bucket() {
+/// Leaves the shared topic `t` outside the bucket. Returns its disk, and a broker on another machine.
+async fn left_outside() -> (SimDisk, Machine) {
     let narad = Machine::new().await;
     narad.create("t", "shared").await.unwrap();
     narad.runtime.disk().replica().unwrap().exclude(Path::new("/data/topics/t")).unwrap();
     narad.put("old").await;
     let (bucket, disk) = narad.stop().await;
-    let (bucket, _) = Machine::open(bucket, SimDisk::new(seed())).await.ready().await.stop().await;
+    (disk, Machine::open(bucket, SimDisk::new(seed())).await.ready().await)
+}
 
-    let narad = Machine::open(bucket, disk).await.ready().await;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_copies_a_shared_topic_that_lies_outside_the_bucket() {
+    let (disk, elsewhere) = left_outside().await;
+
+    let narad = Machine::open(elsewhere.stop().await.0, disk).await.ready().await;
 
     assert_eq!(narad.survivors().await.unwrap(), ["old", "new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn such_a_topic_is_in_the_bucket_after_its_loss_was_accepted() {
+    let (_, narad) = left_outside().await;
+    let admin = session(&narad.broker);
+
+    admin.accept_loss(&admin.topic("t").await.unwrap()).await.unwrap();
+
+    assert_eq!(narad.survivors().await.unwrap(), ["new"]);
 }

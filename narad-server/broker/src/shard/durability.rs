@@ -115,10 +115,11 @@ pub(super) async fn correct_once(shard: &Shard) -> Result<(), BrokerError> {
     shard.places_corrected.get_or_try_init(correct_all).await.copied()
 }
 
-/// Gives a topic to the bucket if its record or its directory says so.
+/// Gives a topic to the bucket if its record or its directory says so, and otherwise excludes it.
 async fn correct(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
     if !topic.is_beside_bucket() {
-        // Release c0c0e65 could leave a shared topic outside. If its files are on another disk, they must stay welcome.
+        // Release c0c0e65 could leave a shared topic outside. Without files here it stays there, so that its disk
+        // can be brought back.
         let (store, name) = (shard.store.clone(), Arc::clone(&topic.name));
         if blocking(move || store.has_files(&name)).await?.unwrap_or(false)
             && let Err(error) = set_place(shard, &topic.name, Some(Durability::Shared)).await

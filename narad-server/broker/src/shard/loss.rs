@@ -11,13 +11,14 @@ use narad_core::{
     log::Log,
     store::{OpenFailure, PartitionHistory, Store, TopicHistory, TopicSpec},
 };
-use narad_meta::{Learned, MetaError, MetaStore, Topic};
+use narad_meta::{Durability, Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;
 use parking_lot::Mutex;
 
 use super::{
     Hosted, Shard,
     catalog::{Catalog, unavailable},
+    durability,
 };
 use crate::{BrokerError, tasks::blocking};
 
@@ -145,6 +146,10 @@ pub(super) async fn accept(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerE
     let given_up = blocking(move || store.accept_loss(&lost)).await??;
     // Do this even if no files are missing: an earlier attempt may have failed here.
     shard.meta.remember(vec![learned(hosted, false)]).await?;
+    if !hosted.topic.is_beside_bucket() {
+        // A start cannot correct the place of a topic without files.
+        durability::place(shard, &spec.name, Some(Durability::Shared)).await?;
+    }
     for partition in given_up {
         shard.store.log_async(spec, partition).await?;
     }
