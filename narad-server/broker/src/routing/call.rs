@@ -235,6 +235,23 @@ impl Shards {
         join_all(calls).await
     }
 
+    /// Runs a call at each shard of `topic`. Begins again if a partition has moved meanwhile, because both of its shards
+    /// may have left it out.
+    pub(super) async fn call_all_partitions<C: Call + Clone>(
+        self: &Arc<Self>,
+        topic: &Topic,
+        call: C,
+    ) -> Result<Vec<C::Answer>, BrokerError> {
+        let mut moved: Option<Arc<Topic>> = None;
+        loop {
+            let topic = moved.as_deref().unwrap_or(topic);
+            let answers = self.call_each(&topic.shards(), call.clone(), HAND_OVER).await;
+            let answers = answers.into_iter().collect::<Result<_, _>>()?;
+            let Some(now) = self.after_move(topic).await else { return Ok(answers) };
+            moved = Some(now);
+        }
+    }
+
     /// Runs a call at each other node. Returns the outcomes of those that answer within `patience`.
     pub(super) async fn call_members<C: Call>(
         &self,

@@ -4,10 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use narad_meta::Topic;
 
-use super::{
-    Shards,
-    call::{Call, HAND_OVER},
-};
+use super::Shards;
 use crate::{BrokerError, cluster::View, shard::ShardApi};
 
 impl Shards {
@@ -22,23 +19,6 @@ impl Shards {
         places.truncate(if is_spread { count } else { 1 });
         // In a cluster, the one place also tells `spread` to leave the topic alone.
         Ok(if places == [0] && view.is_none() { Arc::default() } else { places.into() })
-    }
-
-    /// Runs a call at each shard of `topic`. Begins again if a partition has moved meanwhile, because both of its shards
-    /// may have left it out.
-    pub(super) async fn call_all_partitions<C: Call + Clone>(
-        self: &Arc<Self>,
-        topic: &Topic,
-        call: C,
-    ) -> Result<Vec<C::Answer>, BrokerError> {
-        let mut moved: Option<Arc<Topic>> = None;
-        loop {
-            let topic = moved.as_deref().unwrap_or(topic);
-            let answers = self.call_each(&topic.shards(), call.clone(), HAND_OVER).await;
-            let answers = answers.into_iter().collect::<Result<_, _>>()?;
-            let Some(now) = self.after_move(topic).await else { return Ok(answers) };
-            moved = Some(now);
-        }
     }
 
     /// Returns the current record of a topic, if a partition has moved since `before` was looked up.
