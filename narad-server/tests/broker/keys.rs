@@ -97,11 +97,11 @@ async fn a_change_to_another_key_is_refused_and_a_rotation_is_not() {
     let narad = with_topic(&codec(&keys.path().join("right"), &[ONE]), &["before"]).await;
     let wrong = codec(&keys.path().join("wrong"), &[OTHER_ONE]);
 
-    assert!(set_codec(&narad, &wrong).await.error(400).contains("key 1 is not"));
+    assert!(set_codec(&narad, &wrong).await.error(400).contains("another key 1"));
     let without = codec(&keys.path().join("without"), &[TWO]);
     assert!(set_codec(&narad, &without).await.error(400).contains("key 1, which is not there"));
     set_codec(&narad, &json!("zstd")).await.is(200);
-    assert!(set_codec(&narad, &wrong).await.error(400).contains("key 1 is not"));
+    assert!(set_codec(&narad, &wrong).await.error(400).contains("another key 1"));
     assert!(set_codec(&narad, &without).await.error(400).contains("key 1, which is not there"));
     set_codec(&narad, &codec(&keys.path().join("rotated"), &[ONE, TWO])).await.is(200);
 

@@ -8,7 +8,7 @@ use narad_core::{
     format::{CodecNumber, Offset, RecordParts},
     identity::{Incarnation, LogIdentity},
     plugin::{Codec, FrameContext, PluginError, RegistryError, StoredFrames},
-    store::TopicSpec,
+    store::{Store, TopicSpec},
 };
 use narad_meta::{Topic, TopicName, TopicSettings, plugin_name};
 use serde_json::Value;
@@ -59,7 +59,8 @@ impl Codec for Successor {
                 outcome = Err(error);
             }
         });
-        outcome
+        // This comes last, because it notes the new key. A refused key must not take its number.
+        outcome.and_then(|()| self.new.check_keys(frames))
     }
 }
 
@@ -112,12 +113,12 @@ impl Catalog {
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
         changed.settings.codec = codec.cloned();
         let formers = std::mem::take(&mut changed.former_codecs);
-        let (plugins, store) = (Arc::clone(self.plugins()), self.store().clone());
+        let plugins = Arc::clone(self.plugins());
         let today = self.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
-        let check = move || {
-            let mut spec = plugins.trial_spec(&changed)?;
+        let check = move |store: &Store, spec: &TopicSpec| {
+            let mut spec = spec.clone();
             let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
-            let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return Ok(()) };
+            let Some(old) = old.filter(|old| old.encrypts()).cloned() else { return store.check_keys(&spec) };
             // Any topic can read with the default keys, even if it never wrote with them.
             let has_written = today.is_some_and(|today| today.codec.number() == old.number())
                 || formers.iter().any(|former| plugin_name(former) == Some(old.name()));
@@ -125,7 +126,7 @@ impl Catalog {
             spec.codec = Arc::new(Successor { old, new: spec.codec, has_backlog });
             store.check_keys(&spec)
         };
-        match blocking(check).await? {
+        match blocking(move || plugins.checked_spec(&changed, None, check)).await? {
             Err(error @ RegistryError::WrongKey { .. }) => {
                 Err(BrokerError::invalid("codec", error.to_string()))
             }

@@ -3,7 +3,6 @@
 mod configured;
 mod of_topic;
 mod stored_sizes;
-mod trial;
 mod wake;
 
 pub use self::configured::check_plugins;

@@ -12,8 +12,8 @@ use narad_core::{
     format::CodecNumber,
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{
-        Codec, CodecSet, PluginContext, PluginKind, PluginPlace, Registry, RegistryError, RetentionPolicy,
-        SilentWake, SyncPolicy, WakeNotifier,
+        Codec, CodecSet, PluginContext, PluginKind, Registry, RegistryError, RetentionPolicy, SilentWake,
+        SyncPolicy, WakeNotifier,
     },
     store::{Store, TopicSpec},
 };
@@ -23,7 +23,6 @@ use serde_json::{Value, json};
 use super::{
     configured::{AGE, retention_of},
     stored_sizes,
-    trial::Trial,
 };
 use crate::{BrokerError, settings::Storage};
 
@@ -94,19 +93,15 @@ impl Plugins {
         topic: &Topic,
         before: Option<(&Topic, &TopicSpec)>,
     ) -> Result<TopicSpec, RegistryError> {
-        self.build(topic, before, |place| place)
+        self.checked_spec(topic, before, Store::check_keys)
     }
 
-    /// Like [`spec`](Self::spec), for a change that may still be refused. The plugins change no file.
-    pub(crate) fn trial_spec(&self, topic: &Topic) -> Result<TopicSpec, RegistryError> {
-        self.build(topic, None, |place| Arc::new(Trial(place)))
-    }
-
-    fn build(
+    /// Like [`spec`](Self::spec), with another check for the keys of a new codec.
+    pub(crate) fn checked_spec(
         &self,
         topic: &Topic,
         before: Option<(&Topic, &TopicSpec)>,
-        place: fn(Arc<dyn PluginPlace>) -> Arc<dyn PluginPlace>,
+        check_keys: impl FnOnce(&Store, &TopicSpec) -> Result<(), RegistryError>,
     ) -> Result<TopicSpec, RegistryError> {
         let store = self.store_of(topic);
         let before = before.filter(|(earlier, _)| {
@@ -114,7 +109,7 @@ impl Plugins {
         });
         let log = LogIdentity::partition(Arc::clone(&topic.name), topic.id, PartitionId(0));
         let context = match store {
-            Some(store) => PluginContext::new(log).in_place(place(store.plugin_place(&topic.name, topic.id))),
+            Some(store) => PluginContext::new(log).in_place(store.plugin_place(&topic.name, topic.id)),
             None => PluginContext::new(log),
         };
         let same_codecs = |earlier: &Topic| {
@@ -128,7 +123,7 @@ impl Plugins {
         let mut spec = TopicSpec::new(Arc::clone(&topic.name), topic.id, topic.settings.partitions, codec);
         spec.readable = readable;
         if let (Some(store), None) = (store, checked) {
-            store.check_keys(&spec)?;
+            check_keys(store, &spec)?;
         }
         let same_retention = |earlier: &Topic| {
             let (earlier, now) = (&earlier.settings, &topic.settings);
