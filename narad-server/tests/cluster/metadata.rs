@@ -86,7 +86,7 @@ async fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none_of_the_old_messages() {
+async fn cl_21_a_topic_that_is_deleted_and_created_while_a_shard_is_away_has_none_of_the_old_messages() {
     let mut cluster = start(calm()).await;
     let session = cluster.session("a");
     let (old, gone) = (create(&session, "t", json!({})).await, create(&session, "gone", json!({})).await);
@@ -101,8 +101,13 @@ async fn cl_21_a_topic_that_is_deleted_and_created_while_a_node_is_away_has_none
 
     session.delete_topic(&old).await.unwrap();
     session.delete_topic(&gone).await.unwrap();
-    let new = create(&session, "t", json!({})).await;
-    cluster.start(&["c"]).await;
+    // The name is free once the node has the metadata. Its shard opens only later.
+    let opening = cluster.snares.set(Point::Before("confirm_metadata"));
+    let created = async {
+        let _held = opening.await;
+        create(&session, "t", json!({})).await
+    };
+    let (new, ()) = tokio::join!(created, cluster.start(&["c"]));
     cluster.settle().await;
 
     produce(&session, "new", Some(partition_at(&cluster, &new, "c"))).await.unwrap();

@@ -35,6 +35,8 @@ const LONG_POLL: Duration = Duration::from_secs(5);
 const UNDER_WAY: Duration = Duration::from_millis(200);
 /// How long a change waits for the other nodes to have it, and a call for this node to catch up.
 pub(super) const SPREAD: Duration = Duration::from_secs(1);
+/// How long a member may take to confirm a version. With the default lease, a dead one has left by then.
+const TO_CONFIRM: Duration = Duration::from_secs(7);
 
 /// A node's copy of the metadata.
 pub(super) struct Following {
@@ -144,10 +146,10 @@ impl Shards {
         self.meta.change(Box::pin(change)).await
     }
 
-    /// Returns a member that does not confirm within [`HAND_OVER`] that it has `version`. Waits for no silent one.
+    /// Returns a member that does not confirm within [`TO_CONFIRM`] that it has `version`. Waits for no silent one.
     pub(super) async fn member_behind(&self, version: u64) -> Option<Arc<str>> {
         let node = self.node.as_ref()?;
-        let until = Instant::now() + HAND_OVER;
+        let until = Instant::now() + TO_CONFIRM;
         let unless_confirmed = |member: Arc<str>| async move {
             while node.view.borrow().member(&member).is_some() {
                 match self.send(node, &member, None, &Ping {}).await {
