@@ -215,16 +215,9 @@ impl Store {
         self.inner.ailments(patience)
     }
 
-    /// Opens no further log of a deleted incarnation, until its directory is adopted. Never blocks on file I/O.
-    #[doc(hidden)]
-    pub fn retire(&self, topic: &str, id: Incarnation) {
-        if let Some(topic) = self.inner.topics.get(topic) {
-            topic.directory.retire(id);
-        }
-    }
-
     /// Opens the incarnation's logs with `spec` from now on, even for a caller that passes an older one. This lasts until
     /// the next call for the topic, or until `spec` is dropped. Call it before you change the open logs.
+    /// If the last call was for another incarnation, that one counts as deleted.
     #[doc(hidden)]
     pub fn prefer(&self, spec: &Arc<TopicSpec>) {
         if let Ok(topic) = self.inner.topics.get_or_create(&spec.name) {

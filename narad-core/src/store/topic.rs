@@ -56,7 +56,7 @@ struct Settings {
     /// The settings of the last open, with later changes applied.
     spec: Option<TopicSpec>,
     /// See [`Store::prefer`](super::Store::prefer).
-    preferred: Weak<TopicSpec>,
+    preferred: Option<(Incarnation, Weak<TopicSpec>)>,
     retention: Changes<Arc<dyn RetentionPolicy>>,
     codec: Changes<(Arc<dyn Codec>, CodecSet)>,
 }
@@ -64,8 +64,8 @@ struct Settings {
 impl Settings {
     /// Returns the preferred spec of the incarnation, or else `given`.
     fn newest(&self, given: &TopicSpec) -> TopicSpec {
-        let preferred = self.preferred.upgrade().filter(|spec| spec.incarnation == given.incarnation);
-        preferred.as_deref().unwrap_or(given).clone()
+        let preferred = self.preferred.as_ref().filter(|(id, _)| *id == given.incarnation);
+        preferred.and_then(|(_, spec)| spec.upgrade()).as_deref().unwrap_or(given).clone()
     }
 }
 
@@ -209,7 +209,12 @@ impl Topic {
     }
 
     pub(super) fn prefer(&self, spec: &Arc<TopicSpec>) {
-        self.settings.lock().preferred = Arc::downgrade(spec);
+        let before = self.settings.lock().preferred.replace((spec.incarnation, Arc::downgrade(spec)));
+        // Its delete may not have reached this store. A late open would then set the new directory aside.
+        if let Some((deleted, _)) = before.filter(|(id, _)| *id != spec.incarnation) {
+            self.consumers.retire(deleted);
+            self.directory.retire(deleted);
+        }
     }
 
     /// Returns the spec to open a log with, and the current change counts for [`install`](Self::install).

@@ -164,16 +164,10 @@ impl Catalog {
         }
         // A topic with a later version may have been created since the read.
         if let Some(deleted) = self.get(name).filter(|entry| entry.topic.version <= version) {
-            self.forget(&deleted.topic);
+            self.readers.forget(&deleted.topic);
             self.entries.remove_if(name, |_, entry| entry.topic.id == deleted.topic.id);
         }
         Ok(None)
-    }
-
-    fn forget(&self, deleted: &Topic) {
-        self.readers.forget(deleted);
-        // Its files may go only later. Until then, a late open could push the directory of its successor aside.
-        self.store.retire(&deleted.name, deleted.id);
     }
 
     /// Caches `topic`, which was read at metadata version `version` or later. A new retention or codec reaches the open
@@ -187,7 +181,7 @@ impl Catalog {
             Err(before) => before,
         };
         if let Some(deleted) = before.as_ref().filter(|before| before.topic.id != topic.id) {
-            self.forget(&deleted.topic);
+            self.readers.forget(&deleted.topic);
         }
         let is_known = before.as_ref().is_some_and(|before| before.topic.id == topic.id);
         let history = self.recall(&topic, is_known).await;
