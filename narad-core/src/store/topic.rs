@@ -244,7 +244,7 @@ impl Topic {
         if let Some(cold) = self.cold.lock().get(&partition) {
             open.inherit_frontier(cold.frontier);
         }
-        // Held until the log is in the map. So nobody finds it with old settings, and a later change finds it.
+        // Held until the log is in the map. So no caller finds it with old settings, and a later change finds it.
         let mut settings = self.settings.lock();
         let mut spec = settings.newest(spec);
         if let Some(policy) = settings.retention.since(mark.retention) {

@@ -118,7 +118,7 @@ pub(super) async fn correct_once(shard: &Shard) -> Result<(), BrokerError> {
 /// Gives a topic to the bucket if its record or its directory says so, and otherwise excludes it.
 async fn correct(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
     if !topic.is_beside_bucket() {
-        // Release c0c0e65 could leave a shared topic outside. Without files here it stays there, so that its disk
+        // Older data can have a shared topic outside the bucket. Without files here it stays there, so that its disk
         // can be brought back.
         let (store, name) = (shard.store.clone(), Arc::clone(&topic.name));
         if blocking(move || store.has_files(&name)).await?.unwrap_or(false)
