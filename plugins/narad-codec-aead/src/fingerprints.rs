@@ -42,6 +42,14 @@ impl Fingerprints {
         }
     }
 
+    /// Adds the keys of the encrypted files. A key can have encrypted a dictionary, but no frame yet.
+    fn note_files(&mut self, dir: &PluginDir) -> narad_core::Result<()> {
+        for name in dir.list()?.iter().filter(|name| *name != FILE) {
+            self.note(&dir.read(name)?.unwrap_or_default());
+        }
+        Ok(())
+    }
+
     fn knows(&self, id: u32) -> bool {
         self.0.iter().any(|(known, _)| *known == id)
     }
@@ -74,16 +82,12 @@ pub(crate) fn check(
         return Ok(());
     }
     let visited = frames.visit(&mut |_, stored| known.note(stored));
-    // A key can have encrypted a dictionary, but no frame yet.
-    if let Some(dir) = dir {
-        let names = dir.list().unwrap_or_default().into_iter().filter(|name| name != FILE);
-        names.filter_map(|name| dir.read(&name).ok()?).for_each(|stored| known.note(&stored));
-    }
+    let visited = visited.and(dir.map_or(Ok(()), |dir| known.note_files(dir)));
     let checked = known.check(keys);
     if checked.is_ok() {
         known.0.extend(pair(keys, keys.active()));
     }
-    // Frames that could not be read may have other keys, so nothing is noted then.
+    // Frames or files that could not be read may have other keys, so nothing is noted then.
     if let (Some(dir), Ok(())) = (dir, visited) {
         // A full disk must not stop consumers. Without the file, the next check reads the frames again.
         _ = dir.write(FILE, known.text().as_bytes());

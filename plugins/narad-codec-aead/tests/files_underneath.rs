@@ -25,7 +25,7 @@ use narad_core::{
     plugin::{
         Codec, FrameContext, NoConfig, PluginContext, PluginDir, PluginError, Registry, Sample, StoredFrames,
     },
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };
 use serde_json::json;
 use support::{ONE, TWO, log};
@@ -194,4 +194,15 @@ fn a_key_that_has_encrypted_only_a_file_cannot_be_replaced() {
 
     assert!(refusal.contains("key 1"), "{refusal}");
     check(ONE).unwrap();
+}
+
+#[test]
+fn no_key_is_noted_while_a_file_cannot_be_read() {
+    let rig = Rig::taught();
+    let (wrong, _) = rig.build(&[&TWO.replacen("2:", "1:", 1)], orders());
+
+    rig.disk.inject(Fault::fail(CallKind::Open, Failure::Io).named("keeper.learnt"));
+    wrong.check_keys(&NoFrames).unwrap();
+
+    rig.build(&[ONE], orders()).0.check_keys(&NoFrames).unwrap();
 }
