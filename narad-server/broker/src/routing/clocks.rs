@@ -5,6 +5,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use narad_core::units::duration::millis;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -16,12 +17,12 @@ const SLOWEST: f64 = 0.999;
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct NodeTime {
     process: u64,
-    ms: u64,
+    ms: i64,
 }
 
 impl NodeTime {
     fn plus(self, time: Duration) -> Self {
-        Self { ms: self.ms.saturating_add(time.as_millis().try_into().unwrap_or(u64::MAX)), ..self }
+        Self { ms: self.ms.saturating_add(millis(time)), ..self }
     }
 }
 
