@@ -35,7 +35,7 @@ const AFTER_FAILURE: Duration = Duration::from_millis(50);
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// A caller pings after this much silence.
 const PING_AFTER: Duration = Duration::from_secs(2);
-/// It gives the connection up if the answer takes this long, because a new one may work.
+/// A caller gives the connection up if a ping takes this long, because a new one may work.
 const PING_WAIT: Duration = Duration::from_secs(6);
 /// How many bytes one call, and all calls of a connection, may send before the other side has read them.
 const WINDOWS: (u32, u32) = (4 << 20, 32 << 20);

@@ -240,7 +240,7 @@ impl MetaStore for RedbMetaStore {
         change: TopicChange,
     ) -> Result<Result<Topic, TableRefusal>, MetaError> {
         let name = name.to_owned();
-        // All other changes must work on a full disk, such as that of a purge.
+        // A full disk refuses only a new schema. A purge changes the table, and must work.
         let takes_room = adds_schema(&change);
         let work = move |transaction: &WriteTransaction, version| {
             let mut topics = transaction.open_table(TOPICS)?;

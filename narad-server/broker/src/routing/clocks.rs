@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// Another node's clock runs at least at this share of our speed. NTP changes each speed by up to 0.05 %.
+/// The lowest speed of another node's clock, relative to ours. NTP adjusts each clock by up to 0.05 %.
 const SLOWEST: f64 = 0.999;
 
-/// A time on the monotonic clock of one process. The default has passed everywhere.
+/// A time on the monotonic clock of one process. As a deadline, the default is always too late.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct NodeTime {
     process: u64,
@@ -53,7 +53,7 @@ impl Clocks {
         self.heard.lock().insert(Arc::clone(node), (time, Instant::now()));
     }
 
-    /// Returns a time that `node` has passed by our time `at`.
+    /// Converts `at` to the clock of `node`. The result can be too early, but never too late.
     pub(super) fn passed_by(&self, node: &str, at: Instant) -> NodeTime {
         let heard = self.heard.lock().get(node).copied();
         heard.map(|(time, arrived)| time.plus((at - arrived).mul_f64(SLOWEST))).unwrap_or_default()

@@ -146,7 +146,7 @@ impl Shards {
         self.meta.change(Box::pin(change)).await
     }
 
-    /// Returns a member that does not confirm within [`TO_CONFIRM`] that it has `version`. Waits for no silent one.
+    /// Returns a member that does not confirm within [`TO_CONFIRM`] that it has `version`. A silent one fails at once.
     pub(super) async fn member_behind(&self, version: u64) -> Option<Arc<str>> {
         let node = self.node.as_ref()?;
         let until = Instant::now() + TO_CONFIRM;

@@ -36,7 +36,7 @@ impl Shards {
         }
         let begun = Instant::now();
         loop {
-            // The time grows, so that a large call also gets through a slow link.
+            // A repeat gets more time, so that a large call also gets through a slow link.
             let until = Instant::now() + TO_BEGIN.max(2 * begun.elapsed());
             let header =
                 Header { deadline: Some(self.clocks.passed_by(to, until)), ..self.header::<C>(shard) };

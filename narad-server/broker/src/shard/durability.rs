@@ -22,7 +22,7 @@ pub(super) async fn place(
     directory: &str,
     durability: Option<Durability>,
 ) -> Result<(), BrokerError> {
-    // The corrections go by the records of the start, and would undo this.
+    // The corrections use the records from before this change, so they must come first.
     correct_once(shard).await?;
     set_place(shard, directory, durability).await
 }

@@ -80,8 +80,10 @@ impl KnownGroup {
         QueueTopic { group: self.queue.clone(), ..topic.clone() }
     }
 
+    /// Marks the group as in use.
+    ///
     /// # Errors
-    /// `Waiting` while the group expires. Its consumer would otherwise believe that it goes on.
+    /// `Waiting` while the group expires, because its leases and its position are about to go.
     pub(super) fn begin<'a>(self: &Arc<Self>, clock: &'a dyn Clock) -> Result<InUse<'a>, BrokerError> {
         self.uses.fetch_add(1, Ordering::SeqCst);
         let in_use = InUse { group: Arc::clone(self), clock };

@@ -40,7 +40,7 @@ impl LastRun {
         let modified_ms = |name: &str| {
             let path = data_dir.join(name);
             match if_there(disk.metadata(&path)) {
-                // The open of the store names a file in the place of a directory.
+                // `Store::open` reports this with a clearer error.
                 Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
                 Err(error) => Err(Error::io("stat", path, error)),
                 Ok(entry) => Ok(entry.map(|entry| entry.modified_ms)),

@@ -110,7 +110,7 @@ impl Topics {
 
     /// Prepares the place of a new topic's directory. The caller holds the lock for routes until the topic is stored.
     pub(super) async fn prepare(&self, topic: &Topic) -> Result<(), BrokerError> {
-        // A delete could free the name just in time for the metastore, and the topic would inherit the old place.
+        // Refuse now. If a delete freed the name before the commit, the new directory would have the old durability.
         if let Some(existing) = self.meta.topic(&topic.name).await? {
             return Err(BrokerError::TopicExists { existing: existing.name });
         }
