@@ -21,9 +21,12 @@ mod wide {
 
     /// Below this length, both crates take a few nanoseconds.
     const SHORTEST: usize = 256;
+    const SHORTEST_WITHOUT_VPCLMULQDQ: usize = 4 << 10;
 
     pub(super) fn is_faster(len: usize) -> bool {
-        len >= SHORTEST && is_x86_feature_detected!("avx512vl") && is_x86_feature_detected!("vpclmulqdq")
+        len >= SHORTEST
+            && is_x86_feature_detected!("avx512vl")
+            && (len >= SHORTEST_WITHOUT_VPCLMULQDQ || is_x86_feature_detected!("vpclmulqdq"))
     }
 
     pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
