@@ -98,6 +98,10 @@ impl State {
         if ordered && self.readers.get(&partition).is_some_and(|&reader| reader != ticket) {
             return None;
         }
+        // The keys of picked records are not known, and the records may come back.
+        if ordered && self.queue(partition)?.has_picked() {
+            return None;
+        }
         let log = self.cell(partition).filter(|cell| !cell.is_shut())?.log.as_ref()?;
         let (oldest, end) = (log.oldest_offset(), log.high_watermark());
         self.jump(partition, oldest, &shared.store);

@@ -92,6 +92,8 @@ pub(super) struct PartitionQueue {
     leases: BTreeMap<Offset, Lease>,
     /// The leases that have an expiry time, earliest first.
     expiries: BTreeSet<(Duration, Offset)>,
+    /// The records that [`pick`](Self::pick) has leased.
+    picked: BTreeSet<Offset>,
     /// Records to deliver again, before any new one.
     returned: BTreeSet<Offset>,
     /// Records that were set aside and can be delivered now.
@@ -120,6 +122,7 @@ impl PartitionQueue {
             acked_in_position: Vec::new(),
             leases: BTreeMap::new(),
             expiries: BTreeSet::new(),
+            picked: BTreeSet::new(),
             returned: BTreeSet::new(),
             recalled: BTreeSet::new(),
             unsettled: Unsettled::default(),
@@ -214,7 +217,7 @@ impl PartitionQueue {
         }
         let kept = self.leases.split_off(&oldest);
         for (offset, lease) in std::mem::replace(&mut self.leases, kept) {
-            self.forget_expiry(offset, lease);
+            self.forget_lease(offset, lease);
         }
         let mut lost = self.drop_parked(Offset::ZERO..oldest);
         while let Some(first) = self.unsettled.first().filter(|first| *first < oldest) {
@@ -267,7 +270,13 @@ impl PartitionQueue {
         let offset = returned.into_iter().chain([fresh, self.first_unread(from)]).flatten().min()?;
         self.start_reading(offset, nonce, length);
         self.begin(offset, nonce, now.saturating_add(length)).ok()?;
+        self.picked.insert(offset);
         Some(offset)
+    }
+
+    /// Returns true while a lease of [`pick`](Self::pick) is in force.
+    pub(super) fn has_picked(&self) -> bool {
+        !self.picked.is_empty()
     }
 
     /// Leases an available message. The lease has no expiry yet.
@@ -423,6 +432,7 @@ impl PartitionQueue {
     pub(super) fn expire(&mut self, now: Duration) {
         while let Some(&(at, offset)) = self.expiries.first().filter(|(at, _)| *at <= now) {
             self.expiries.remove(&(at, offset));
+            self.picked.remove(&offset);
             if let Some(lease) = self.leases.remove(&offset) {
                 self.put_back(offset, lease.deliveries, EXPIRED, None);
             }
@@ -439,11 +449,12 @@ impl PartitionQueue {
     fn end_reading(&mut self, offset: Offset, nonce: u64) -> Result<Lease, LeaseGone> {
         let lease = *self.leases.get(&offset).filter(|lease| lease.nonce == nonce).ok_or(LeaseGone)?;
         self.leases.remove(&offset);
-        self.forget_expiry(offset, lease);
+        self.forget_lease(offset, lease);
         Ok(lease)
     }
 
-    fn forget_expiry(&mut self, offset: Offset, lease: Lease) {
+    fn forget_lease(&mut self, offset: Offset, lease: Lease) {
+        self.picked.remove(&offset);
         if let Some(at) = lease.expires {
             self.expiries.remove(&(at, offset));
         }

@@ -41,7 +41,9 @@ impl Queues {
     /// Leases up to `most` messages of a partition that wait for a consumer, from the offset `from` on. This does not
     /// count as a delivery, and the queue's limits do not apply. Settle each of them. Messages stay if they cannot be
     /// read, if they are for another group, if their time has not come, or if they have to wait for an earlier one of
-    /// their key. It stops early after 4 MiB, so only an empty result means that none is left.
+    /// their key that a consumer has read. It stops early after 4 MiB, so only an empty result means that none is left.
+    ///
+    /// On an ordered topic, consumers get no further message of the partition until these are settled.
     ///
     /// # Errors
     /// `Storage` if the partition could not be opened or read; nothing is leased then. `Closed` after a close.

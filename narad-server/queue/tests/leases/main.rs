@@ -12,6 +12,7 @@ mod inactive;
 #[path = "../common/newest_segment.rs"]
 mod newest_segment;
 mod race_leases;
+mod race_order;
 mod settings;
 mod stop;
 mod support;

@@ -40,7 +40,7 @@ impl PartitionQueue {
     /// Settles a message in whichever state it is.
     pub(in crate::leases) fn ack_offset(&mut self, offset: Offset) {
         if let Some(lease) = self.leases.remove(&offset) {
-            self.forget_expiry(offset, lease);
+            self.forget_lease(offset, lease);
         }
         self.returned.remove(&offset);
         self.drop_parked(offset..offset.saturating_add(1));

@@ -16,13 +16,23 @@ pub(super) struct SavedLease {
     length: Duration,
     #[serde(default)]
     is_repeated: bool,
+    #[serde(default)]
+    is_picked: bool,
 }
 
 impl SavedQueue {
     /// Adds the open leases of `queue`, which must have been saved with their deliveries.
     pub(in crate::leases) fn with_leases_of(mut self, queue: &PartitionQueue, now: Duration) -> Self {
         let save = |(&offset, &Lease { nonce, expires, length, is_repeated, .. })| {
-            Some(SavedLease { offset, nonce, left: expires?.checked_sub(now)?, length, is_repeated })
+            let is_picked = queue.picked.contains(&offset);
+            Some(SavedLease {
+                offset,
+                nonce,
+                left: expires?.checked_sub(now)?,
+                length,
+                is_repeated,
+                is_picked,
+            })
         };
         self.leases = queue.leases.iter().filter_map(save).collect();
         self
@@ -36,7 +46,7 @@ impl SavedQueue {
 impl PartitionQueue {
     /// Leases the messages again that were leased in `saved`, from which this queue was just restored.
     pub(in crate::leases) fn resume_leases(&mut self, saved: &SavedQueue, now: Duration) {
-        for &SavedLease { offset, nonce, left, length, is_repeated } in &saved.leases {
+        for &SavedLease { offset, nonce, left, length, is_repeated, is_picked } in &saved.leases {
             // The next save has no leases.
             (self.has_details, self.has_changed) = (true, true);
             // It was leased in a run, behind earlier messages of its key.
@@ -55,6 +65,7 @@ impl PartitionQueue {
             if is_repeated {
                 self.note_repeat(offset);
             }
+            self.picked.extend(is_picked.then_some(offset));
         }
     }
 
@@ -99,5 +110,20 @@ mod tests {
         assert_eq!(next.take(seconds(20), at(5), CAPS, 9), Some(at(3)));
         assert_eq!(next.deliver(at(3), 9, seconds(20), seconds(30)), Ok(2));
         assert!(!next.save(false, Now::at(0)).unwrap().has_leases());
+    }
+
+    #[test]
+    fn a_picked_message_stays_picked_until_its_lease_runs_out() {
+        let (first, end, seconds) = (Offset::ZERO, Offset::from(1u32), Duration::from_secs);
+        let mut queue = PartitionQueue::from_start(first);
+        queue.pick(first, seconds(0), end, 7, seconds(30)).unwrap();
+        let saved = queue.save(true, Now::at(0)).unwrap().with_leases_of(&queue, seconds(0));
+
+        let (mut next, _) = PartitionQueue::restore(&saved, &ConsumerPosition::default(), first, end);
+        next.resume_leases(&saved, seconds(0));
+
+        assert!(next.has_picked());
+        next.expire(seconds(30));
+        assert!(!next.has_picked());
     }
 }

@@ -1,0 +1,33 @@
+//! Consumers of an ordered topic beside each other, and beside a redrive.
+
+use narad_core::{
+    format::Offset,
+    identity::PartitionId,
+    testkit::{SimDisk, seed},
+};
+use narad_queue::leases::Settle;
+use tokio::time::timeout;
+
+use crate::support::{BOUND, Bed, HOUR, texts, wait};
+
+/// Opens an ordered topic with these messages. The first character of each is its key.
+async fn ordered(messages: &[&str]) -> Bed {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    bed.topic.ordered = true;
+    assert_eq!(bed.now().await, None);
+    messages.iter().for_each(|text| bed.put_with(&text[..1], &[], text));
+    bed
+}
+
+#[tokio::test]
+async fn ms_50_no_message_overtakes_one_that_a_redrive_holds() {
+    for (how, next) in [(Settle::Undelivered, "a1"), (Settle::Ack, "a2")] {
+        let bed = ordered(&["a1", "a2"]).await;
+        let picked = bed.queues.pick(&bed.topic, PartitionId(0), Offset::ZERO, 1).await.unwrap();
+        let parked = bed.park(wait(HOUR)).await;
+
+        bed.settle(&picked[0], how).await.unwrap();
+
+        assert_eq!(texts(&timeout(BOUND, parked).await.unwrap().unwrap().unwrap()), [next]);
+    }
+}
