@@ -20,9 +20,11 @@ use super::{
     waiter::Waiter,
 };
 
-/// How long a non-waiting consume still waits for partitions to open. After that it returns no records, and the
-/// partitions keep opening. A slow disk must not block a consumer that did not ask to wait.
+/// How long a non-waiting consume still waits for partitions to open, or for its turn to read an ordered one. After that
+/// it returns no records. A slow disk must not block a consumer that did not ask to wait.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How often such a consume checks whether its turn has passed without a record.
+const TICK: Duration = Duration::from_millis(1);
 /// How long a consumer of several records waits for partitions to open before it gets what is available.
 const MOMENT: Duration = Duration::from_millis(50);
 /// The shortest wait of a long poll. It leaves the pump enough time, even on a busy machine.
@@ -41,7 +43,7 @@ pub(super) async fn consume(
     request: Consume,
 ) -> Result<Vec<Delivery>, QueueError> {
     let now = Instant::now();
-    let until = now.checked_add(request.wait).unwrap_or(now);
+    let [until, patience] = [request.wait, PATIENCE].map(|wait| now.checked_add(wait).unwrap_or(now));
     if let Some(partition) = request.partition {
         check(queue, partition)?;
     }
@@ -66,7 +68,6 @@ pub(super) async fn consume(
         shared.assign(queue);
         if !opens.is_empty() {
             // Open partitions serve the consumer at once. It waits for the others only while it has no records.
-            let patience = now.checked_add(PATIENCE).unwrap_or(now);
             if let Some(error) = reader.waiter.wait_for_opens(&opens, patience).await
                 && !queue.with(|state| state.deleted || state.is_usable(request.partition))
             {
@@ -76,6 +77,9 @@ pub(super) async fn consume(
         }
         if !request.wait.is_zero() || queue.with(|state| waits_a_tick(state)) {
             reader.waiter.wait(until).await;
+        }
+        while reader.waiter.is_behind_reader() && Instant::now() < patience {
+            reader.waiter.wait(Instant::now() + TICK).await;
         }
         reader.waiter.pick_up();
         if reader.waiter.held.is_empty() {
@@ -123,9 +127,9 @@ fn check_logs(shared: &Arc<Shared>, queue: &Arc<TopicQueue>, request: Consume, n
 }
 
 /// Returns true if a wait of zero lasts until the timer's next tick, so that a record can still arrive. Across shards these
-/// ticks would add up, so there it waits only for another consumer that is reading an ordered partition.
+/// ticks would add up.
 fn waits_a_tick(state: &State) -> bool {
-    !state.topic.spec.here.contains(&false) || !state.readers.is_empty()
+    !state.topic.spec.here.contains(&false)
 }
 
 /// Sorts a batch by partition, unless it is so large that a front end may cut off its end.

@@ -85,6 +85,16 @@ impl Waiter {
         }
     }
 
+    /// Returns true if it has no records yet, and another consumer is reading a partition that may have some.
+    pub(super) fn is_behind_reader(&self) -> bool {
+        self.is_reader
+            && !self.shared.is_closed()
+            && self.queue.with(|state| {
+                let is_read = state.readers.keys().any(|&read| self.partition.is_none_or(|own| own == read));
+                is_read && !state.deleted && !state.waiters.is_served(self.ticket)
+            })
+    }
+
     /// Leaves the line and takes the records assigned so far.
     pub(super) fn pick_up(&mut self) {
         let grants = self.queue.with(|state| state.waiters.leave(self.partition, self.ticket));
@@ -99,7 +109,12 @@ impl Waiter {
         }
         let has_read = self.queue.with(|state| {
             state.undeliver(&held, &self.shared.store, self.shared.now());
-            state.stop_reading(self.ticket)
+            let has_read = state.stop_reading(self.ticket);
+            if has_read {
+                // Under the same lock, or the next consumer could find neither a reader nor a record.
+                state.assign(&self.shared, self.shared.now());
+            }
+            has_read
         });
         if !held.is_empty() || has_read {
             self.shared.assign(&self.queue);

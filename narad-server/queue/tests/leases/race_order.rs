@@ -1,14 +1,16 @@
 //! Consumers of an ordered topic beside each other, and beside a redrive.
 
+use std::time::Duration;
+
 use narad_core::{
     format::Offset,
     identity::PartitionId,
-    testkit::{SimDisk, seed},
+    testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
 use narad_queue::leases::Settle;
 use tokio::time::timeout;
 
-use crate::support::{BOUND, Bed, HOUR, texts, wait};
+use crate::support::{BOUND, Bed, HOUR, poll, texts, wait};
 
 /// Opens an ordered topic with these messages. The first character of each is its key.
 async fn ordered(messages: &[&str]) -> Bed {
@@ -30,4 +32,19 @@ async fn ms_50_no_message_overtakes_one_that_a_redrive_holds() {
 
         assert_eq!(texts(&timeout(BOUND, parked).await.unwrap().unwrap().unwrap()), [next]);
     }
+}
+
+#[tokio::test]
+async fn a_consume_without_a_wait_gets_its_turn_after_a_slow_reader() {
+    let (bed, gate) = (ordered(&["a", "b"]).await, Gate::new());
+    bed.log(0).uncache(Offset::ZERO..2u32.into());
+    bed.disk.inject(Fault::hold(CallKind::Read, &gate).named("*.log"));
+    let (mut first, mut second) = (Box::pin(bed.now()), Box::pin(bed.now()));
+    assert!(poll(&mut first).is_none());
+
+    let early = timeout(Duration::from_millis(20), &mut second).await;
+    gate.open();
+
+    assert_eq!(early.ok(), None);
+    assert_eq!([first.await.unwrap(), second.await.unwrap()], ["a", "b"]);
 }
