@@ -22,7 +22,7 @@ use super::{
 
 /// How long a non-waiting consume still waits for partitions to open, or for its turn to read an ordered one. After that
 /// it returns no records. A slow disk must not block a consumer that did not ask to wait.
-const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 /// How often such a consume checks whether its turn has passed without a record.
 const TICK: Duration = Duration::from_millis(1);
 /// How long a consumer of several records waits for partitions to open before it gets what is available.

@@ -11,10 +11,17 @@ use std::{
 use narad_core::format::Record;
 use narad_produce_log::{partitioner, partitions::with_open_log};
 use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use super::{
-    Consume, Delivery, QueueError, QueueTopic, Queues, Receipt, consume::consume, partition::Caps,
-    shared::Shared, topic::TopicQueue,
+    Consume, Delivery, QueueError, QueueTopic, Queues, Receipt,
+    consume::{PATIENCE, consume},
+    partition::Caps,
+    shared::Shared,
+    topic::TopicQueue,
 };
 
 /// The length of the leases while a run is put together.
@@ -37,9 +44,20 @@ pub struct Runs {
 pub(super) struct Attempts {
     by_name: HashMap<u64, (Duration, Vec<(Receipt, u32)>)>,
     by_age: VecDeque<(Duration, u64)>,
+    /// The channel of a running attempt closes at its end.
+    running: HashMap<u64, watch::Sender<()>>,
 }
 
 impl Attempts {
+    /// Notes that an attempt runs, or returns the channel of a running one with this name.
+    fn begin(&mut self, name: u64) -> Result<(), watch::Receiver<()>> {
+        if let Some(running) = self.running.get(&name) {
+            return Err(running.subscribe());
+        }
+        self.running.insert(name, watch::Sender::default());
+        Ok(())
+    }
+
     /// Forgets the oldest attempts that can no longer be repeated, for their age or because a lease `has_ended`.
     fn forget_old(&mut self, now: Duration, has_ended: impl Fn(&Receipt) -> bool) {
         while let Some(&(at, name)) = self.by_age.front() {
@@ -71,7 +89,7 @@ impl Queues {
     pub async fn consume_runs(
         &self,
         topic: &QueueTopic,
-        request: Consume,
+        mut request: Consume,
         runs: Runs,
     ) -> Result<Vec<Delivery>, QueueError> {
         let shared = &self.shared;
@@ -80,11 +98,16 @@ impl Queues {
         }
         let Some(queue) = shared.topic(topic) else { return Ok(Vec::new()) };
         let length = request.visibility.unwrap_or(topic.visibility);
-        let mut gathering = Gathering { shared, queue: &queue, held: Vec::new() };
-        if let Some(attempt) = runs.attempt
-            && let Some(again) = gathering.repeat(attempt, length).await
-        {
-            return Ok(again);
+        let mut gathering = Gathering { shared, queue: &queue, held: Vec::new(), attempt: None };
+        if let Some(attempt) = runs.attempt {
+            let begun = Instant::now();
+            if timeout(request.wait.max(PATIENCE), gathering.begin(attempt)).await.is_err() {
+                return Ok(Vec::new());
+            }
+            if let Some(again) = gathering.repeat(attempt, length).await {
+                return Ok(again);
+            }
+            request.wait = request.wait.saturating_sub(begun.elapsed());
         }
         let wanted = request.max.max(1);
         let max = if wanted == 1 { 1 } else { wanted.saturating_mul(LOOK_AHEAD) };
@@ -114,9 +137,19 @@ struct Gathering<'a> {
     shared: &'a Arc<Shared>,
     queue: &'a Arc<TopicQueue>,
     held: Vec<Receipt>,
+    /// The attempt that it has begun.
+    attempt: Option<u64>,
 }
 
 impl Gathering<'_> {
+    /// Waits until no other request with this name runs. Its client may have given up on it, unseen by the broker.
+    async fn begin(&mut self, attempt: u64) {
+        while let Err(mut running) = self.queue.with(|state| state.attempts.begin(attempt)) {
+            _ = running.changed().await;
+        }
+        self.attempt = Some(attempt);
+    }
+
     /// Leases the next message of the key of `last`, if it can be delivered now.
     async fn follower(&mut self, last: &Delivery) -> Option<Delivery> {
         let key = Some(&last.record.key).filter(|key| !key.is_empty()).map(|key| partitioner::hash(key))?;
@@ -203,6 +236,9 @@ impl Drop for Gathering<'_> {
         if !self.held.is_empty() {
             self.queue.with(|state| state.undeliver(&self.held, &self.shared.store, self.shared.now()));
             self.shared.assign(self.queue);
+        }
+        if let Some(attempt) = self.attempt {
+            self.queue.with(|state| state.attempts.running.remove(&attempt));
         }
     }
 }

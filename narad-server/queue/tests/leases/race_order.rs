@@ -7,7 +7,7 @@ use narad_core::{
     identity::PartitionId,
     testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
-use narad_queue::leases::Settle;
+use narad_queue::leases::{Runs, Settle};
 use tokio::time::timeout;
 
 use crate::support::{BOUND, Bed, HOUR, poll, texts, wait};
@@ -47,4 +47,19 @@ async fn a_consume_without_a_wait_gets_its_turn_after_a_slow_reader() {
 
     assert_eq!(early.ok(), None);
     assert_eq!([first.await.unwrap(), second.await.unwrap()], ["a", "b"]);
+}
+
+#[tokio::test]
+async fn the_repeat_of_an_attempt_that_still_waits_gets_the_same_lease() {
+    let (bed, mut runs) = (ordered(&[]).await, Runs::default());
+    runs.attempt = Some(7);
+    let attempt = || Box::pin(bed.queues.consume_runs(&bed.topic, wait(BOUND), runs));
+    let (mut first, mut second) = (attempt(), attempt());
+    assert!(poll(&mut first).is_none() && poll(&mut second).is_none());
+
+    bed.put_with("a", &[], "a");
+    bed.put_with("b", &[], "b");
+
+    assert_eq!(first.await.unwrap()[0].receipt, second.await.unwrap()[0].receipt);
+    assert_eq!(bed.now().await.unwrap(), "b");
 }
