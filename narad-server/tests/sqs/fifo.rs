@@ -209,3 +209,19 @@ async fn a_lost_answer_does_not_end_the_lease_that_a_repeat_of_its_attempt_holds
     assert_eq!(bed.receive("q.fifo").await.len(), 0);
     consumer.settle(repeated, Settle::Ack).await.unwrap();
 }
+
+#[tokio::test]
+async fn sq_21_a_repeat_needs_no_room_in_a_full_queue() {
+    let (bed, large) = (with(json!({}), &[]).await, "a".repeat(6000));
+    bed.limit_bytes(Q, 10_000).await;
+    let entry = |id: &str, body: &str| json!({ "Id": id, "MessageBody": body, "MessageGroupId": "a" });
+    let first = bed.send(Q, &large).await;
+
+    assert_eq!(bed.send(Q, &large).await["MessageId"], first["MessageId"]);
+    let mixed = json!({ "Entries": [entry("1", &large), entry("2", "small")] });
+    bed.at(Q, "SendMessageBatch", mixed).await.unwrap();
+
+    let other = bed.at(Q, "SendMessage", entry("3", &"b".repeat(6000))).await;
+    assert_eq!(other.unwrap_err().code, "RequestThrottled");
+    assert_eq!(bodies(&bed.receive(Q).await), [&large, "small"]);
+}

@@ -9,7 +9,7 @@ use narad_core::{
 };
 use narad_server::{
     broker::{
-        Broker, Readiness, Session, default_plugins,
+        Broker, Readiness, Session, TopicEdit, default_plugins,
         front_end::{Address, FrontEnd, Section, Socket, Stopper},
         settings::BrokerSettings,
     },
@@ -218,6 +218,12 @@ impl Bed {
         let broker = Broker::open(Runtime::new(options), default_plugins().unwrap(), settings).await.unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
         Self { sqs: Sqs::on(&broker).await, session: broker.session(Caller::anybody()), broker, clock, disk }
+    }
+
+    pub(crate) async fn limit_bytes(&self, queue: &str, max_bytes: u64) {
+        let settings = serde_json::from_value(json!({ "max_bytes": max_bytes })).unwrap();
+        let topic = self.session.topic(queue).await.unwrap();
+        self.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
     }
 
     pub(crate) fn disk_has(&self, path: &str) -> bool {

@@ -84,16 +84,15 @@ impl Messages {
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
         let used: BTreeSet<_> =
             messages.iter().map(|message| message.partition(partitions, || turn)).collect();
-        let admitted = async {
-            let staged = self.stage(entry, messages.into_iter(), Some(turn))?;
-            self.admit(entry, &staged, payer).await.map(|()| staged)
+        let (admitted, staged) = match self.stage(entry, messages.into_iter(), Some(turn)) {
+            Ok(staged) => (self.try_admit(entry, &staged, payer).await, staged),
+            Err(refusal) => (Err(refusal), Vec::new()),
         };
-        let staged = match admitted.await {
-            Ok(staged) => staged,
-            // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
-            Err(_) if self.shards.is_stored(&entry.hosted, used, key).await => return Ok(()),
-            Err(refusal) => return Err(refusal),
-        };
+        // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
+        if admitted.is_err() && self.shards.is_stored(&entry.hosted, used, key).await {
+            return Ok(());
+        }
+        admitted.inspect_err(|refusal| self.ask_for_room(entry, &staged, refusal))?;
         self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
     }
 
@@ -143,6 +142,18 @@ impl Messages {
     /// # Errors
     /// `Message` names the first message that the schema refuses; `Missing`; `Quota`.
     pub(super) async fn admit(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        payer: &Payer,
+    ) -> Result<(), BrokerError> {
+        self.try_admit(entry, staged, payer)
+            .await
+            .inspect_err(|refusal| self.ask_for_room(entry, staged, refusal))
+    }
+
+    /// Like [`admit`](Self::admit), but asks for no room. Making room for a repeat could delete its original.
+    pub(super) async fn try_admit(
         &self,
         entry: &TopicEntry,
         staged: &[Staged],

@@ -70,12 +70,43 @@ impl Messages {
             envelopes.into_iter().enumerate().map(|(index, one)| one.open().map_err(|error| error.at(index)));
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
         let mut staged = self.stage_with(&entry, messages.into_iter(), None, |_| Ok(()))?;
-        self.admit(&entry, &staged, payer).await?;
+        match self.try_admit(&entry, &staged, payer).await {
+            Err(refusal @ BrokerError::Quota(_)) => {
+                Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal)).await?
+            }
+            admitted => admitted?,
+        }
         staged.iter_mut().for_each(|one| one.pinned = true);
         if staged.is_sorted_by(|one, next| one.partition == next.partition) {
             return self.publish_part(&entry, staged, names).await;
         }
         Box::pin(self.publish_parts(&entry, staged, names)).await
+    }
+
+    /// Admits a batch that a quota has refused, if it fits without its repeats.
+    async fn admit_new(
+        &self,
+        entry: &TopicEntry,
+        staged: &[Staged],
+        names: &[Option<Once>],
+        payer: &Payer,
+        refusal: BrokerError,
+    ) -> Result<(), BrokerError> {
+        let mut new = Vec::new();
+        for (one, &name) in staged.iter().zip(names) {
+            match name {
+                Some(name) if self.shards.is_repeat(&entry.hosted, one.partition, name).await? => {}
+                _ => new.push(one.clone()),
+            }
+        }
+        if new.is_empty() {
+            return Ok(());
+        }
+        if new.len() < staged.len() {
+            return self.admit(entry, &new, payer).await;
+        }
+        self.ask_for_room(entry, staged, &refusal);
+        Err(refusal)
     }
 
     /// Stores messages for several partitions, one partition after the other.

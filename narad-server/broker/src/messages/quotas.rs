@@ -47,6 +47,18 @@ impl Messages {
         })
     }
 
+    /// Notes that a topic is full, if that is why it has refused `staged`, and asks its retention to make room.
+    pub(super) fn ask_for_room(&self, entry: &TopicEntry, staged: &[Staged], refusal: &BrokerError) {
+        let BrokerError::Quota(Exceeded::Storage { most, .. }) = refusal else { return };
+        let (now, amount) = (self.clock.monotonic(), Amount::of(staged.iter().map(Staged::size)));
+        let before = entry.life.full_at.lock().replace(now);
+        if amount.bytes <= *most {
+            // A shard forgets this when it opens again, so it hears it once a second.
+            let repeats = before.is_some_and(|before| before.as_secs() != now.as_secs());
+            self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
+        }
+    }
+
     fn count<'a>(
         &'a self,
         entry: &'a TopicEntry,
@@ -78,12 +90,6 @@ impl Messages {
             rates().try_for_each(|rates| rates.check(now))?;
             for (scope, storage, most) in &storages {
                 if let Err(stored) = storage.check(amount.bytes, *most) {
-                    let before = entry.life.full_at.lock().replace(now);
-                    if amount.bytes <= *most {
-                        // A shard forgets this when it opens again, so it hears it once a second.
-                        let repeats = before.is_some_and(|before| before.as_secs() != now.as_secs());
-                        self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
-                    }
                     return Err(Exceeded::Storage { scope: scope.clone(), most: *most, stored });
                 }
             }

@@ -173,6 +173,7 @@ impl ShardHost {
             settle::SettleAll,
             settle::Reject,
             queues::StoreOnce,
+            queues::IsRepeat,
             queues::AmendAll,
             queues::Purge,
             queues::Count,

@@ -32,6 +32,17 @@ impl Shards {
         self.call(shard, call, HAND_OVER).await
     }
 
+    /// See [`ShardApi::is_repeat`].
+    pub(crate) async fn is_repeat(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        partition: PartitionId,
+        name: Once,
+    ) -> Result<bool, BrokerError> {
+        let call = IsRepeat { topic: TopicRef::of(&hosted.topic), partition, name };
+        self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await
+    }
+
     /// See [`ShardApi::amend`]. Returns an outcome for each change, in their order.
     pub(crate) async fn amend(
         self: &Arc<Self>,
@@ -144,6 +155,26 @@ impl Call for StoreOnce {
         let hosted = at.topic(&self.topic).await?;
         let (staged, _) = admit(at, &hosted, self.parcels, Origin::Producer).await?;
         at.shard().store_once(&hosted, staged.into_iter().zip(self.names).collect()).await
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct IsRepeat {
+    topic: TopicRef,
+    partition: PartitionId,
+    name: Once,
+}
+
+impl Call for IsRepeat {
+    const NAME: &'static str = "is_repeat";
+    type Answer = bool;
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.partition))
+    }
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        at.shard().is_repeat(&*at.topic(&self.topic).await?, self.name).await
     }
 }
 

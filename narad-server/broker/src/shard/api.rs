@@ -116,6 +116,9 @@ pub(crate) trait ShardApi {
         messages: Vec<(Staged, Option<Once>)>,
     ) -> Result<Vec<Option<u128>>, BrokerError>;
 
+    /// Returns true if [`store_once`](Self::store_once) would leave out a message with this name.
+    async fn is_repeat(&self, hosted: &Hosted, name: Once) -> Result<bool, BrokerError>;
+
     /// Like [`store`](Self::store) for messages of one partition, but returns only when they are in that partition,
     /// behind every message that was stored before. Returns the offset of the first.
     async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError>;

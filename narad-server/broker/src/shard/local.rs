@@ -128,6 +128,10 @@ impl ShardApi for Shard {
         once::store(self, hosted, messages).await
     }
 
+    async fn is_repeat(&self, hosted: &Hosted, name: Once) -> Result<bool, BrokerError> {
+        once::is_repeat(self, hosted, name).await
+    }
+
     fn append(
         &self,
         hosted: &Hosted,

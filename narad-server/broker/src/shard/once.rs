@@ -46,6 +46,11 @@ impl Once {
     }
 }
 
+pub(super) async fn is_repeat(shard: &Shard, hosted: &Hosted, once: Once) -> Result<bool, BrokerError> {
+    let claim = claim(shard, hosted, once.name_in(&hosted.topic), once.mark, WINDOW);
+    Ok(matches!(within(shard.bucket.patience(), claim).await??, Claim::Before(_)))
+}
+
 /// Stores the messages that are no repeats, all or none. Returns the mark of the first message for each repeat.
 pub(super) async fn store(
     shard: &Arc<Shard>,
