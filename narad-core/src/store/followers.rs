@@ -41,6 +41,13 @@ pub trait Followers: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns when the [`wanted_bytes`](Self::wanted_bytes) were refused, in Unix milliseconds. No segment that was
+    /// written later is deleted for them.
+    #[doc(hidden)]
+    fn refused_at_ms(&self, _topic: &str, _incarnation: Incarnation) -> Option<i64> {
+        None
+    }
+
     /// Called after retention has deleted records of a topic. Must do no I/O and must not block.
     fn swept(&self, _incarnation: Incarnation) {}
 }
@@ -125,6 +132,25 @@ impl Store {
 }
 
 impl Inner {
+    /// Returns the bytes for which a partition should make room, and the first offset that must not go for them.
+    fn wanted_in(
+        &self,
+        topic: &str,
+        incarnation: Incarnation,
+        segments: impl FnOnce() -> Vec<SegmentInfo>,
+    ) -> Option<(u64, Offset)> {
+        let followers = self.followers.0.read().clone()?;
+        let refused_at_ms = followers.refused_at_ms(topic, incarnation);
+        let bytes = followers.wanted_bytes(topic, incarnation)?;
+        let Some(refused_at_ms) = refused_at_ms else { return Some((bytes, Offset::MAX)) };
+        let (segments, now_ms) = (segments(), self.runtime.clock().unix_ms());
+        // A time in the future is from before the clock was set back.
+        let older = segments
+            .iter()
+            .take_while(|one| one.last_write_ms <= refused_at_ms || one.last_write_ms > now_ms);
+        Some((bytes, older.last()?.end))
+    }
+
     /// Applies retention to a log. `consumers` is their frontier.
     pub(super) fn sweep(
         &self,
@@ -136,7 +162,8 @@ impl Inner {
         let Some(followers) = self.followers.0.read().clone() else { return log.sweep(consumers) };
         let settled = || self.settled_by_all(topic, incarnation, partition, consumers);
         let frontier = settled();
-        let (topic, wanted) = (&**topic.name(), followers.wanted_bytes(topic.name(), incarnation));
+        let topic = &**topic.name();
+        let (wanted, spared) = self.wanted_in(topic, incarnation, || log.segments()).unzip();
         let oldest = log.oldest_offset();
         let swept = log.sweep_for(frontier, wanted, &|segments| {
             let held = followers.hold(&Expired {
@@ -149,7 +176,7 @@ impl Inner {
                 log: Some(log),
             });
             // If a reader has joined or a position is no longer known, leave the decision to the next sweep.
-            if settled() < frontier { Some(Offset::ZERO) } else { held }
+            if settled() < frontier { Some(Offset::ZERO) } else { held.into_iter().chain(spared).min() }
         });
         if log.oldest_offset() > oldest {
             followers.swept(incarnation);
@@ -168,7 +195,7 @@ impl Inner {
         let (followers, incarnation) = (self.followers.0.read().clone(), spec.incarnation);
         let frontier = self.settled_by_all(topic, incarnation, partition, consumers);
         let (topic, now_ms) = (&**topic.name(), self.runtime.clock().unix_ms());
-        let wanted = followers.as_ref().and_then(|followers| followers.wanted_bytes(topic, incarnation));
+        let wanted = self.wanted_in(topic, incarnation, || segments.to_vec()).map(|(bytes, _)| bytes);
         let end = segments.last().map_or(Offset::ZERO, |last| last.end);
         let shown = with_wanted(segments, wanted, now_ms);
         let view =

@@ -339,6 +339,28 @@ async fn size_makes_room_in_a_topic_that_one_segment_fills_or_whose_quota_is_clo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_refused_request_gets_room_beside_small_ones_and_costs_no_later_copies() {
+    let narad = Simulated::start().await;
+    let parent = narad.create("parent", json!({})).await;
+    let topic =
+        narad.create("t", json!({"max_bytes": 10_000, "retention": {"name": "size", "max": 7000}})).await;
+    narad.session.attach(&parent, &topic, 0).await.unwrap();
+    narad.put("t", message(&"x".repeat(5000))).await;
+    let refused = narad.session.producer("t").unwrap().produce(message(&"x".repeat(8000))).await;
+    assert!(matches!(refused, Err(BrokerError::Quota(_))));
+
+    narad.put("t", message("small")).await;
+    narad.pass(SWEEP).await;
+    assert_eq!(narad.kept("t").await, 0);
+
+    narad.put("parent", message("copy")).await;
+    until(async || narad.end("t").await == 3).await;
+    narad.pass(10 * SECOND).await;
+    assert_eq!(narad.drain("t", "").await, ["copy"]);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_topic_does_not_wait_for_the_next_sweep() {
     let (disk, clock) = Simulated::start().await.stop().await;
     let narad = Simulated::start_sweeping(disk, clock, 365 * DAY, |_| ()).await;

@@ -54,7 +54,7 @@ impl Messages {
         let before = entry.life.full_at.lock().replace(now);
         if amount.bytes <= *most {
             // A shard forgets this when it opens again, so it hears it once a second.
-            let repeats = before.is_some_and(|before| before.as_secs() != now.as_secs());
+            let repeats = before.is_none_or(|before| before.as_secs() != now.as_secs());
             self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
         }
     }
@@ -94,7 +94,9 @@ impl Messages {
                 }
             }
             *entry.life.full_at.lock() = None;
-            self.shards.want_room(&entry.hosted, None, false);
+            if self.shards.home.use_room(&entry.hosted, staged) {
+                self.shards.want_room(&entry.hosted, None, true);
+            }
             rates().for_each(|rates| rates.take(amount, now));
             storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));
             Ok(())

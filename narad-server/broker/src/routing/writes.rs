@@ -293,8 +293,8 @@ pub(super) async fn admit<'a>(
     if origin == Origin::Topic {
         return Ok((staged, Some(at.served.locks.copies.read().await)));
     }
-    // The quota has room again. The node that asked for room may never get another message, and take that back.
-    at.shard().want_room(hosted, None);
+    // The node that asked for room may never get another message, and take that back.
+    at.shard().use_room(hosted, &staged);
     at.shard().check_present(hosted, &staged).await?;
     at.shard().check_room_to_wait(hosted, &staged)?;
     Ok((staged, None))

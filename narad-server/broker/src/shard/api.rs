@@ -127,6 +127,9 @@ pub(crate) trait ShardApi {
     /// was asked for before.
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64>;
 
+    /// Deducts accepted messages from the room that was asked for. Returns true if they were the rest of it.
+    fn use_room(&self, hosted: &Hosted, staged: &[Staged]) -> bool;
+
     // Leases. Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.
 
     /// Leases the next messages. Waits for the first one as long as `request` allows. Dropping the future gives all

@@ -57,14 +57,14 @@ pub(super) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
 /// Stops making room for a refused request if the topic, now at `version`, or its owner has changed since. The quota may
 /// be lifted. If it is not, the next refusal asks again.
 async fn drop_outdated_wish(shard: &Shard, hosted: &Hosted, version: Option<u64>) -> Result<(), MetaError> {
-    if hosted.state.wanted_bytes.lock().is_none() {
+    if hosted.state.wish.lock().is_none() {
         return Ok(());
     }
     let of_owner = match &hosted.topic.owner {
         Some(name) => shard.meta.user(name).await?.map(|owner| owner.version),
         None => None,
     };
-    hosted.state.wanted_bytes.lock().take_if(|&mut (_, refused_at)| Some(refused_at) < version.max(of_owner));
+    hosted.state.wish.lock().take_if(|wish| Some(wish.version) < version.max(of_owner));
     Ok(())
 }
 

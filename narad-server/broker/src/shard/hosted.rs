@@ -18,7 +18,9 @@ use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
 
-use super::{Role, demand::Demand, reach::CachedName, running_calls::RunningCalls, waiting::Delayed};
+use super::{
+    Role, demand::Demand, reach::CachedName, room::Wish, running_calls::RunningCalls, waiting::Delayed,
+};
 use crate::BrokerError;
 
 /// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
@@ -60,8 +62,7 @@ pub(super) struct TopicState {
     /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
     /// the other produce log.
     pub(super) turns: Arc<tokio::sync::RwLock<()>>,
-    /// How many bytes retention should make room for, and the version of the metadata when a quota refused them.
-    pub(super) wanted_bytes: Mutex<Option<(u64, u64)>>,
+    pub(super) wish: Mutex<Option<Wish>>,
     /// Set once the logs were compared with the notes of idempotent requests.
     pub(super) reach_checked: tokio::sync::OnceCell<()>,
 }
@@ -105,7 +106,7 @@ impl Hosted {
                 writes: RunningCalls::default(),
                 demand: Demand::default(),
                 turns: Arc::default(),
-                wanted_bytes: Mutex::default(),
+                wish: Mutex::default(),
                 reach_checked: tokio::sync::OnceCell::new(),
             }),
         };

@@ -26,7 +26,7 @@ use tokio::sync::OwnedRwLockWriteGuard;
 use super::{
     FirstRun, Gauges, Hosted, IdempotencyKey, Once, Outcomes, Parcel, PartitionGauges, PartitionReport,
     ReadRun, Readiness, Replayed, Role, Run, Shard, ShardApi, directories, durability, follow, health,
-    idempotency, leases, loss, once, reads,
+    idempotency, leases, loss, once, reads, room,
     stats::{self, Usage},
     waiting, writes,
 };
@@ -141,12 +141,11 @@ impl ShardApi for Shard {
     }
 
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64> {
-        let wanted = bytes.map(|bytes| (bytes, *self.meta.version().borrow()));
-        let before = std::mem::replace(&mut *hosted.state.wanted_bytes.lock(), wanted);
-        if wanted.is_some() {
-            self.store.sweep_soon(&hosted.topic.name);
-        }
-        before.map(|(bytes, _)| bytes)
+        room::want(self, hosted, bytes)
+    }
+
+    fn use_room(&self, hosted: &Hosted, staged: &[Staged]) -> bool {
+        room::deduct(hosted, staged)
     }
 
     fn consume(

@@ -37,6 +37,7 @@ mod reach;
 mod reads;
 mod retention;
 mod reused_offsets;
+mod room;
 mod running_calls;
 mod separate;
 mod startup;

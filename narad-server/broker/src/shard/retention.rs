@@ -118,8 +118,12 @@ impl Followers for Needs {
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {
         let entry = self.catalog.upgrade()?.cached(topic, incarnation)?;
-        let (refused, _) = (*entry.state.wanted_bytes.lock())?;
+        let refused = (*entry.state.wish.lock())?.bytes;
         Some(refused.div_ceil(entry.topic.settings.partitions.max(1).into()))
+    }
+
+    fn refused_at_ms(&self, topic: &str, incarnation: Incarnation) -> Option<i64> {
+        self.catalog.upgrade()?.cached(topic, incarnation)?.state.wish.lock().map(|wish| wish.refused_at_ms)
     }
 
     fn swept(&self, incarnation: Incarnation) {
