@@ -123,3 +123,19 @@ async fn a_task_does_not_revive_expired_messages() {
     assert_eq!(task(&bed).await["ApproximateNumberOfMessagesToMove"], 1);
     assert_eq!(bodies(&bed.receive("q").await), ["young"]);
 }
+
+#[tokio::test]
+async fn a_redrive_moves_as_many_messages_as_its_destination_has_room_for() {
+    let bed = Bed::start().await;
+    for queue in ["from", "to"] {
+        bed.create(queue, json!({})).await;
+    }
+    bed.limit_bytes("to", 35_000).await;
+    for _ in 0..5 {
+        bed.send("from", &"x".repeat(10_000)).await;
+    }
+
+    let moved = bed.session.consumer("from").unwrap().redrive(Some("to"), 100).await.unwrap();
+
+    assert_eq!((moved, bed.counts("from").await, bed.counts("to").await), (3, [2, 0, 0], [3, 0, 0]));
+}

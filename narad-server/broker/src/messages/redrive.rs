@@ -16,7 +16,7 @@ use narad_queue::{
     headers::{DELIVER_AT, GROUP, own},
     leases::{Delivery, Receipt, Settle},
 };
-use narad_security::Caller;
+use narad_security::{Caller, quotas::Exceeded};
 
 use super::{
     Messages, Payer,
@@ -172,16 +172,11 @@ impl Messages {
             load.leases.push(receipt);
         }
         let mut outcome = Ok(());
-        for Load { topic, messages, leases } in by_topic.into_values() {
+        for mut load in by_topic.into_values() {
             if outcome.is_ok() {
-                outcome = self.store_again(&topic, messages, redrive.payer).await;
+                outcome = self.store_again(redrive, &mut load).await;
             }
-            if outcome.is_ok() {
-                redrive.moved += leases.len();
-                self.settle_all(redrive.from, leases, Settle::Ack).await;
-            } else {
-                staying.extend(leases);
-            }
+            staying.extend(load.leases);
         }
         self.settle_all(redrive.from, staying, Settle::Undelivered).await;
         outcome
@@ -208,14 +203,22 @@ impl Messages {
         Some((topic, staged))
     }
 
-    async fn store_again(
-        &self,
-        topic: &TopicEntry,
-        messages: Vec<Staged>,
-        payer: &Payer,
-    ) -> Result<(), BrokerError> {
-        self.admit(topic, &messages, payer).await.map_err(BrokerError::without_index)?;
-        self.store_copies(topic, messages).await
+    /// Moves messages in their order, as far as their topic has room. The leases of the others stay in `load`.
+    async fn store_again(&self, redrive: &mut Redrive<'_>, load: &mut Load) -> Result<(), BrokerError> {
+        let mut most = BATCH;
+        while let Some(next) = load.messages.chunks(most).next() {
+            let count = next.len();
+            match self.admit(&load.topic, next, redrive.payer).await {
+                Ok(()) => {
+                    self.store_copies(&load.topic, load.messages.drain(..count).collect()).await?;
+                    redrive.moved += count;
+                    self.settle_all(redrive.from, load.leases.drain(..count).collect(), Settle::Ack).await;
+                }
+                Err(BrokerError::Quota(Exceeded::Storage { .. })) if count > 1 => most = count / 2,
+                Err(error) => return Err(error.without_index()),
+            }
+        }
+        Ok(())
     }
 
     async fn settle_all(&self, topic: &Hosted, leases: Vec<Receipt>, how: Settle) {
