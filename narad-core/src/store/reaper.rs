@@ -118,7 +118,8 @@ pub(super) struct Turn<'a>(&'a AtomicBool);
 
 impl<'a> Turn<'a> {
     pub(super) fn take(taken: &'a AtomicBool) -> Option<Self> {
-        (!taken.swap(true, Ordering::AcqRel)).then_some(Self(taken))
+        // Only the winner may build one, because dropping it frees the turn.
+        if taken.swap(true, Ordering::AcqRel) { None } else { Some(Self(taken)) }
     }
 }
 
@@ -208,5 +209,20 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
             store.count_error("close");
             false
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rt_02_a_turn_stays_taken_however_often_others_ask() {
+        let taken = AtomicBool::new(false);
+        let turn = Turn::take(&taken).unwrap();
+
+        assert!((0..3).all(|_| Turn::take(&taken).is_none()));
+        drop(turn);
+        assert!(Turn::take(&taken).is_some());
     }
 }
