@@ -13,6 +13,7 @@ use crate::{
     observe::{AuditLog, Observer},
     routing::Shards,
     settings::BrokerSettings,
+    tasks::keep_a_blocking_thread,
     topics::Topics,
     users::Users,
 };
@@ -54,6 +55,7 @@ impl Parts {
                     return Err(error.into());
                 }
             };
+            keep_a_blocking_thread(&shards);
             let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
             if shards.is_node() {
                 topics.follow_deletes();

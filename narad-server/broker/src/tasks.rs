@@ -1,8 +1,8 @@
 //! Runs work off the executor, to completion, within a time, a few at a time, or again and again.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use narad_core::identity::PartitionId;
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span};
@@ -63,7 +63,8 @@ pub(crate) async fn for_partitions<T, E, F: Future<Output = Result<T, E>>>(
     stream::iter(partitions).map(work).buffered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
-/// Runs `work` after `first`, and from then on with a `pause` in between, until `owner` is dropped.
+/// Runs `work` after `first`, and from then on with a `pause` in between, until `owner` is dropped. A panic ends
+/// only its round.
 pub(crate) fn periodically<T, F>(
     owner: &Arc<T>,
     first: Duration,
@@ -78,10 +79,16 @@ pub(crate) fn periodically<T, F>(
         sleep(first).await;
         while let Some(owner) = owner.upgrade() {
             let round = work(owner);
-            round.await;
+            _ = AssertUnwindSafe(round).catch_unwind().await;
             sleep(pause).await;
         }
     });
+}
+
+/// Keeps one of tokio's blocking threads alive until `owner` is dropped. They end after 10 s without work. If none is left
+/// and the system gives no new one, `spawn_blocking` panics in its caller; otherwise the work only waits.
+pub(crate) fn keep_a_blocking_thread<T: Send + Sync + 'static>(owner: &Arc<T>) {
+    periodically(owner, Duration::ZERO, Duration::from_secs(4), |_| async { _ = blocking(|| ()).await });
 }
 
 #[cfg(test)]
@@ -89,6 +96,19 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn periodic_work_goes_on_after_a_panic() {
+        let (rounds, second) = (Arc::new(parking_lot::Mutex::new(0)), Duration::from_secs(1));
+
+        periodically(&rounds, second, 2 * second, |rounds| async move {
+            *rounds.lock() += 1;
+            panic!("in each round");
+        });
+        sleep(6 * second).await;
+
+        assert_eq!(*rounds.lock(), 3);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_wait_ends_with_its_work_its_progress_or_its_rounds() {

@@ -259,7 +259,11 @@ pub(super) async fn close_files(metastore: Option<&RedbMetaStore>, store: Store)
     }
     let (done, closed) = tokio::sync::oneshot::channel();
     // Runs on a thread of its own: a disk that hangs must not keep the process alive after the shutdown grace period.
-    std::thread::spawn(move || done.send(store.close()));
+    let closing = store.clone();
+    if std::thread::Builder::new().spawn(move || done.send(closing.close())).is_err() {
+        return Ok(blocking(move || store.close()).await??);
+    }
+    drop(store);
     Ok(closed.await.map_err(|_| BrokerError::Stopped)??)
 }
 

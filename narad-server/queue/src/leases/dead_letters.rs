@@ -4,10 +4,10 @@
 //! the same file does so when the limit changes. The broker implements [`DeadLetters::copy`] in
 //! `broker/src/messages/dead_letters.rs`.
 
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{fmt::Debug, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use narad_core::{
     Error,
     format::{Offset, Record},
@@ -191,7 +191,12 @@ impl Shared {
             }
         }
         let mut copied = match self.dead_letters.get() {
-            Some(dead_letters) => dead_letters.copy_each(letters).await.into_iter(),
+            // A panic would leave these messages taken, and the queue without its mover.
+            Some(dead_letters) => AssertUnwindSafe(dead_letters.copy_each(letters))
+                .catch_unwind()
+                .await
+                .unwrap_or_default()
+                .into_iter(),
             None => Vec::new().into_iter(),
         };
         for (dead, outcome) in batch {

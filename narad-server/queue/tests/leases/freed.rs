@@ -1,6 +1,12 @@
 //! Each change that frees a message wakes the consumers that wait. The leases last an hour, so no timer does it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use narad_core::{
@@ -59,6 +65,30 @@ async fn ms_50_a_move_to_the_dead_letters_frees_the_next_message_of_its_key() {
     dead.0.add_permits(1);
 
     assert_eq!(woken(parked).await, ["second"]);
+}
+
+#[derive(Debug, Default)]
+struct PanicsOnce(AtomicBool);
+
+#[async_trait]
+impl DeadLetters for PanicsOnce {
+    async fn copy(&self, _: DeadLetter) -> bool {
+        assert!(self.0.swap(true, Ordering::Relaxed), "the first copy panics");
+        true
+    }
+}
+
+#[tokio::test]
+async fn ms_50_a_move_that_has_panicked_is_tried_again() {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    (bed.topic.ordered, bed.topic.has_dead_letter, bed.topic.max_deliveries) = (true, true, 1);
+    bed.queues.set_dead_letters(Arc::<PanicsOnce>::default());
+    bed.put_with("k", &[], "first");
+    bed.put_with("k", &[], "second");
+
+    bed.settle(&bed.next().await, Settle::Release { after: Duration::ZERO }).await.unwrap();
+
+    assert_eq!(texts(&[bed.next().await]), ["second"]);
 }
 
 #[tokio::test]
