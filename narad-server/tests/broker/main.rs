@@ -19,6 +19,7 @@ mod clock_steps;
 #[cfg(feature = "codec-aead")]
 mod codec_plugins;
 mod durations;
+mod failed_changes;
 mod first_password;
 mod first_release;
 mod front_ends;

@@ -61,7 +61,9 @@ impl Topics {
                 let offsets = topics.shards.starts(&entry.hosted, Some(start)).await?;
                 let (topic, last_active_ms) = (entry.topic.id, topics.runtime.clock().unix_ms());
                 let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms };
-                let group = topics.meta.create_group(&entry.topic.name, wanted.clone()).await?;
+                let group = topics
+                    .commit(&entry, topics.meta.create_group(&entry.topic.name, wanted.clone()))
+                    .await?;
                 topics.shards.catch_up(&entry.hosted).await?;
                 let is_new = Group { id: 0, ..group.clone() } == wanted;
                 Ok((group, is_new))
@@ -117,7 +119,7 @@ impl Topics {
             .group(&entry.hosted, name)
             .ok_or_else(|| BrokerError::no_group(&entry.topic, name))?;
         self.change(|topics| async move {
-            topics.meta.delete_group(group).await?;
+            topics.commit(&entry, topics.meta.delete_group(group)).await?;
             topics.shards.catch_up(&entry.hosted).await
         })
         .await

@@ -36,7 +36,7 @@ impl Topics {
             topics.check_child_of_dead_letters(&parent.topic.name, &child.topic.name, delay_ms).await?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
-            let linked = topics.meta.attach(&child.topic.name, child.topic.id, link).await?;
+            let linked = topics.commit(&parent, topics.meta.attach(&child.topic.name, child.topic.id, link)).await?;
             topics.try_to_catch_up(&parent).await;
             tracing::info!(parent = %linked.parent.name, child = %linked.child.name, delay_ms, "child attached");
             Ok(linked.parent)
@@ -60,7 +60,7 @@ impl Topics {
             topics.prepare(&child).await?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
-            let topic = topics.meta.create_child(child, schema, link).await?.child;
+            let topic = topics.commit(&parent, topics.meta.create_child(child, schema, link)).await?.child;
             topics.try_to_catch_up(&parent).await;
             topics.shards.introduce(&topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, parent = %parent.topic.name, delay_ms, "child created");
@@ -88,7 +88,7 @@ impl Topics {
         let link = parent.topic.children.iter().find(is_child).ok_or_else(no_child)?;
         let (parent, epoch, name) = (Arc::clone(parent), link.epoch, Arc::clone(&link.name));
         let detached = self.change(|topics| async move {
-            topics.meta.detach(&name, epoch).await?;
+            topics.commit(&parent, topics.meta.detach(&name, epoch)).await?;
             topics.shards.catch_up(&parent.hosted).await?;
             tracing::info!(parent = %parent.topic.name, child = %name, "child detached");
             Ok(())

@@ -1,12 +1,16 @@
 //! Creates, lists, describes, changes and deletes topics.
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{
     Durability, GivenSettings, MetaError, SchemaChange, TableChange, Topic, TopicChange, TopicSettings,
 };
 use narad_security::{Caller, quotas::Exceeded};
+use tokio::time::{sleep, timeout};
 
 use super::{TopicEntry, Topics};
 use crate::{
@@ -14,6 +18,8 @@ use crate::{
     shard::{PartitionReport, ShardApi},
 };
 
+/// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
+const DOUBT_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum number of topics on a page.
 const MAX_PAGE: usize = 1000;
 
@@ -233,7 +239,9 @@ impl Topics {
             let topic = &entry.topic;
             let moves = is_shared && topic.is_beside_bucket();
             let _last_turn = if moves { Some(topics.shards.home.move_to_bucket(topic).await?) } else { None };
-            let topic = topics.meta.update_table(&topic.name, topic.id, table, change).await??;
+            let topic = topics
+                .commit(&entry, topics.meta.update_table(&topic.name, topic.id, table, change))
+                .await??;
             topics.shards.catch_up(&entry.hosted).await?;
             Ok(topic)
         })
@@ -253,17 +261,27 @@ impl Topics {
     /// removed next. Anything that a crash leaves behind is never served again.
     pub(crate) async fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<(), BrokerError> {
         self.change(|topics| async move {
-            let _deleting = topics.deletes.begin(&entry.topic.name);
+            let deleting = topics.deletes.begin(&entry.topic.name);
             // This change may have waited for a move to another shard.
             let entry = topics.same(&entry.topic).await?;
-            let topic = &entry.topic;
-            topics.meta.delete_topic(&topic.name, topic.id).await?;
-            topics.try_to_catch_up(&entry).await;
-            topics.forget(topic);
-            tracing::info!(topic = %topic.name, id = %topic.id, "topic deleted");
-            topics.shards.remove_files(topic).await
+            let stored = topics.meta.delete_topic(&entry.topic.name, entry.topic.id).await;
+            if is_in_doubt(&stored) {
+                let finish = finish_if_deleted(Arc::downgrade(&topics), Arc::clone(&entry), deleting.clone());
+                _ = timeout(DOUBT_PAUSE, tokio::spawn(finish)).await;
+            }
+            stored?;
+            topics.finish_delete(&entry).await
         })
         .await
+    }
+
+    /// Removes the leases and files of a topic that the metadata no longer have.
+    async fn finish_delete(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
+        let topic = &entry.topic;
+        self.try_to_catch_up(entry).await;
+        self.forget(topic);
+        tracing::info!(topic = %topic.name, id = %topic.id, "topic deleted");
+        self.shards.remove_files(topic).await
     }
 
     /// Runs a change to its end: see [`Shards::change`](crate::routing::Shards::change).
@@ -279,10 +297,41 @@ impl Topics {
         self.shards.change(Box::pin(work(Arc::clone(self)))).await
     }
 
+    /// Runs a change of the metadata. If it fails and may still have taken effect, waits for the shard to catch up.
+    pub(super) async fn commit<T>(
+        &self,
+        entry: &TopicEntry,
+        change: impl Future<Output = Result<T, MetaError>>,
+    ) -> Result<T, MetaError> {
+        let stored = change.await;
+        if is_in_doubt(&stored) {
+            _ = self.shards.catch_up(&entry.hosted).await;
+        }
+        stored
+    }
+
     /// Waits for the shard after a change that holds even if the shard catches up later, in the background.
     pub(super) async fn try_to_catch_up(&self, entry: &TopicEntry) {
         if let Err(error) = self.shards.catch_up(&entry.hosted).await {
             tracing::warn!(topic = %entry.topic.name, %error, "the change of the topic is stored, but not in force yet");
         }
     }
+}
+
+/// Finishes a failed delete if it took effect. Its repeat would find no topic, and the logs would stay open.
+async fn finish_if_deleted(topics: Weak<Topics>, entry: Arc<TopicEntry>, _deleting: impl Send) {
+    while let Some(topics) = topics.upgrade() {
+        match topics.meta.is_deleted(entry.topic.id).await {
+            // A failure is logged.
+            Ok(true) => return drop(topics.finish_delete(&entry).await),
+            Ok(false) | Err(MetaError::Closed) => return,
+            Err(_) => drop(topics),
+        }
+        sleep(DOUBT_PAUSE).await;
+    }
+}
+
+/// Returns true if a change has failed, possibly only at its last sync.
+fn is_in_doubt<T>(stored: &Result<T, MetaError>) -> bool {
+    matches!(stored, Err(MetaError::Failed { .. } | MetaError::DiskFull { .. }))
 }
