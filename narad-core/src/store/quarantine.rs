@@ -7,7 +7,9 @@
 use std::sync::Arc;
 
 use super::{
-    Inner, Store, files,
+    Inner, Store,
+    directory::Tenant,
+    files,
     incarnation::{self, Owner},
     layout,
 };
@@ -51,6 +53,29 @@ impl Store {
     /// As [`directories`](Self::directories).
     pub fn quarantined(&self) -> Result<Vec<TopicDirectory>> {
         self.inner.quarantined()
+    }
+
+    /// Durably quarantines the directory `name`, if its marker names an incarnation. No topic may have that name.
+    ///
+    /// # Errors
+    /// The directory cannot be examined or renamed.
+    #[doc(hidden)]
+    pub fn quarantine(&self, name: &str) -> Result<()> {
+        let store = &*self.inner;
+        store.check_open()?;
+        let (disk, home) = (&**store.runtime.disk(), store.layout.topic(name)?);
+        if files::kind(disk, home.dir())?.is_none() {
+            return Ok(());
+        }
+        let topic = store.topics.get_or_create(name)?;
+        let mut guarded = topic.directory.lock();
+        if let Owner::Of(id) = incarnation::owner(disk, &home)? {
+            topic.retire(id);
+            guarded.look_again();
+            incarnation::quarantine(disk, &store.layout, name, id)?;
+            store.count_error("quarantine");
+        }
+        Ok(())
     }
 
     /// Removes a quarantined directory. Call it only when the owner of the metadata has confirmed that the directory's

@@ -8,7 +8,7 @@ use narad_bucket::{
 };
 use narad_core::{
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, SimDisk, seed},
+    testkit::{CallKind, Failure, Fault, SimDisk, seed},
 };
 use narad_server::broker::{
     Broker, BrokerError, Consume, NewTopic, PartitionId, Readiness, Topic, TopicEdit, default_plugins,
@@ -160,4 +160,37 @@ async fn such_a_topic_is_in_the_bucket_after_its_loss_was_accepted() {
     admin.accept_loss(&admin.topic("t").await.unwrap()).await.unwrap();
 
     assert_eq!(narad.survivors().await.unwrap(), ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_topic_stays_local_in_the_place_of_one_whose_delete_was_interrupted() {
+    for before in ["local", "shared"] {
+        let narad = Machine::new().await;
+        let old = narad.create("t", before).await.unwrap();
+        narad.put("old").await;
+        narad.disk.inject(Fault::fail(CallKind::Rename, Failure::Io).named("t.*"));
+        session(&narad.broker).delete_topic(&old).await.unwrap_err();
+        let (bucket, disk) = narad.stop().await;
+        let narad = Machine::open(bucket, disk).await.ready().await;
+
+        narad.create("t", "local").await.unwrap();
+
+        let elsewhere = narad.survivors().await;
+        assert!(matches!(elsewhere, Err(BrokerError::Missing(_))), "{before}: {elsewhere:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crash_after_a_delete_does_not_bring_its_directory_back() {
+    let narad = Machine::new().await;
+    let old = narad.create("t", "shared").await.unwrap();
+    narad.put("old").await;
+
+    session(&narad.broker).delete_topic(&old).await.unwrap();
+    narad.disk.crash_process();
+
+    let next = Machine::open(narad.bucket.clone(), SimDisk::new(seed())).await.ready().await;
+    let found = next.runtime.disk().metadata(Path::new("/data/topics/t"));
+    next.stop().await;
+    assert!(found.is_err());
 }

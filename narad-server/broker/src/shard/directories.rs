@@ -40,7 +40,12 @@ pub(super) async fn prepare(
         return Ok(());
     }
     let (store, freed) = (shard.store.clone(), name.to_owned());
-    blocking(move || store.free_name(&freed)).await??;
+    blocking(move || {
+        store.free_name(&freed)?;
+        // Otherwise the first open would move a leftover aside, and the exclusion from the bucket with it.
+        if durability == Some(Durability::Local) { store.quarantine(&freed) } else { Ok(()) }
+    })
+    .await??;
     durability::place(shard, name, durability).await
 }
 
@@ -173,6 +178,8 @@ async fn delete_files(shard: Arc<Shard>, name: Arc<str>, id: Incarnation) -> Res
         // More directories of this topic may have been quarantined earlier.
         Ok(()) => {
             reclaim(&shard, |directory| directory.topic == name).await;
+            // Until the bucket has heard of it, a crash brings the directory back.
+            _ = shard.bucket.settled().await;
             Ok(())
         }
         Err(source) => {
