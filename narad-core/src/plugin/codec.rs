@@ -190,6 +190,8 @@ pub trait Codec: Debug + Send + Sync + 'static {
     /// [`PluginDir`](super::PluginDir). A key that is only missing is no reason to fail: `decode` reports that. A codec
     /// that wraps another forwards the call, with the frames as the inner codec wrote them.
     ///
+    /// Before it stores a change, the broker tries the codec out with an instance whose writes are discarded.
+    ///
     /// # Errors
     /// If a key is wrong. The error names it. The broker then refuses the change, or does not serve the topic.
     fn check_keys(&self, frames: &dyn StoredFrames) -> Result<(), PluginError> {

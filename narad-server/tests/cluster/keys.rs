@@ -4,7 +4,7 @@
 use std::{collections::HashSet, io::Write, time::Duration};
 
 use narad_server::broker::{NewTopic, TopicEdit};
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use crate::{
@@ -20,6 +20,10 @@ fn use_keys(cluster: &mut SimCluster, letters: &[&str]) -> NamedTempFile {
     }
     cluster.config.storage.codec = json!({"name": "aead", "keys": {"file": file.path()}});
     file
+}
+
+fn edit(settings: Value) -> TopicEdit {
+    TopicEdit { settings: serde_json::from_value(settings).unwrap(), ..TopicEdit::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,6 +75,26 @@ async fn cl_16_the_first_node_of_a_restart_is_refused_with_a_wrong_key() {
     let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
 
     assert!(refusal.contains("wrong key"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_16_the_key_of_a_refused_change_leaves_its_number_free() {
+    let mut cluster = calm();
+    let [refused, rotated, _old] =
+        [&["A", "B"][..], &["A", "C"], &["A"]].map(|keys| use_keys(&mut cluster, keys));
+    let cluster = start(cluster).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({})).await;
+    let to = |keys: &NamedTempFile| edit(json!({"codec": {"name": "aead", "keys": {"file": keys.path()}}}));
+
+    session
+        .update_topic(&topic, TopicEdit { schema: Some("no schema".into()), ..to(&refused) })
+        .await
+        .unwrap_err();
+
+    session.update_topic(&topic, to(&rotated)).await.unwrap();
+    let refusal = session.update_topic(&topic, to(&refused)).await.unwrap_err().to_string();
+    assert!(refusal.contains("key 2"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

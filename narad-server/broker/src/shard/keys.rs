@@ -59,7 +59,6 @@ impl Codec for Successor {
                 outcome = Err(error);
             }
         });
-        // This comes last, because it notes the new key. A refused key must not take its number.
         outcome.and_then(|()| self.new.check_keys(frames))
     }
 }
@@ -126,7 +125,7 @@ impl Catalog {
             spec.codec = Arc::new(Successor { old, new: spec.codec, has_backlog });
             store.check_keys(&spec)
         };
-        match blocking(move || plugins.checked_spec(&changed, None, check)).await? {
+        match blocking(move || plugins.try_out(&changed, check)).await? {
             Err(error @ RegistryError::WrongKey { .. }) => {
                 Err(BrokerError::invalid("codec", error.to_string()))
             }

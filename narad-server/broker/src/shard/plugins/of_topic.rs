@@ -12,8 +12,8 @@ use narad_core::{
     format::CodecNumber,
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{
-        Codec, CodecSet, PluginContext, PluginKind, Registry, RegistryError, RetentionPolicy, SilentWake,
-        SyncPolicy, WakeNotifier,
+        Codec, CodecSet, PluginContext, PluginKind, PluginPlace, Registry, RegistryError, RetentionPolicy,
+        SilentWake, SyncPolicy, Visit, WakeNotifier,
     },
     store::{Store, TopicSpec},
 };
@@ -32,6 +32,20 @@ const MAX_SPEC_BYTES: usize = 16 << 10;
 const SEGMENTS_PER_QUOTA: u64 = 8;
 /// The smallest size of a full segment, in bytes.
 const SMALLEST_SEGMENT: u64 = 256 << 10;
+
+/// Shows the files of plugins, and ignores changes.
+#[derive(Debug)]
+struct Unchanged(Arc<dyn PluginPlace>);
+
+impl PluginPlace for Unchanged {
+    fn look(&self, visit: Visit<'_>) -> narad_core::Result<()> {
+        self.0.look(visit)
+    }
+
+    fn change(&self, _: Visit<'_>) -> narad_core::Result<()> {
+        Ok(())
+    }
+}
 
 pub(crate) struct Plugins {
     registry: Arc<Registry>,
@@ -93,14 +107,23 @@ impl Plugins {
         topic: &Topic,
         before: Option<(&Topic, &TopicSpec)>,
     ) -> Result<TopicSpec, RegistryError> {
-        self.checked_spec(topic, before, Store::check_keys)
+        self.build(topic, before, |place| place, Store::check_keys)
     }
 
-    /// Like [`spec`](Self::spec), with another check for the keys of a new codec.
-    pub(crate) fn checked_spec(
+    /// Like [`spec`](Self::spec), for a change that may still be refused: what the plugins write is discarded.
+    pub(crate) fn try_out(
+        &self,
+        topic: &Topic,
+        check_keys: impl FnOnce(&Store, &TopicSpec) -> Result<(), RegistryError>,
+    ) -> Result<(), RegistryError> {
+        self.build(topic, None, |place| Arc::new(Unchanged(place)), check_keys).map(drop)
+    }
+
+    fn build(
         &self,
         topic: &Topic,
         before: Option<(&Topic, &TopicSpec)>,
+        wrap: fn(Arc<dyn PluginPlace>) -> Arc<dyn PluginPlace>,
         check_keys: impl FnOnce(&Store, &TopicSpec) -> Result<(), RegistryError>,
     ) -> Result<TopicSpec, RegistryError> {
         let store = self.store_of(topic);
@@ -109,7 +132,7 @@ impl Plugins {
         });
         let log = LogIdentity::partition(Arc::clone(&topic.name), topic.id, PartitionId(0));
         let context = match store {
-            Some(store) => PluginContext::new(log).in_place(store.plugin_place(&topic.name, topic.id)),
+            Some(store) => PluginContext::new(log).in_place(wrap(store.plugin_place(&topic.name, topic.id))),
             None => PluginContext::new(log),
         };
         let same_codecs = |earlier: &Topic| {
