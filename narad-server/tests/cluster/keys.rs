@@ -98,6 +98,24 @@ async fn cl_16_the_key_of_a_refused_change_leaves_its_number_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cl_16_a_topic_gets_no_more_partitions_while_its_key_file_is_wrong() {
+    let mut cluster = calm();
+    let keys = use_keys(&mut cluster, &["A"]);
+    let cluster = start(cluster).await;
+    let session = cluster.session("a");
+    let topic = create(&session, "t", json!({})).await;
+    let grow_with = async |letter: &str| {
+        write!(keys.reopen().unwrap(), "1:{}", letter.repeat(42)).unwrap();
+        session.update_topic(&topic, edit(json!({"partitions": 4}))).await
+    };
+
+    let refusal = grow_with("B").await.unwrap_err().to_string();
+
+    assert!(refusal.contains("key 1"), "{refusal}");
+    grow_with("A").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
     let mut cluster = calm();
     cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);

@@ -11,7 +11,7 @@ use narad_security::Caller;
 use serde_json::Value;
 
 use super::{TopicEdit, Topics};
-use crate::{BrokerError, settings::BrokerSettings};
+use crate::{BrokerError, settings::BrokerSettings, shard::ShardApi};
 
 /// What the configuration says about the settings of topics.
 pub(super) struct Defaults {
@@ -90,11 +90,16 @@ impl Topics {
         let durability = self.checked_durability(Some(topic), given.durability)?;
         let given = GivenSettings { durability, ..given };
         let mut change = TopicChange::from(self.checked(caller, given, &topic.settings).await?);
-        if let Some(codec) = &change.settings.codec {
-            // The current codec is not built again, so its keys stay as they are.
-            if topic.settings.codec.as_ref() != Some(codec) {
-                self.shards.check_keys(Some(codec), Some(topic)).await?;
-            }
+        let codec = change.settings.codec.as_ref().or(topic.settings.codec.as_ref());
+        // The current codec is built again only in a shard that gets its first partition, and that would take any key.
+        if codec != topic.settings.codec.as_ref()
+            || change.settings.partitions.is_some()
+                && self.shards.is_node()
+                && self.shards.home.encode_probe(codec.cloned()).await?.is_some()
+        {
+            self.shards.check_keys(codec, Some(topic)).await?;
+        }
+        if change.settings.codec.is_some() {
             change.default_codec = Some(self.defaults.codec.clone());
         }
         match &edit.schema {
