@@ -93,6 +93,10 @@ impl Codec for TimedCodec {
         self.inner.check_keys(frames)
     }
 
+    fn renew_files(&self) -> Result<(), PluginError> {
+        self.inner.renew_files()
+    }
+
     fn decrypt_file(&self, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
         self.inner.decrypt_file(log, name, stored)
     }

@@ -207,6 +207,16 @@ pub trait Codec: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Encrypts the codec's files with its current key. Called in place of [`maintain`](Self::maintain) if there is no
+    /// sample.
+    ///
+    /// # Errors
+    /// As `maintain`.
+    #[doc(hidden)]
+    fn renew_files(&self) -> Result<(), PluginError> {
+        Ok(())
+    }
+
     /// Returns true if the codec wants a sample of recent records now. The engine asks before it takes one. A codec
     /// that wraps another returns the inner codec's answer.
     fn wants_sample(&self) -> bool {

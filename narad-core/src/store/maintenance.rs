@@ -84,7 +84,7 @@ fn maintain(store: &Inner, topic: &Topic, codec: &dyn Codec, logs: &[Arc<OpenLog
             logs.iter().zip(&ends).filter(|(open, end)| open.sampled.load(Ordering::Relaxed) < end.get());
         let records = sample(store, codec, grown.map(|(open, _)| &**open).collect());
         if records.is_empty() {
-            return Ok(None);
+            return codec.renew_files().map(|()| None);
         }
         let calls = store.runtime.metrics().calls("codec", codec.name(), "maintain");
         calls.time_fallible(|| codec.maintain(&Sample::new(&records))).map(|()| Some(ends))

@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 use crate::{
     sim_cluster::SimCluster,
-    support::{calm, contents, create, message, move_to, partition_at, start, until},
+    support::{calm, contents, create, message, move_to, partition_at, shard_at, start, until, until_moved},
 };
 
 /// Gives the next nodes a default codec with one key for each of `letters`, numbered from 1.
@@ -124,7 +124,7 @@ async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
         let keys = json!({"file": keys.path()});
         json!({"codec": {"name": "aead", "codec": "zstd-dict", "keys": keys, "active_key": key}})
     };
-    let cluster = start(cluster).await;
+    let mut cluster = start(cluster).await;
     let session = cluster.session("a");
     let topic = create(&session, "t", settings(1)).await;
     let [first, second] = ["a", "b"].map(|node| partition_at(&cluster, &topic, node));
@@ -146,13 +146,13 @@ async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
         !dictionaries("b").is_empty()
     })
     .await;
+    move_to(&cluster, "t", first, "a").await;
     move_to(&cluster, "t", first, "c").await;
-    assert!(!dictionaries("b").is_disjoint(&dictionaries("c")));
-    let edit = TopicEdit { settings: serde_json::from_value(settings(2)).unwrap(), ..TopicEdit::default() };
-    session.update_topic(&topic, edit).await.unwrap();
-    until("the copies differ", async || {
-        tokio::join!(send(first), send(second));
-        dictionaries("b").is_disjoint(&dictionaries("c"))
+    let old = &dictionaries("b") | &dictionaries("c");
+    session.update_topic(&topic, edit(settings(2))).await.unwrap();
+    assert!(contents(&session, "t", first).await.is_empty());
+    until("the copies are renewed, also without messages", async || {
+        ["b", "c"].map(dictionaries).iter().all(|now| !now.is_empty() && now.is_disjoint(&old))
     })
     .await;
     let before = contents(&session, "t", second).await;
@@ -160,4 +160,12 @@ async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
     move_to(&cluster, "t", second, "c").await;
 
     assert!(!before.is_empty() && contents(&session, "t", second).await.starts_with(&before));
+
+    // The copy that stayed behind has key 1, which the shard's next owner lacks.
+    let (left, session) = (shard_at(&cluster, "a"), cluster.session("c"));
+    write!(keys.reopen().unwrap(), "3").unwrap();
+    cluster.stop("a").await;
+    cluster.settle().await;
+    session.move_partition("t", first, left).await.unwrap();
+    until_moved(&cluster, "t", first, left).await;
 }

@@ -138,6 +138,10 @@ impl Codec for Aead {
         self.safe.open(stored, |prefix| file_bound_to(prefix, log, name)).ok()
     }
 
+    fn renew_files(&self) -> Result<(), PluginError> {
+        Ok(self.files_to_renew().map_or(Ok(()), SealedFiles::renew)?)
+    }
+
     fn wants_sample(&self) -> bool {
         self.files_to_renew().is_some() || self.nested.wants_sample()
     }

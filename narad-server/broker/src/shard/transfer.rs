@@ -143,15 +143,18 @@ impl ShardFiles {
         }
         let mut new = Vec::new();
         for name in self.walk(&from, PLUGINS)? {
+            // `Ok` is decrypted, `Err` is as stored.
             let read = |dir: &Path| {
                 let stored = self.disk.read_small(&dir.join(&name), MAX_PLUGIN_FILE_BYTES);
-                if_there(stored.map(|stored| decrypted(hosted, &name, &stored).unwrap_or(stored)))
+                if_there(stored.map(|stored| decrypted(hosted, &name, &stored).ok_or(stored)))
             };
             let may_differ = name.ends_with(".tmp")
                 || name.rsplit(['/', '.']).next().is_some_and(|last| OF_THE_SHARD.contains(&last));
-            match read(&to)? {
-                None => new.push(name),
-                own if may_differ || own == read(&from)? => {}
+            match (read(&to)?, read(&from)?) {
+                (None, _) => new.push(name),
+                // The files that a partition has left behind are not encrypted again, so their key may be gone.
+                (Some(Err(_)), Some(Ok(_))) if hosted.partitions_here().next().is_none() => new.push(name),
+                (own, staged) if may_differ || own == staged => {}
                 _ => return Err(io::Error::other(format!("the two shards have different files {name}"))),
             }
         }
