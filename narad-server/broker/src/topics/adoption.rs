@@ -20,7 +20,8 @@ impl Topics {
     /// that keys most likely map to the same partitions. It keeps its messages forever, so that none is deleted by
     /// surprise.
     ///
-    /// A crash leaves the whole topic, or the directory ready to be adopted again.
+    /// A crash leaves the whole topic, or the directory ready to be adopted again. With a bucket, the next start sets
+    /// that directory aside or removes it.
     ///
     /// # Errors
     /// `NoDirectory`; `NameTaken` if another topic has the name; `Invalid` for settings that do not fit.
