@@ -248,7 +248,9 @@ impl OneTopic<'_> {
             move |source| CliError::CannotWrite { path, source }
         };
         if OsDisk.metadata(to).is_ok() {
-            return Err(cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, NAME_TAKEN)));
+            let reason =
+                format!("{NAME_TAKEN}. If a delete has left this directory, adopt it and delete it again");
+            return Err(cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, reason)));
         }
         let settings = settings(scratch, config, &builder)?;
         let (_, damaged) = block_in_place(|| {
