@@ -11,7 +11,7 @@ use narad_produce_log::{
 };
 use tracing::Instrument;
 
-use super::{Message, Messages, Payer};
+use super::{Message, Messages, Payer, quotas::wait_for_original};
 use crate::{
     BrokerError,
     routing::Origin,
@@ -88,11 +88,15 @@ impl Messages {
             Ok(staged) => (self.try_admit(entry, &staged, payer).await, staged),
             Err(refusal) => (Err(refusal), Vec::new()),
         };
+        if let Err(refusal) = &admitted {
+            wait_for_original(entry, refusal).await;
+        }
         // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
         if admitted.is_err() && self.shards.is_stored(&entry.hosted, used, key).await {
             return Ok(());
         }
         admitted.inspect_err(|refusal| self.ask_for_room(entry, &staged, refusal))?;
+        let _admitted = entry.life.admitted.begin();
         self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
     }
 

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use narad_core::format::Headers;
 use narad_produce_log::Staged;
 use narad_queue::headers::OF_FRONT_END;
+use narad_security::quotas::Exceeded;
 
 use super::{
     MAX_HEADER_BYTES, MAX_PAYLOAD_BYTES, Message, Messages, Payer, headers::check_name, produce::write,
+    quotas::wait_for_original,
 };
 use crate::{BrokerError, shard::Once, topics::TopicEntry};
 
@@ -71,11 +73,12 @@ impl Messages {
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
         let mut staged = self.stage_with(&entry, messages.into_iter(), None, |_| Ok(()))?;
         match self.try_admit(&entry, &staged, payer).await {
-            Err(refusal @ BrokerError::Quota(_)) => {
+            Err(refusal @ BrokerError::Quota(Exceeded::Storage { .. })) => {
                 Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal)).await?
             }
             admitted => admitted?,
         }
+        let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());
         staged.iter_mut().for_each(|one| one.pinned = true);
         if staged.is_sorted_by(|one, next| one.partition == next.partition) {
             return self.publish_part(&entry, staged, names).await;
@@ -83,7 +86,7 @@ impl Messages {
         Box::pin(self.publish_parts(&entry, staged, names)).await
     }
 
-    /// Admits a batch that a quota has refused, if it fits without its repeats.
+    /// Admits a batch that a full topic has refused, if it fits without its repeats.
     async fn admit_new(
         &self,
         entry: &TopicEntry,
@@ -92,12 +95,17 @@ impl Messages {
         payer: &Payer,
         refusal: BrokerError,
     ) -> Result<(), BrokerError> {
+        wait_for_original(entry, &refusal).await;
         let mut new = Vec::new();
         for (one, &name) in staged.iter().zip(names) {
-            match name {
-                Some(name) if self.shards.is_repeat(&entry.hosted, one.partition, name).await? => {}
-                _ => new.push(one.clone()),
+            if let Some(name) = name {
+                match self.shards.is_repeat(&entry.hosted, one.partition, name).await {
+                    Ok(true) => continue,
+                    Ok(false) => {}
+                    Err(_) => return Err(refusal),
+                }
             }
+            new.push(one.clone());
         }
         if new.is_empty() {
             return Ok(());

@@ -21,6 +21,13 @@ pub(crate) enum Payer {
     Caller(Option<Arc<RateLimits>>),
 }
 
+/// Waits for the requests that have just filled a topic. The refused one may be the repeat of one of them.
+pub(super) async fn wait_for_original(entry: &TopicEntry, refusal: &BrokerError) {
+    if matches!(refusal, BrokerError::Quota(Exceeded::Storage { .. })) {
+        entry.life.admitted.settled().await;
+    }
+}
+
 impl Messages {
     /// Counts messages against the quotas, or refuses all of them. Call it after all other checks, so that messages
     /// refused for another reason are not counted.

@@ -61,6 +61,7 @@ pub(crate) use self::{
     others::OtherShards,
     parcel::Parcel,
     partition_gauges::{GroupGauges, PartitionGauges},
+    running_calls::RunningCalls,
     state::Shard,
     stats::{Usage, total_lag},
     tables::{Scope, Tables},

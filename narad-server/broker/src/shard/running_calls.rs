@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// The running calls of one kind.
 #[derive(Debug, Default)]
-pub(super) struct RunningCalls(Mutex<Generations>);
+pub(crate) struct RunningCalls(Mutex<Generations>);
 
 /// Each call holds the sender of its generation. The channel closes when the last of them ends.
 #[derive(Debug, Default)]
@@ -19,18 +19,18 @@ struct Generations {
 
 /// A running call. It ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(crate) struct Running {
     _generation: Arc<watch::Sender<()>>,
 }
 
 impl RunningCalls {
     /// Begins a call.
-    pub(super) fn begin(&self) -> Running {
+    pub(crate) fn begin(&self) -> Running {
         Running { _generation: Arc::clone(&self.0.lock().current) }
     }
 
     /// Waits for every call that is already running.
-    pub(super) fn settled(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn settled(&self) -> impl Future<Output = ()> + Send + use<> {
         let Generations { current, earlier } = &mut *self.0.lock();
         earlier.push(mem::take(current).subscribe());
         earlier.retain(|generation| generation.has_changed().is_ok());

@@ -11,6 +11,7 @@ use narad_security::quotas::StoredBytes;
 use parking_lot::Mutex;
 
 use super::turns::Turns;
+use crate::shard::RunningCalls;
 
 /// Counters of one partition.
 #[derive(Debug, Default)]
@@ -123,6 +124,8 @@ pub(crate) struct TopicLife {
     pub(crate) storage: StoredBytes,
     /// When a storage quota last refused a produce, by the monotonic clock. Reset to `None` when a produce is accepted.
     pub(crate) full_at: Mutex<Option<Duration>>,
+    /// The requests that count against quotas already, but whose keys or names their shards may not know yet.
+    pub(crate) admitted: RunningCalls,
     rejections: Mutex<BTreeMap<&'static str, u64>>,
 }
 
