@@ -61,6 +61,10 @@ impl Queues {
                 open.expire(now);
                 let keeps_order = !topic.ordered || how == Amend::Ack && open.came_back(receipt.offset);
                 let by_offset = proof == Proof::Offset && keeps_order && receipt.offset < end;
+                if by_offset {
+                    // After a crash, a message that was delivered once can still be stored as waiting for its time.
+                    open.recall(shared.clocks());
+                }
                 amend(open, receipt, how, by_offset, now)
             })?;
             if (how, amended) == (Amend::Ack, Amended::Done) {

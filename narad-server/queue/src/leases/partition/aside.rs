@@ -166,8 +166,9 @@ impl PartitionQueue {
         let idle = self.unsettled.iter().filter(|(offset, _)| !self.leases.contains_key(offset));
         let concerned = idle.filter(|(_, message)| match message.wait {
             Wait::DeadLetter(_) => !has_dead_letter,
-            Wait::Nothing | Wait::Until(_) => has_dead_letter && most > 0 && message.deliveries >= most,
-            Wait::ForKey => false,
+            Wait::Nothing | Wait::Until(_) | Wait::ForKey => {
+                has_dead_letter && most > 0 && message.deliveries >= most
+            }
         });
         let concerned: Vec<(Offset, u32)> =
             concerned.map(|(offset, message)| (offset, message.deliveries)).collect();

@@ -78,7 +78,10 @@ impl PartitionQueue {
         if let Some(&lease) = self.leases.get(&offset) {
             return self.renew_for(offset, lease.nonce, now, length);
         }
-        if !self.recalled.contains(&offset) && !self.returned.contains(&offset) {
+        if !self.recalled.contains(&offset)
+            && !self.returned.contains(&offset)
+            && !self.parked.unread.contains(offset.get())
+        {
             if offset < self.next || self.passed.contains(offset) || offset.since(self.next) > MOST_SKIPPED {
                 return Err(LeaseGone);
             }

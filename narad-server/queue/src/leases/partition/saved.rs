@@ -183,7 +183,8 @@ impl PartitionQueue {
         for (at, key) in keys {
             let is_first = queue.unsettled.set_key(offset(at), key);
             queue.unsettled.change(offset(at), |message| {
-                if !is_first && message.wait == Wait::Nothing {
+                // One that is not aside is read again in its turn, and must not be offered as well.
+                if !is_first && message.is_aside && message.wait == Wait::Nothing {
                     message.wait = Wait::ForKey;
                 }
             });

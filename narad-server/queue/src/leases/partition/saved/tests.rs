@@ -37,6 +37,40 @@ fn saved() -> impl Strategy<Value = SavedQueue> {
         })
 }
 
+/// Restores a queue of two messages.
+fn restored(saved: SavedQueue) -> PartitionQueue {
+    PartitionQueue::restore(&saved, &ConsumerPosition::default(), Offset::ZERO, 2u32.into()).0
+}
+
+#[test]
+fn a_follower_that_is_not_aside_is_leased_once() {
+    let mut queue = restored(SavedQueue { keys: vec![(0, 7), (1, 7)], ..SavedQueue::default() });
+    let first = queue.take(NOW, 2u32.into(), CAPS, 0).unwrap();
+
+    queue.ack(first, 0, NOW).unwrap();
+
+    assert_eq!([1, 2].map(|nonce| queue.take(NOW, 2u32.into(), CAPS, nonce)), [Some(1u32.into()), None]);
+}
+
+#[test]
+fn a_whole_run_on_its_last_delivery_is_dead() {
+    let (keys, deliveries, aside) = (vec![(0, 7), (1, 7)], vec![(0, 1), (1, 1)], vec![Part::Run(1, 2)]);
+    let mut queue = restored(SavedQueue { keys, deliveries, aside, ..SavedQueue::default() });
+
+    queue.set_limit(true, 1);
+
+    assert_eq!(std::iter::from_fn(|| queue.take_dead()).count(), 2);
+}
+
+#[test]
+fn an_old_receipt_renews_a_message_that_was_parked() {
+    let mut queue = restored(SavedQueue { aside: vec![Part::Run(0, 1)], ..SavedQueue::default() });
+
+    queue.renew_offset(Offset::ZERO, 7, NOW, NOW).unwrap();
+
+    assert_eq!(queue.take(NOW, 2u32.into(), CAPS, 0), Some(1u32.into()));
+}
+
 proptest! {
     /// A buggy program may have saved any state. The worst allowed outcome is that messages are redelivered.
     #[test]
