@@ -5,7 +5,7 @@ use std::time::Duration;
 use narad_core::format::{Headers, Record};
 use narad_produce_log::partitioner;
 
-use super::{Receipt, due::Due, shared::Shared, topic::State};
+use super::{Receipt, due::Due, partition::PartitionQueue, shared::Shared, topic::State};
 use crate::headers::{GROUP, own};
 
 impl State {
@@ -23,10 +23,11 @@ impl State {
             if record.headers.is_empty() { (true, None) } else { self.read(&record.headers, shared) };
         let (ordered, now, store) = (self.topic.ordered, shared.now(), &shared.store);
         let key = (ordered && !record.key.is_empty()).then(|| partitioner::hash(&record.key));
-        // No message of a key is settled before a parked one.
-        if !is_ours
-            && !key.zip(self.queue(partition)).is_some_and(|(key, queue)| queue.is_behind_parked(key, offset))
-        {
+        // No message of a key is settled before one that is parked, or may be parked later.
+        let is_behind = |(key, queue): (u64, &PartitionQueue)| {
+            queue.is_behind_parked(key, offset) || queue.before_in_key(key, offset).is_some()
+        };
+        if !is_ours && !key.zip(self.queue(partition)).is_some_and(is_behind) {
             // This dead letter was moved back for another group only.
             self.change(partition, store, |queue| queue.ack(offset, nonce, now))?.ok()?;
             self.record(partition, store);

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use narad_core::{
-    format::Offset,
+    format::{Batch, Offset},
     identity::PartitionId,
     testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
-use narad_queue::leases::{Runs, Settle};
+use narad_queue::{
+    headers::{DELIVER_AT, GROUP},
+    leases::{Group, Runs, Settle},
+};
 use tokio::time::timeout;
 
 use crate::support::{BOUND, Bed, HOUR, poll, texts, wait};
@@ -62,4 +65,23 @@ async fn the_repeat_of_an_attempt_that_still_waits_gets_the_same_lease() {
 
     assert_eq!(first.await.unwrap()[0].receipt, second.await.unwrap()[0].receipt);
     assert_eq!(bed.now().await.unwrap(), "b");
+}
+
+#[tokio::test]
+async fn ms_50_a_message_that_another_group_has_parked_hides_none_of_ours() {
+    let bed = ordered(&["a0"]).await;
+    let mut other = bed.clone();
+    other.topic.group = Group { id: 1, name: "other".into(), ..Group::default() };
+    bed.put_with("a", &[(DELIVER_AT, "99999999999999")], "a1");
+    // So many wait behind the first of these that later ones are parked.
+    bed.log(0).commit(std::iter::repeat_n((b"x", b"x"), 1100).collect::<Batch>()).unwrap();
+    bed.put_with("a", &[(GROUP, "other")], "not for us");
+    let first = bed.next().await;
+    assert_eq!(texts(&[bed.next().await, other.next().await, other.next().await]), ["x", "a0", "x"]);
+    assert_eq!([bed.now().await, other.now().await], [None, None]);
+
+    bed.ack(&first).await;
+    bed.put_with("a", &[], "a2");
+
+    assert_eq!(bed.now().await, None);
 }
