@@ -197,7 +197,8 @@ impl Writer<'_> {
                 at += piece.len() as u64;
             }
             self.progress.copied.fetch_add(read as u64, Relaxed);
-            if unsynced >= SYNC_AFTER {
+            // An object store would get the same object twice, the second time without a condition.
+            if self.can_link && unsynced >= SYNC_AFTER {
                 to.sync_data()?;
                 unsynced = 0;
             }

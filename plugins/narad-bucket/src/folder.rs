@@ -92,6 +92,13 @@ impl BackupFolder {
         self.runtime.block_on(request).map_err(|error| io::Error::other(describe(&error)))
     }
 
+    fn create(&self, path: &ObjectPath, content: &Bytes) -> io::Result<()> {
+        match self.run(store::create(&*self.store, path, content, deadline()))? {
+            Created::Ours => Ok(()),
+            Created::Other(_) => Err(io::ErrorKind::AlreadyExists.into()),
+        }
+    }
+
     fn part(&self, path: &ObjectPath, number: u64) -> ObjectPath {
         if number == 0 { path.clone() } else { with_suffix(path, &format!("part-{number}")) }
     }
@@ -146,10 +153,7 @@ impl Disk for BackupFolder {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let Some(claim) = self.claim(path)? else { return Ok(()) };
         let token = format!("{:016x}\n", store::token().map_err(io::Error::other)?);
-        match self.run(store::create(&*self.store, &claim, &token.into(), deadline()))? {
-            Created::Ours => Ok(()),
-            Created::Other(_) => Err(io::ErrorKind::AlreadyExists.into()),
-        }
+        self.create(&claim, &token.into())
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -210,6 +214,8 @@ struct Content {
     /// The number of the part that is not complete yet.
     part: u64,
     bytes: Vec<u8>,
+    /// The last part that has an object.
+    created: Option<u64>,
 }
 
 impl Content {
@@ -222,7 +228,13 @@ impl NewFile {
     fn send(&self, content: &mut Content) -> io::Result<()> {
         let path = self.folder.part(&self.path, content.part);
         let bytes = Bytes::copy_from_slice(&content.bytes);
-        self.folder.run(store::put(&*self.folder.store, &path, &bytes, deadline()))
+        if content.created == Some(content.part) {
+            return self.folder.run(store::put(&*self.folder.store, &path, &bytes, deadline()));
+        }
+        // A late request of a backup that has failed must not replace an object of the next one.
+        self.folder.create(&path, &bytes)?;
+        content.created = Some(content.part);
+        Ok(())
     }
 
     fn append(&self, content: &mut Content, mut bytes: &[u8]) -> io::Result<()> {
@@ -354,6 +366,26 @@ mod tests {
 
             let missing = folder.open(Path::new("other"), OpenMode::Read);
             assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
+        };
+        tokio::task::spawn_blocking(check).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_late_writer_does_not_replace_a_file() {
+        let folder = BackupFolder::new(Arc::new(InMemory::new()), "a".into());
+        let check = move || {
+            let open = |mode| folder.open(Path::new("hwm"), mode).unwrap();
+            let (late, next, mut content) = (open(OpenMode::CreateNew), open(OpenMode::CreateNew), [0; 6]);
+            late.write_all_at(b"old", 0).unwrap();
+            for at in [0, 3] {
+                next.write_all_at(b"new", at).unwrap();
+                next.sync_data().unwrap();
+            }
+
+            assert_eq!(late.sync_data().unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+
+            open(OpenMode::Read).read_exact_at(&mut content, 0).unwrap();
+            assert_eq!(&content, b"newnew");
         };
         tokio::task::spawn_blocking(check).await.unwrap();
     }
