@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     Local,
-    change::{Change, Changes, CreateFile, Kind},
+    change::{Change, Changes, CreateFile, Kind, Rename},
     copy::FETCH_MIB,
     extents::Extent,
     held::Held,
@@ -151,6 +151,10 @@ impl State {
     }
 
     fn record(&mut self, kind: Kind, unix_ms: i64) {
+        if let Kind::Remove(path) | Kind::Rename(Rename { from: path, .. }) = &kind {
+            // An inclusion that has failed must not pass to the next directory of this name.
+            self.joining.remove(path);
+        }
         let stays_here = self.tree.excludes(&kind);
         self.tree.apply(self.next, &kind, unix_ms, Origin::Local);
         if stays_here {

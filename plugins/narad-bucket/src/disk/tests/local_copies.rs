@@ -339,3 +339,20 @@ async fn a_copy_that_is_being_fetched_is_not_listed_and_holds_up_no_removal() {
     fetch.await.unwrap();
     assert_eq!(names(&disk, ""), ["BUCKET"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_directory_does_not_inherit_a_failed_inclusion() {
+    use narad_core::testkit::{CallKind, Failure, Fault};
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = owner(&disk, &bucket).await;
+    owned.shared.exclude("topic").unwrap();
+    owned.create_dir(&path("topic")).unwrap();
+    put(&owned, "topic/0.log", b"first");
+    disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("0.log").onwards());
+    owned.shared.include("topic".into()).await.unwrap_err();
+
+    owned.rename(&path("topic"), &path("deleted")).unwrap();
+    owned.create_dir(&path("topic")).unwrap();
+
+    assert!(owned.shared.has_only_copies("topic"));
+}
