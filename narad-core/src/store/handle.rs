@@ -290,6 +290,12 @@ impl Store {
         self.inner.delete_topic(name, incarnation)
     }
 
+    /// Returns true if the last open of a partition has failed, or still runs. Does no I/O.
+    #[doc(hidden)]
+    pub fn is_unopened(&self, topic: &str, partition: PartitionId) -> bool {
+        self.inner.topics.get(topic).is_some_and(|topic| topic.unopened.lock().contains(&partition))
+    }
+
     /// Makes sure that a new topic can use its name. A link, a file, or a directory whose marker is not a regular file
     /// is durably renamed from `topics/<name>` to `<name>.stale-0000000000000000` and kept. Every other directory
     /// stays. Call it before the topic's metadata are created: for an existing topic, the entry may be a link to its

@@ -58,6 +58,7 @@ impl Inner {
             return Ok(open.log.clone());
         }
         let (spec, mark) = topic.begin_open(spec);
+        topic.unopened.lock().insert(partition);
         let prepared = guarded.prepare(self, spec.incarnation);
         // A delete can come between a failed claim and this check.
         if matches!(prepared, Err(Error::Missing { .. })) && !topic.directory.is_retired(spec.incarnation) {
@@ -72,6 +73,7 @@ impl Inner {
             tracing::warn!(topic = %spec.name, %partition, "the partition is empty, but it had messages; they are lost, unless the broker was killed while it wrote the first one");
         }
         let open = OpenLog::new(log.clone(), spec.incarnation, partition, spec.retention.clone(), self.now());
+        topic.unopened.lock().remove(&partition);
         topic.install(open, &spec, mark);
         Ok(log)
     }

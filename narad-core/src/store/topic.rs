@@ -40,6 +40,8 @@ pub(super) struct Topic {
     pub(super) codecs: Mutex<HashMap<PartitionId, KnownCodecs>>,
     /// The partitions whose files were missing when they were last used.
     pub(super) missing: Mutex<BTreeSet<PartitionId>>,
+    /// The partitions whose last open has failed, or still runs.
+    pub(super) unopened: Mutex<BTreeSet<PartitionId>>,
     /// True if any partition has a consumer position; `None` until the files were looked at.
     pub(super) consumed: Mutex<Option<bool>>,
     /// Taken before `logs`.
@@ -112,6 +114,7 @@ impl Topic {
                 cold: Mutex::default(),
                 codecs: Mutex::default(),
                 missing: Mutex::default(),
+                unopened: Mutex::default(),
                 consumed: Mutex::default(),
                 settings: Mutex::default(),
                 wanted_at: Mutex::default(),
@@ -327,6 +330,7 @@ impl Tenant for Topic {
                 self.cold.lock().clear();
                 self.codecs.lock().clear();
                 self.missing.lock().clear();
+                self.unopened.lock().clear();
                 *self.consumed.lock() = None;
             }
         }

@@ -73,13 +73,8 @@ async fn still_failing(shard: &Shard, failures: Vec<OpenFailure>) -> Vec<String>
     let mut still = Vec::new();
     for failure in failures.into_iter().filter(|one| !matches!(one.error, Error::Missing { .. })) {
         let Ok(entry) = shard.catalog.topic(&failure.topic).await else { continue };
-        // This topic is listed among those that are not served.
-        let Ok(spec) = entry.spec() else { continue };
-        let (store, spec, partition) = (shard.store.clone(), Arc::clone(spec), failure.partition);
-        let look = shard.runtime.run_blocking(&failure.topic, move || store.stats(&spec, partition));
-        // No answer means that the disk hangs: the partition is not open.
-        let stats = tokio::time::timeout(PATIENCE, look).await;
-        if !stats.is_ok_and(|stats| stats.is_ok_and(|stats| stats.open)) {
+        // A topic without a spec is listed among those that are not served.
+        if entry.spec().is_ok() && shard.store.is_unopened(&failure.topic, failure.partition) {
             still.push(format!("{}/{}: {}", failure.topic, failure.partition, failure.error));
         }
     }
