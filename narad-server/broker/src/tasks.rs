@@ -93,7 +93,7 @@ pub(crate) fn keep_a_blocking_thread<T: Send + Sync + 'static>(owner: &Arc<T>) {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
+    use tokio::{runtime::Builder, time::Instant};
 
     use super::*;
 
@@ -108,6 +108,22 @@ mod tests {
         sleep(6 * second).await;
 
         assert_eq!(*rounds.lock(), 3);
+    }
+
+    /// Takes real time, because tokio's threads ignore a paused clock.
+    #[test]
+    fn a_blocking_thread_is_kept_for_more_than_ten_idle_seconds() {
+        let runtime = Builder::new_current_thread().enable_time().max_blocking_threads(1).build().unwrap();
+        let (owner, thread) =
+            (Arc::new(()), async || blocking(|| std::thread::current().id()).await.unwrap());
+        runtime.block_on(async {
+            keep_a_blocking_thread(&owner);
+            let before = thread().await;
+
+            sleep(Duration::from_secs(11)).await;
+
+            assert_eq!(thread().await, before);
+        });
     }
 
     #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_core::testkit::{ManualClock, SimDisk, seed};
-use narad_queue::leases::{QueueError, Settle};
+use narad_queue::leases::{Amend, Amended, Proof, QueueError, Settle};
 
 use crate::support::{BOUND, Bed, HOUR, ID, text, wait};
 
@@ -73,4 +73,17 @@ async fn the_longest_durations_wrap_nothing() {
     bed.put(2, &["c"]);
     let got = tokio::time::timeout(BOUND, parked).await.unwrap().unwrap().unwrap();
     assert_eq!(got.iter().map(text).collect::<Vec<_>>(), ["c"]);
+}
+
+#[tokio::test]
+async fn an_old_receipt_renews_a_message_whose_delay_has_ended_unseen() {
+    let (bed, clock) = bed();
+    bed.put(0, &["a"]);
+    let delivery = bed.next().await;
+    bed.settle(&delivery, Settle::Release { after: HOUR }).await.unwrap();
+    clock.advance(2 * HOUR);
+
+    let renewed = bed.queues.amend(&bed.topic, delivery.receipt, Amend::Renew(HOUR), Proof::Offset).await;
+
+    assert_eq!((renewed.unwrap(), bed.now().await), (Amended::Done, None));
 }
