@@ -3,13 +3,13 @@
 use std::{fmt::Debug, time::Duration};
 
 use narad_cluster::Network;
-use narad_server::broker::{BrokerError, TopicEdit};
+use narad_server::broker::{BrokerError, IdempotencyKey, TopicEdit};
 use serde_json::{from_value, json};
 use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{Point, SimCluster},
-    support::{calm, contents, create, partition_at, produce, receive, start, stored},
+    support::{calm, contents, create, message, partition_at, produce, receive, series, start, stored},
 };
 
 /// Lets `request` fail by a broken connection under `call`, runs `meanwhile`, and then delivers that call.
@@ -117,4 +117,30 @@ async fn a_redrive_fails_if_a_lost_call_may_have_leased_its_messages() {
     let moved = session.consumer("t").unwrap().redrive(Some("target"), 10).await;
 
     assert!(matches!(moved, Err(BrokerError::InDoubt(_))), "{moved:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_waits_for_the_original_that_has_filled_its_topic() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let partition = partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
+    let send = async || {
+        let message = message("large".repeat(1200), Some(partition));
+        let key = IdempotencyKey::new("key", [&*message.payload]).unwrap();
+        session.producer("t").unwrap().idempotent(key).produce(message).await
+    };
+    let caught = cluster.snares.set(Point::Before("large"));
+    let repeat = async {
+        let original = caught.await;
+        tokio::spawn(async {
+            sleep(Duration::from_millis(300)).await;
+            drop(original);
+        });
+        send().await
+    };
+
+    tokio::try_join!(send(), repeat).unwrap();
+
+    assert_eq!(stored(&cluster).await, 1);
+    assert!(!series(&cluster, "b").await.contains(r#"reason="topic_storage""#));
 }

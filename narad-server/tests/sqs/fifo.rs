@@ -224,4 +224,5 @@ async fn sq_21_a_repeat_needs_no_room_in_a_full_queue() {
     let other = bed.at(Q, "SendMessage", entry("3", &"b".repeat(6000))).await;
     assert_eq!(other.unwrap_err().code, "RequestThrottled");
     assert_eq!(bodies(&bed.receive(Q).await), [&large, "small"]);
+    assert_eq!(bed.rejections().await, 1);
 }

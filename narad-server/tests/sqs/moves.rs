@@ -138,4 +138,5 @@ async fn a_redrive_moves_as_many_messages_as_its_destination_has_room_for() {
     let moved = bed.session.consumer("from").unwrap().redrive(Some("to"), 100).await.unwrap();
 
     assert_eq!((moved, bed.counts("from").await, bed.counts("to").await), (3, [2, 0, 0], [3, 0, 0]));
+    assert_eq!(bed.rejections().await, 1, "the first that did not fit");
 }

@@ -4,6 +4,7 @@ use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
 
 use narad_core::{
     disk::Disk,
+    metrics::{series::Families, text},
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk, seed},
 };
@@ -224,6 +225,16 @@ impl Bed {
         let settings = serde_json::from_value(json!({ "max_bytes": max_bytes })).unwrap();
         let topic = self.session.topic(queue).await.unwrap();
         self.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
+    }
+
+    /// Returns how many messages the metrics count as refused.
+    pub(crate) async fn rejections(&self) -> u64 {
+        let mut families = Families::default();
+        self.broker.add_all_series(&mut families).await;
+        let count = |line: &str| {
+            line.strip_prefix("narad_produce_rejections_total")?.split_once(' ')?.1.parse::<u64>().ok()
+        };
+        text::text(&families).lines().filter_map(count).sum()
     }
 
     pub(crate) fn disk_has(&self, path: &str) -> bool {

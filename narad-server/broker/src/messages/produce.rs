@@ -95,7 +95,7 @@ impl Messages {
         if admitted.is_err() && self.shards.is_stored(&entry.hosted, used, key).await {
             return Ok(());
         }
-        admitted.inspect_err(|refusal| self.ask_for_room(entry, &staged, refusal))?;
+        admitted.inspect_err(|refusal| self.note_refusal(entry, &staged, refusal))?;
         let _admitted = entry.life.admitted.begin();
         self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
     }
@@ -153,10 +153,10 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         self.try_admit(entry, staged, payer)
             .await
-            .inspect_err(|refusal| self.ask_for_room(entry, staged, refusal))
+            .inspect_err(|refusal| self.note_refusal(entry, staged, refusal))
     }
 
-    /// Like [`admit`](Self::admit), but asks for no room. Making room for a repeat could delete its original.
+    /// Like [`admit`](Self::admit), but notes no refusal by a quota. Making room for a repeat could delete its original.
     pub(super) async fn try_admit(
         &self,
         entry: &TopicEntry,
@@ -170,8 +170,7 @@ impl Messages {
         if let Some((index, refusal)) = self.topics.schemas.refusal(entry, staged).await? {
             return Err(refusal.at(index));
         }
-        let room = home.check_room_to_wait(&entry.hosted, staged);
-        room.inspect_err(|exceeded| entry.life.reject(exceeded.reason(), staged.len() as u64))?;
+        home.check_room_to_wait(&entry.hosted, staged)?;
         self.count_against_quotas(entry, staged, payer).await
     }
 

@@ -8,8 +8,10 @@ use narad_queue::headers::OF_FRONT_END;
 use narad_security::quotas::Exceeded;
 
 use super::{
-    MAX_HEADER_BYTES, MAX_PAYLOAD_BYTES, Message, Messages, Payer, headers::check_name, produce::write,
-    quotas::wait_for_original,
+    MAX_HEADER_BYTES, MAX_PAYLOAD_BYTES, Message, Messages, Payer,
+    headers::check_name,
+    produce::write,
+    quotas::{count_refusal, wait_for_original},
 };
 use crate::{BrokerError, shard::Once, topics::TopicEntry};
 
@@ -76,7 +78,7 @@ impl Messages {
             Err(refusal @ BrokerError::Quota(Exceeded::Storage { .. })) => {
                 Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal)).await?
             }
-            admitted => admitted?,
+            admitted => admitted.inspect_err(|refusal| count_refusal(&entry, &staged, refusal))?,
         }
         let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());
         staged.iter_mut().for_each(|one| one.pinned = true);
@@ -102,7 +104,10 @@ impl Messages {
                 match self.shards.is_repeat(&entry.hosted, one.partition, name).await {
                     Ok(true) => continue,
                     Ok(false) => {}
-                    Err(_) => return Err(refusal),
+                    Err(_) => {
+                        count_refusal(entry, staged, &refusal);
+                        return Err(refusal);
+                    }
                 }
             }
             new.push(one.clone());
@@ -113,7 +118,7 @@ impl Messages {
         if new.len() < staged.len() {
             return self.admit(entry, &new, payer).await;
         }
-        self.ask_for_room(entry, staged, &refusal);
+        self.note_refusal(entry, staged, &refusal);
         Err(refusal)
     }
 

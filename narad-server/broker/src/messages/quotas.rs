@@ -28,6 +28,13 @@ pub(super) async fn wait_for_original(entry: &TopicEntry, refusal: &BrokerError)
     }
 }
 
+/// Counts messages as refused, if a quota is the reason.
+pub(super) fn count_refusal(entry: &TopicEntry, staged: &[Staged], refusal: &BrokerError) {
+    if let BrokerError::Quota(exceeded) = refusal {
+        entry.life.reject(exceeded.reason(), staged.len() as u64);
+    }
+}
+
 impl Messages {
     /// Counts messages against the quotas, or refuses all of them. Call it after all other checks, so that messages
     /// refused for another reason are not counted.
@@ -48,14 +55,12 @@ impl Messages {
             self.shards.want_room(&entry.hosted, None, false);
             return Ok(());
         }
-        self.count(entry, staged, caller.as_ref(), owner).await.map_err(|exceeded| {
-            entry.life.reject(exceeded.reason(), staged.len() as u64);
-            exceeded.into()
-        })
+        Ok(self.count(entry, staged, caller.as_ref(), owner).await?)
     }
 
-    /// Notes that a topic is full, if that is why it has refused `staged`, and asks its retention to make room.
-    pub(super) fn ask_for_room(&self, entry: &TopicEntry, staged: &[Staged], refusal: &BrokerError) {
+    /// Counts a final refusal by a quota. If the topic is full, asks its retention to make room.
+    pub(super) fn note_refusal(&self, entry: &TopicEntry, staged: &[Staged], refusal: &BrokerError) {
+        count_refusal(entry, staged, refusal);
         let BrokerError::Quota(Exceeded::Storage { most, .. }) = refusal else { return };
         let (now, amount) = (self.clock.monotonic(), Amount::of(staged.iter().map(Staged::size)));
         let before = entry.life.full_at.lock().replace(now);

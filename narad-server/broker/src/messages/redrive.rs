@@ -208,14 +208,17 @@ impl Messages {
         let mut most = BATCH;
         while let Some(next) = load.messages.chunks(most).next() {
             let count = next.len();
-            match self.admit(&load.topic, next, redrive.payer).await {
+            match self.try_admit(&load.topic, next, redrive.payer).await {
                 Ok(()) => {
                     self.store_copies(&load.topic, load.messages.drain(..count).collect()).await?;
                     redrive.moved += count;
                     self.settle_all(redrive.from, load.leases.drain(..count).collect(), Settle::Ack).await;
                 }
                 Err(BrokerError::Quota(Exceeded::Storage { .. })) if count > 1 => most = count / 2,
-                Err(error) => return Err(error.without_index()),
+                Err(error) => {
+                    self.note_refusal(&load.topic, next, &error);
+                    return Err(error.without_index());
+                }
             }
         }
         Ok(())
