@@ -194,3 +194,20 @@ async fn a_crash_after_a_delete_does_not_bring_its_directory_back() {
     next.stop().await;
     assert!(found.is_err());
 }
+
+/// On a disk that ignores case, that directory would be the other topic's.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_that_differs_only_in_case_is_refused_before_its_directory_is_moved() {
+    let narad = Machine::new().await;
+    let old = narad.create("t", "local").await.unwrap();
+    narad.put("old").await;
+    narad.disk.inject(Fault::fail(CallKind::Rename, Failure::Io).named("t.*"));
+    session(&narad.broker).delete_topic(&old).await.unwrap_err();
+    narad.create("T", "local").await.unwrap();
+
+    let refusal = narad.create("t", "local").await.unwrap_err().to_string();
+
+    let found = narad.runtime.disk().metadata(Path::new("/data/topics/t/p00000"));
+    narad.stop().await;
+    assert!(refusal.contains("letter case") && found.is_ok(), "{refusal}: {found:?}");
+}

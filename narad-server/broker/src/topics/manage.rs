@@ -120,6 +120,17 @@ impl Topics {
         if let Some(existing) = self.meta.topic(&topic.name).await? {
             return Err(BrokerError::TopicExists { existing: existing.name });
         }
+        // With a bucket, the directory may be moved or copied. On a disk that ignores case, it could be another topic's.
+        if self.shards.has_bucket()
+            && let Some(other) = self
+                .meta
+                .all_topics()
+                .await?
+                .into_iter()
+                .find(|other| other.name.eq_ignore_ascii_case(&topic.name))
+        {
+            return Err(MetaError::Exists { existing: other.name, wanted: Arc::clone(&topic.name) }.into());
+        }
         self.deletes.ended(&topic.name).await;
         self.shards.prepare(topic).await
     }
