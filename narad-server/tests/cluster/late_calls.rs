@@ -3,12 +3,12 @@
 use std::{fmt::Debug, time::Duration};
 
 use narad_cluster::Network;
-use narad_server::broker::{BrokerError, IdempotencyKey, TopicEdit};
+use narad_server::broker::{BrokerError, IdempotencyKey, PartitionId, Session, TopicEdit};
 use serde_json::{from_value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
-    sim_cluster::{Point, SimCluster},
+    sim_cluster::{PATIENCE, Point, SimCluster},
     support::{calm, contents, create, message, partition_at, produce, receive, series, start, stored},
 };
 
@@ -119,21 +119,24 @@ async fn a_redrive_fails_if_a_lost_call_may_have_leased_its_messages() {
     assert!(matches!(moved, Err(BrokerError::InDoubt(_))), "{moved:?}");
 }
 
+/// Produces a message that fills more than half of a topic of 10,000 bytes.
+async fn send_large(session: &Session, partition: PartitionId, key: &str) -> Result<(), BrokerError> {
+    let message = message("large".repeat(1200), Some(partition));
+    let key = IdempotencyKey::new(key, [&*message.payload]).unwrap();
+    session.producer("t").unwrap().idempotent(key).produce(message).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeat_waits_for_the_original_that_has_filled_its_topic() {
     let cluster = start(calm()).await;
     let session = cluster.session("b");
     let partition = partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
-    let send = async || {
-        let message = message("large".repeat(1200), Some(partition));
-        let key = IdempotencyKey::new("key", [&*message.payload]).unwrap();
-        session.producer("t").unwrap().idempotent(key).produce(message).await
-    };
+    let send = || send_large(&session, partition, "key");
     let caught = cluster.snares.set(Point::Before("large"));
     let repeat = async {
         let original = caught.await;
         tokio::spawn(async {
-            sleep(Duration::from_millis(300)).await;
+            sleep(Duration::from_millis(100)).await;
             drop(original);
         });
         send().await
@@ -143,4 +146,22 @@ async fn a_repeat_waits_for_the_original_that_has_filled_its_topic() {
 
     assert_eq!(stored(&cluster).await, 1);
     assert!(!series(&cluster, "b").await.contains(r#"reason="topic_storage""#));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_topic_refuses_while_the_request_that_has_filled_it_hangs() {
+    let cluster = start(calm()).await;
+    let session = cluster.session("b");
+    let partition = partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
+    let caught = cluster.snares.set(Point::After("large"));
+    let other = async {
+        let _held = caught.await;
+        timeout(PATIENCE, send_large(&session, partition, "other")).await.unwrap()
+    };
+
+    tokio::select! {
+        biased;
+        first = send_large(&session, partition, "first") => panic!("it ended before the refusal: {first:?}"),
+        refused = other => assert!(matches!(refused, Err(BrokerError::Quota(_))), "{refused:?}"),
+    }
 }

@@ -3,14 +3,18 @@
 //! The broker's own copies, for child topics and dead letters, count against no quota: their messages were already
 //! accepted.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use narad_produce_log::Staged;
 use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
+use tokio::time::timeout;
 
 use super::Messages;
 use crate::{BrokerError, shard::ShardApi, topics::TopicEntry};
+
+/// The longest wait of a refusal for other requests. Their disk or their shard may hang.
+const ORIGINAL_WAIT: Duration = Duration::from_secs(2);
 
 /// The source of a produce. It decides which quotas apply.
 #[derive(Debug, Clone)]
@@ -24,7 +28,7 @@ pub(crate) enum Payer {
 /// Waits for the requests that have just filled a topic. The refused one may be the repeat of one of them.
 pub(super) async fn wait_for_original(entry: &TopicEntry, refusal: &BrokerError) {
     if matches!(refusal, BrokerError::Quota(Exceeded::Storage { .. })) {
-        entry.life.admitted.settled().await;
+        _ = timeout(ORIGINAL_WAIT, entry.life.admitted.settled()).await;
     }
 }
 
