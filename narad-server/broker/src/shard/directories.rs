@@ -162,9 +162,15 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
 }
 
 /// Removes the files of a topic that the metastore no longer has. Waits, so that the space is free when this returns,
-/// unless there are very many files or the disk hangs.
+/// unless there are very many files, or the disk or the bucket is slow.
 pub(super) async fn remove(shard: &Arc<Shard>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
-    let removal = tokio::spawn(delete_files(Arc::clone(shard), name, id));
+    let shard = Arc::clone(shard);
+    let removal = tokio::spawn(async move {
+        delete_files(Arc::clone(&shard), name, id).await?;
+        // Until the bucket has heard of it, a crash brings the directory back.
+        _ = shard.bucket.settled().await;
+        Ok(())
+    });
     match timeout(FILES_WAIT, removal).await {
         Ok(Ok(outcome)) => outcome,
         // The removal is still running. Creating a new topic of that name waits for the move and reports its failure.
@@ -178,8 +184,6 @@ async fn delete_files(shard: Arc<Shard>, name: Arc<str>, id: Incarnation) -> Res
         // More directories of this topic may have been quarantined earlier.
         Ok(()) => {
             reclaim(&shard, |directory| directory.topic == name).await;
-            // Until the bucket has heard of it, a crash brings the directory back.
-            _ = shard.bucket.settled().await;
             Ok(())
         }
         Err(source) => {
