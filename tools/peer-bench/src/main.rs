@@ -1,6 +1,7 @@
 //! Measures the appends per second of embedded logs at the same durability, and compares them with a raw loop on the
 //! same file system; see README.md.
 
+mod bare_log;
 mod peers;
 
 use std::{

@@ -1,9 +1,7 @@
 //! The compared logs. All have the same interface: append a batch, and return when it is durable.
 
 use std::{
-    fs::File,
     io,
-    os::unix::fs::FileExt,
     path::Path,
     sync::{
         Arc, Mutex,
@@ -16,6 +14,8 @@ use narad_core::{
     log::{Log, LogOptions},
     runtime::Runtime,
 };
+
+use crate::bare_log::BareLog;
 
 /// Appends a batch, and returns when an fsync has made it durable. Many threads call it.
 pub type Append = Box<dyn Fn(&[Vec<u8>]) + Send + Sync>;
@@ -34,28 +34,10 @@ fn narad(dir: &Path) -> Append {
     })
 }
 
-/// Only the system calls of a log that keeps its records and reads them back. It does not look at the records, and threads
-/// share no fsync.
+/// It does not look at the records, and threads share no fsync.
 fn bare(dir: &Path) -> Append {
-    /// Up to this size, zeros ahead make a commit faster.
-    const SMALL: usize = 32 << 10;
-    static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
-    let file = File::create_new(dir.join("log")).expect("the bare log opens");
-    let state = Mutex::new((Vec::new(), 0, 0));
-    Box::new(move |records| {
-        let (bytes, end, zeroed) = &mut *state.lock().expect("no append panics");
-        bytes.resize(records.iter().map(Vec::len).sum(), 1);
-        let start = std::mem::replace(end, *end + bytes.len() as u64);
-        file.write_all_at(bytes, start).expect("the bare log writes");
-        if bytes.len() <= SMALL && end > zeroed {
-            let step = (256 * bytes.len()).next_power_of_two().min(ZEROS.len());
-            let zeros = &ZEROS[*end as usize % step..step];
-            file.write_all_at(zeros, *end).expect("the bare log writes zeros");
-            *zeroed = *end + zeros.len() as u64;
-        }
-        file.sync_data().expect("the bare log syncs");
-        file.read_exact_at(bytes, start).expect("the bare log reads back");
-    })
+    let log = Mutex::new(BareLog::create(&dir.join("log")));
+    Box::new(move |records| log.lock().expect("no append panics").commit(records.iter().map(Vec::len).sum()))
 }
 
 /// Ignores what it is told to check, because nothing is recovered here.

@@ -1,23 +1,27 @@
 //! The least that a broker of Narad's design must do for single messages: one thread serves, and another writes, syncs
-//! and reads back all that have arrived. It parses no request, writes each message once, and has no leases.
+//! and reads back all that have arrived. A third copies them to a partition, in large pieces. It parses no request, and
+//! has no checksums or leases.
 //!
 //! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow` and `waiting`. It knows no other client.
 //! With `INLINE=1`, the serving thread commits each message alone, and a disk that hangs blocks every connection.
 
+#[path = "../../src/bare_log.rs"]
+mod bare_log;
+
 use std::{
     env,
     error::Error,
-    fs::File,
-    iter,
-    os::unix::fs::FileExt,
+    fs, iter, mem,
+    path::PathBuf,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
         mpsc,
     },
     thread,
 };
 
+use bare_log::BareLog;
 use memchr::{memchr_iter, memmem};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -30,48 +34,56 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 type Committer = mpsc::Sender<oneshot::Sender<()>>;
 
 const MESSAGE_BYTES: usize = 256;
-/// The file is written before the start, and commits overwrite it in a circle.
-const FILE_BYTES: usize = 4 << 20;
+/// The fewest messages in a commit to the partition.
+const GATHERED: usize = 2048;
 /// The most messages in a consume with `max`.
 const BATCH: usize = 100;
 
 struct Log {
-    file: File,
+    file: Mutex<BareLog>,
     committed: AtomicUsize,
     undelivered: Semaphore,
 }
 
 impl Log {
     fn commit(&self, messages: usize) {
-        let at = (self.committed.fetch_add(messages, Ordering::Relaxed) * MESSAGE_BYTES % FILE_BYTES) as u64;
-        let mut bytes = vec![1; messages * MESSAGE_BYTES];
-        self.file.write_all_at(&bytes, at).expect("the write");
-        self.file.sync_data().expect("the fsync");
-        self.file.read_exact_at(&mut bytes, at).expect("the read-back");
+        self.file.lock().expect("no commit panics").commit(messages * MESSAGE_BYTES);
+        self.committed.fetch_add(messages, Ordering::Relaxed);
     }
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let flag = |name| env::args().skip_while(|word| word != name).nth(1).ok_or(format!("{name} is missing"));
-    let file = File::create_new(flag("--data-dir")?)?;
-    (0..FILE_BYTES as u64).step_by(4096).try_for_each(|at| file.write_all_at(&[0; 4096], at))?;
-    file.sync_all()?;
+    let dir = PathBuf::from(flag("--data-dir")?);
+    fs::create_dir(&dir)?;
+    let (file, partition) =
+        (BareLog::create(&dir.join("log")).into(), BareLog::create(&dir.join("partition")));
     let log = Arc::new(Log { file, committed: AtomicUsize::new(0), undelivered: Semaphore::new(0) });
-    let committer = env::var_os("INLINE").is_none().then(|| commit_thread(Arc::clone(&log)));
+    let committer = env::var_os("INLINE").is_none().then(|| commit_thread(Arc::clone(&log), partition));
     let listener = TcpListener::bind(flag("--addr")?).await?;
     loop {
         tokio::spawn(serve(listener.accept().await?.0, Arc::clone(&log), committer.clone()));
     }
 }
 
-fn commit_thread(log: Arc<Log>) -> Committer {
+fn commit_thread(log: Arc<Log>, mut partition: BareLog) -> Committer {
     let (committer, waiting): (Committer, _) = mpsc::channel();
     let serving = Handle::current();
+    let (copy, copies) = mpsc::channel();
+    thread::spawn(move || copies.iter().for_each(|messages| partition.commit(messages * MESSAGE_BYTES)));
     thread::spawn(move || {
+        let mut gathered = 0;
         for first in &waiting {
             let producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
             log.commit(producers.len());
+            // A lone message could have gone straight to its partition.
+            if producers.len() > 1 {
+                gathered += producers.len();
+            }
+            if gathered >= GATHERED {
+                copy.send(mem::take(&mut gathered)).expect("no copy panics");
+            }
             let log = Arc::clone(&log);
             // One task wakes them all: each wake from this thread would cost a system call.
             serving.spawn(async move {

@@ -1,0 +1,37 @@
+//! Only the system calls of a log that keeps its records and reads them back.
+
+use std::{fs::File, os::unix::fs::FileExt, path::Path};
+
+/// Up to this size, zeros ahead make a commit faster.
+const SMALL: usize = 32 << 10;
+static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
+
+pub struct BareLog {
+    file: File,
+    bytes: Vec<u8>,
+    end: u64,
+    zeroed: u64,
+}
+
+impl BareLog {
+    pub fn create(path: &Path) -> Self {
+        let file = File::create_new(path).expect("the bare log opens");
+        Self { file, bytes: Vec::new(), end: 0, zeroed: 0 }
+    }
+
+    /// Appends `len` bytes, syncs them and reads them back.
+    pub fn commit(&mut self, len: usize) {
+        let Self { file, bytes, end, zeroed } = self;
+        bytes.resize(len, 1);
+        let start = std::mem::replace(end, *end + len as u64);
+        file.write_all_at(bytes, start).expect("the bare log writes");
+        if len <= SMALL && end > zeroed {
+            let step = (256 * len).next_power_of_two().min(ZEROS.len());
+            let zeros = &ZEROS[*end as usize % step..step];
+            file.write_all_at(zeros, *end).expect("the bare log writes zeros");
+            *zeroed = *end + zeros.len() as u64;
+        }
+        file.sync_data().expect("the bare log syncs");
+        file.read_exact_at(bytes, start).expect("the bare log reads back");
+    }
+}
