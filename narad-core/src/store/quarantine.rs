@@ -1,4 +1,4 @@
-//! Lists, adopts and removes quarantined directories. These come from other incarnations or from elsewhere, and
+//! Quarantines directories, and lists, adopts and removes them. These come from other incarnations or from elsewhere, and
 //! currently belong to no topic.
 //!
 //! The owner of the metadata decides whether a directory is taken back or removed. Nothing here decides that a topic is

@@ -34,7 +34,7 @@ fn narad(dir: &Path) -> Append {
     })
 }
 
-/// It does not look at the records, and threads share no fsync.
+/// Opens a [`BareLog`]. It does not look at the records, and threads share no fsync.
 fn bare(dir: &Path) -> Append {
     let log = Mutex::new(BareLog::create(&dir.join("log")));
     Box::new(move |records| log.lock().expect("no append panics").commit(records.iter().map(Vec::len).sum()))

@@ -293,7 +293,7 @@ pub(super) async fn admit<'a>(
     if origin == Origin::Topic {
         return Ok((staged, Some(at.served.locks.copies.read().await)));
     }
-    // The node that asked for room may never get another message, and take that back.
+    // The node that asked for room may get no further message, so it cannot withdraw its request.
     at.shard().use_room(hosted, &staged);
     at.shard().check_present(hosted, &staged).await?;
     at.shard().check_room_to_wait(hosted, &staged)?;

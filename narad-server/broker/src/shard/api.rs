@@ -127,7 +127,7 @@ pub(crate) trait ShardApi {
     /// was asked for before.
     fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64>;
 
-    /// Deducts accepted messages from the room that was asked for. Returns true if they were the rest of it.
+    /// Deducts accepted messages from the room that was asked for. Returns true if they use it up.
     fn use_room(&self, hosted: &Hosted, staged: &[Staged]) -> bool;
 
     // Leases. Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.

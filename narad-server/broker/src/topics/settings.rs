@@ -91,7 +91,7 @@ impl Topics {
         let given = GivenSettings { durability, ..given };
         let mut change = TopicChange::from(self.checked(caller, given, &topic.settings).await?);
         let codec = change.settings.codec.as_ref().or(topic.settings.codec.as_ref());
-        // The current codec is built again only in a shard that gets its first partition, and that would take any key.
+        // More partitions need the check too: a shard that is new to the topic has no frames, and would accept any key.
         if codec != topic.settings.codec.as_ref()
             || change.settings.partitions.is_some()
                 && self.shards.is_node()
