@@ -148,6 +148,7 @@ async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
     .await;
     move_to(&cluster, "t", first, "a").await;
     move_to(&cluster, "t", first, "c").await;
+    assert!(!dictionaries("b").is_disjoint(&dictionaries("c")));
     let old = &dictionaries("b") | &dictionaries("c");
     session.update_topic(&topic, edit(settings(2))).await.unwrap();
     assert!(contents(&session, "t", first).await.is_empty());
@@ -155,6 +156,7 @@ async fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
         ["b", "c"].map(dictionaries).iter().all(|now| !now.is_empty() && now.is_disjoint(&old))
     })
     .await;
+    assert!(dictionaries("b").is_disjoint(&dictionaries("c")), "the copies differ");
     let before = contents(&session, "t", second).await;
 
     move_to(&cluster, "t", second, "c").await;
