@@ -251,7 +251,8 @@ impl Batch {
     }
 
     /// Appends all records of `other`.
-    pub(crate) fn append(&mut self, other: &Self) {
+    #[doc(hidden)]
+    pub fn append(&mut self, other: &Self) {
         self.raw.extend_from_slice(&other.raw);
         self.count = self.count.saturating_add(other.count);
         self.largest = self.largest.max(other.largest);

@@ -12,7 +12,7 @@ use super::{
     Inner,
     buffer::{Drained, Gate},
     commit_observer::CommitObserver,
-    group_commit::{Leading, Next, Outcome, QueuedCommit, Turn},
+    group_commit::{Leading, Next, Outcome, QueuedCommit, Turn, callers},
     group_delay::{GroupDelay, TOO_LONG},
     observe::record_batch_size,
     writer::{Failure, Writer},
@@ -108,7 +108,8 @@ impl Inner {
             loop {
                 let began = log.wait_for_others(&mut group_delay);
                 let members = log.group_commit.take();
-                group_delay.record(members.len());
+                group_delay.record(callers(&members));
+                group_delay.is_bundled = group_delay.members > members.len();
                 let cycle =
                     catch_unwind(AssertUnwindSafe(|| log.run_cycle(members, began))).unwrap_or_default();
                 let drained = log.group_commit.is_drained();
@@ -132,6 +133,7 @@ impl Inner {
         let regroup = self.regroup.lock().wait(now);
         let commit = NextCommit {
             regroup,
+            is_bundled: group_delay.is_bundled,
             fsyncs: self.runtime.fsyncs(),
             ..NextCommit::new(now, group_delay.members)
         };
@@ -163,7 +165,7 @@ impl Inner {
         *self.cycle_since.lock() = None;
         let (at, queued) = (self.runtime.clock().monotonic(), self.group_commit.waiting());
         let took = at.saturating_sub(began);
-        self.regroup.lock().record(EndedCycle { at, took, bytes, members: members.len(), queued });
+        self.regroup.lock().record(EndedCycle { at, took, bytes, members: callers(&members), queued });
         let outcome =
             cycle.unwrap_or_else(|_| Err(self.poison(Error::Internal { what: "a commit panicked" })));
         match outcome {

@@ -23,6 +23,12 @@ pub trait CommitObserver: Debug + Send + Sync {
     fn committed(&self, offsets: Range<Offset>) {
         let _ = offsets;
     }
+
+    /// Returns how many callers wait for the batch. A sync policy counts each of them.
+    #[doc(hidden)]
+    fn callers(&self) -> usize {
+        1
+    }
 }
 
 impl Log {

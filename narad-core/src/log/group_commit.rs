@@ -32,8 +32,10 @@ pub(super) struct GroupCommit {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<QueuedCommit>,
+    /// How many callers wait for these batches.
+    callers: usize,
     lead: Lead,
-    /// The number of batches that ends the leader's wait, while it waits for some.
+    /// The number of callers that ends the leader's wait, while it waits for some.
     enough: Option<usize>,
     /// True if the last cycle had no room for all batches. The rest does not wait for others again.
     has_rest: bool,
@@ -60,7 +62,13 @@ pub(super) struct QueuedCommit {
     pub(super) span: Span,
     /// Receives the batch's offsets.
     pub(super) observer: Option<Arc<dyn CommitObserver>>,
+    callers: usize,
     waiter: Waiter,
+}
+
+/// Returns how many callers wait for `members`.
+pub(super) fn callers(members: &[QueuedCommit]) -> usize {
+    members.iter().map(|member| member.callers).sum()
 }
 
 #[derive(Debug)]
@@ -138,7 +146,8 @@ pub(super) enum Turn {
 
 impl QueuedCommit {
     fn new(batch: Batch, observer: Option<Arc<dyn CommitObserver>>, waiter: Waiter) -> Self {
-        Self { batch, span: Span::current(), observer, waiter }
+        let callers = observer.as_ref().map_or(1, |observer| observer.callers());
+        Self { batch, span: Span::current(), observer, callers, waiter }
     }
 
     /// Sends the outcome to the waiting caller.
@@ -161,6 +170,7 @@ impl Queue {
             return Vec::new();
         }
         let abandoned = self.waiting.extract_if(.., |member| member.is_abandoned()).collect();
+        self.callers = callers(&self.waiting);
         // This keeps the searches rare.
         self.waiting.reserve(self.waiting.len());
         abandoned
@@ -246,16 +256,17 @@ impl GroupCommit {
     }
 
     fn push(&self, queue: &mut Queue, member: QueuedCommit) {
+        queue.callers += member.callers;
         queue.waiting.push(member);
-        if queue.enough == Some(queue.waiting.len()) {
+        if queue.enough.take_if(|enough| queue.callers >= *enough).is_some() {
             self.gathered.notify_one();
         }
     }
 
-    /// Blocks for `time`, or until `enough` batches are queued. Only the leader calls it.
+    /// Blocks for `time`, or until `enough` callers are queued. Only the leader calls it.
     pub(super) fn gather(&self, time: Duration, enough: Option<usize>) {
         let mut queue = self.queue.lock();
-        if !queue.has_rest && enough.is_none_or(|enough| queue.waiting.len() < enough) {
+        if !queue.has_rest && enough.is_none_or(|enough| queue.callers < enough) {
             queue.enough = enough;
             self.gathered.wait_for(&mut queue, time);
             queue.enough = None;
@@ -278,15 +289,16 @@ impl GroupCommit {
             let queue = &mut *self.queue.lock();
             let rest = queue.waiting.split_off(queue.cycle_len());
             queue.has_rest = !rest.is_empty();
+            queue.callers = callers(&rest);
             std::mem::replace(&mut queue.waiting, rest)
         };
         members.retain(|member| !member.is_abandoned());
         members
     }
 
-    /// How many batches are queued.
+    /// How many callers are queued.
     pub(super) fn waiting(&self) -> usize {
-        self.queue.lock().waiting.len()
+        self.queue.lock().callers
     }
 
     /// Passes the lead to the first thread in the queue. If there is none, a worker must lead; if the queue is empty,

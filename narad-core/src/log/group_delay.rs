@@ -15,8 +15,10 @@ const REST: u32 = 64;
 /// What a leader remembers from its earlier cycles.
 #[derive(Debug, Default)]
 pub(super) struct GroupDelay {
-    /// Members of the last cycle.
+    /// The callers of the last cycle.
     pub(super) members: usize,
+    /// True if some of them shared a batch.
+    pub(super) is_bundled: bool,
     /// Cycles left in which the leader does not yield.
     rest: u32,
 }

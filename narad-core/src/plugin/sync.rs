@@ -71,12 +71,14 @@ pub struct NextCommit {
     pub fsyncs: u64,
     /// The wait that keeps the callers together on a slow disk.
     pub(crate) regroup: Option<CommitWait>,
+    /// True if the callers of the commit before had joined their batches. So they wait for each other by themselves.
+    pub(crate) is_bundled: bool,
 }
 
 impl NextCommit {
     /// Describes a commit of a log, which leads to one fsync.
     pub fn new(now: Duration, crowd: usize) -> Self {
-        Self { now, crowd, is_copy: false, fsyncs: 0, regroup: None }
+        Self { now, crowd, is_copy: false, fsyncs: 0, regroup: None, is_bundled: false }
     }
 
     /// Describes the copy of messages from a broker's produce log to their partition.
@@ -119,7 +121,8 @@ impl CommitWait {
     ///
     /// - On a slow disk, a commit waits for the callers of the one before, unless such waits have been in vain. It
     ///   waits at most three quarters of a commit's time, and at most 50 ms.
-    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them.
+    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them. It does not while a
+    ///   broker bundles its requests.
     /// - A copy waits 5 ms after any crowd.
     pub fn usual(commit: &NextCommit) -> Self {
         if let Some(wait) = commit.regroup {
@@ -127,7 +130,7 @@ impl CommitWait {
         }
         match (commit.is_copy, commit.crowd) {
             (true, 2..) => Self::of(Duration::from_millis(5)),
-            (false, 4..) => Self::until(commit.crowd / 2, Duration::from_micros(500)),
+            (false, 4..) if !commit.is_bundled => Self::until(commit.crowd / 2, Duration::from_micros(500)),
             _ => Self::default(),
         }
     }

@@ -495,3 +495,62 @@ fn cm_04_on_a_slow_disk_the_usual_wait_is_for_the_callers_that_were_just_answere
         [CommitWait::default(), CommitWait::default(), for_all_three]
     );
 }
+
+#[test]
+fn cm_04_a_policy_counts_each_caller_of_a_shared_batch() {
+    #[derive(Debug)]
+    struct Five;
+
+    impl CommitObserver for Five {
+        fn begins(&self, _: Offset) {}
+
+        fn failed(&self) {}
+
+        fn callers(&self) -> usize {
+            5
+        }
+    }
+
+    #[derive(Debug)]
+    struct WaitsForEight(mpsc::Sender<(usize, CommitWait)>);
+
+    impl SyncPolicy for WaitsForEight {
+        fn name(&self) -> &str {
+            "waits-for-eight"
+        }
+
+        fn decide(&self, _: &Unsynced) -> SyncDecision {
+            SyncDecision::NotYet
+        }
+
+        fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
+            self.0.send((commit.crowd, CommitWait::usual(commit))).unwrap();
+            CommitWait::until(8, CommitWait::LONGEST)
+        }
+    }
+
+    let (disk, clock, (report, asked)) = (SimDisk::new(1), ManualClock::new(), mpsc::channel());
+    let (mut runtime, mut options, began) = (RuntimeOptions::default(), options(), SystemClock::new());
+    (runtime.disk, runtime.clock) = (Arc::new(disk.clone()), Arc::new(clock.clone()));
+    options.sync = Arc::new(WaitsForEight(report));
+    let log = Log::open(&Runtime::new(runtime), Path::new(DIR), options).unwrap();
+    let five = || log.commit_observed_async(record("a"), Some(Arc::new(Five)));
+    let (mut gate, mut commits, mut questions) = (Gate::new(), Vec::new(), Vec::new());
+
+    for _ in 0..40 {
+        commits.push(five());
+        let before = std::mem::replace(&mut gate, Gate::new());
+        disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").at(1));
+        before.open();
+        questions.push(asked.recv().unwrap());
+        commits.push(five());
+        gate.wait_for(1);
+        clock.advance(Duration::from_millis(4));
+    }
+    gate.open();
+    commits.into_iter().for_each(|commit| _ = wait(commit).unwrap());
+
+    let (none, on_a_slow_disk) = (CommitWait::default(), CommitWait::until(15, Duration::from_millis(3)));
+    assert_eq!(questions[..3], [(0, none), (10, none), (10, on_a_slow_disk)]);
+    assert!(began.monotonic() < threads::PATIENCE, "the second batch ends the wait");
+}
