@@ -27,7 +27,7 @@ use tracing::Instrument;
 use crate::{
     FailingPartition, ProduceLogError, ProduceLogOptions, Staged,
     checkpoint_task::CheckpointTask,
-    lanes::{Direct, Entry, Lanes, SlowCommit, Tried},
+    lanes::{Bundles, Direct, Lanes, Requests, SlowCommit, Tried},
     log::{
         checkpoint::CheckpointFile,
         commit_notes::{CommitNotes, NotedCommit},
@@ -54,6 +54,7 @@ struct Inner {
     options: Arc<ProduceLogOptions>,
     health: Arc<Health>,
     lanes: Arc<Lanes>,
+    bundles: Arc<Bundles>,
     direct: Direct,
     closed: AtomicBool,
     checkpoints: Arc<CheckpointTask>,
@@ -109,6 +110,7 @@ impl ProduceLog {
             produce_log,
             options,
             health: Arc::default(),
+            bundles: Bundles::new(Arc::clone(&lanes)),
             direct: Direct::new(Arc::clone(&lanes)),
             lanes,
             closed: AtomicBool::new(false),
@@ -267,7 +269,8 @@ impl ProduceLog {
 }
 
 impl Inner {
-    /// Commits messages to the produce log, from where they enter their lanes. Returns the offset of the first.
+    /// Commits messages to the produce log, from where they enter their lanes. Returns the first offset of their
+    /// bundle. Without `room`, they have the bundle to themselves.
     async fn log(
         &self,
         messages: Vec<Staged>,
@@ -277,13 +280,7 @@ impl Inner {
     ) -> Result<Offset, ProduceLogError> {
         let (messages, batch) =
             destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
-        let (entry, answered) = Entry::new(Arc::clone(&self.lanes), messages, room, noted);
-        let outcome = self.produce_log.commit_observed_async(batch, Some(entry));
-        let first = match answered.await {
-            Ok(first) => Ok(first),
-            Err(_) => outcome.await.map(|offsets| offsets.start),
-        };
-        match first {
+        match self.bundles.commit(Requests::one(messages, room, noted), batch).await {
             Ok(first) => {
                 self.health.worked();
                 Ok(first)

@@ -1,7 +1,10 @@
 //! Puts messages into their lanes, in the thread that has committed them to the produce log. So they enter in the order
 //! of their offsets, even if their producer has gone. Then it answers the producers of that commit.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
 
 use narad_core::{
     format::{Offset, RecordParts},
@@ -22,40 +25,74 @@ use crate::{
     spans,
 };
 
-/// The messages of one request, while the produce log commits them.
+/// One request, or those of a bundle.
 #[derive(Debug)]
-pub(crate) struct Entry {
-    lanes: Arc<Lanes>,
-    request: Mutex<Option<Request>>,
+pub(crate) struct Requests {
+    pub(super) count: usize,
+    messages: Vec<Staged>,
+    /// Makes the requests count as in flight, even if their producers have gone. `None` beside a slow direct commit.
+    room: Option<OwnedSemaphorePermit>,
     trace: Option<SpanContext>,
     /// The note of a slow direct commit of the same message.
     noted: Option<Arc<NotedCommit>>,
 }
 
-/// A request that is not answered yet.
+impl Requests {
+    pub(crate) fn one(
+        messages: Vec<Staged>,
+        room: Option<OwnedSemaphorePermit>,
+        noted: Option<Arc<NotedCommit>>,
+    ) -> Self {
+        Self { count: 1, messages, room, trace: spans::current(), noted }
+    }
+
+    /// Returns false if the request needs an entry of its own: for its trace, or because a slow direct commit needs its
+    /// offset.
+    pub(super) fn may_join(&self) -> bool {
+        self.room.is_some() && self.trace.is_none()
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.count += other.count;
+        self.messages.extend(other.messages);
+        if let (Some(room), Some(more)) = (&mut self.room, other.room) {
+            room.merge(more);
+        }
+    }
+}
+
+/// The messages of one bundle, while the produce log commits them.
 #[derive(Debug)]
-pub(super) struct Request {
-    messages: Vec<Staged>,
-    /// Makes the request count as in flight, even if its producer has gone.
-    room: Option<OwnedSemaphorePermit>,
+pub(super) struct Entry {
+    lanes: Arc<Lanes>,
+    unanswered: Mutex<Option<Unanswered>>,
+    callers: usize,
+    noted: Option<Arc<NotedCommit>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Unanswered {
+    requests: Requests,
     answer: oneshot::Sender<Offset>,
 }
 
 impl Entry {
-    /// Creates an entry, and a receiver for the offset of its first message. If the receiver gets no offset, await the
-    /// commit to learn its outcome.
-    pub(crate) fn new(
+    /// `answer` gets the offset of the first message. If it is dropped instead, await the commit to learn its outcome.
+    pub(super) fn new(
         lanes: Arc<Lanes>,
-        messages: Vec<Staged>,
-        room: Option<OwnedSemaphorePermit>,
-        noted: Option<Arc<NotedCommit>>,
-    ) -> (Arc<Self>, oneshot::Receiver<Offset>) {
-        let (answer, answered) = oneshot::channel();
-        let request = Mutex::new(Some(Request { messages, room, answer }));
-        (Arc::new(Self { lanes, request, trace: spans::current(), noted }), answered)
+        mut requests: Requests,
+        answer: oneshot::Sender<Offset>,
+    ) -> Arc<Self> {
+        let (callers, noted) = (requests.count, requests.noted.take());
+        Arc::new(Self {
+            lanes,
+            unanswered: Mutex::new(Some(Unanswered { requests, answer })),
+            callers,
+            noted,
+        })
     }
 
-    fn enter(&self, state: &mut State, messages: &[Staged]) {
+    fn enter(&self, state: &mut State, Requests { messages, trace, .. }: &Requests) {
         let mut last_topic = None;
         for run in messages.chunk_by(Staged::goes_with) {
             let Some(route) = run.first().map(Route::of) else { continue };
@@ -66,13 +103,17 @@ impl Entry {
             let places = (0..).map(|n| first.saturating_add(n)).zip(run);
             let messages =
                 places.map(|(offset, one)| (Place { offset, pinned: one.pinned }, Some(one.parts())));
-            self.lanes.enter(state, route, messages, self.trace.as_ref());
+            self.lanes.enter(state, route, messages, trace.as_ref());
             state.entered = first.saturating_add(run.len() as u64);
         }
     }
 }
 
 impl CommitObserver for Entry {
+    fn callers(&self) -> usize {
+        self.callers
+    }
+
     fn begins(&self, start: Offset) {
         self.noted.iter().for_each(|noted| noted.set_origin(Some(start)));
     }
@@ -82,17 +123,18 @@ impl CommitObserver for Entry {
     }
 
     fn committed(&self, offsets: Range<Offset>) {
-        let Some(request) = self.request.lock().take() else { return };
+        let Some(unanswered) = self.unanswered.lock().take() else { return };
         let (lanes, end) = (&self.lanes, self.lanes.produce_log.high_watermark());
         let mut state = lanes.state.lock();
         state.arrivals.note(offsets.clone(), end, &**lanes.runtime.clock());
+        state.arrivals.is_shared |= self.callers > 1;
         if state.entered == offsets.start && !state.held.fills(1, &lanes.options) {
             lanes.log_up_to(&mut state, offsets.end);
-            self.enter(&mut state, &request.messages);
+            self.enter(&mut state, &unanswered.requests);
         } else {
             lanes.catch_up_to(&mut state, offsets.end);
         }
-        state.answers.push((request, offsets.start));
+        state.answers.push((unanswered, offsets.start));
         if offsets.end == end {
             // The other half of the memory is for what arrives until the commits begin.
             if state.held.fills(2, &lanes.options) {
@@ -108,16 +150,17 @@ impl CommitObserver for Entry {
 impl Lanes {
     /// Answers the producers of one commit. One task wakes them all: each wake from this thread would cost a change of
     /// threads.
-    fn answer(&self, answers: Vec<(Request, Offset)>) {
-        let is_alone = answers.len() == 1;
+    fn answer(&self, answers: Vec<(Unanswered, Offset)>) {
+        let count: usize = answers.iter().map(|(one, _)| one.requests.count).sum();
+        self.crowd.store(count.max(self.crowd.load(Ordering::Relaxed) * 7 / 8), Ordering::Relaxed);
         let answer = || {
-            for (Request { messages, room, answer }, first) in answers {
-                drop((messages, room));
+            for (Unanswered { requests, answer }, first) in answers {
+                drop(requests);
                 // The producer may have gone.
                 _ = answer.send(first);
             }
         };
-        if is_alone { answer() } else { drop(self.tokio.spawn(async { answer() })) }
+        if count == 1 { answer() } else { drop(self.tokio.spawn(async { answer() })) }
     }
 
     /// Appends messages to a lane, and sees to it that the lane has a driver.

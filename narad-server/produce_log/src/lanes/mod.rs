@@ -1,10 +1,12 @@
 //! The lanes. A partition's lane holds the messages that wait for it, in the order of the produce log, and owns every
 //! commit to it.
 //!
-//! Messages come in through `entry.rs`, wait in `lane.rs`, and leave through `driver.rs` and `commit.rs`. `direct.rs`
-//! lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read the produce log.
+//! Messages come in through `bundle.rs` and `entry.rs`, wait in `lane.rs`, and leave through `driver.rs` and
+//! `commit.rs`. `direct.rs` lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read
+//! the produce log.
 
 mod arrivals;
+mod bundle;
 mod catch_up;
 mod commit;
 mod direct;
@@ -18,7 +20,8 @@ mod reload;
 mod slots;
 mod table;
 
+pub(crate) use bundle::Bundles;
 pub(crate) use direct::{Direct, SlowCommit, Tried};
-pub(crate) use entry::Entry;
+pub(crate) use entry::Requests;
 pub use failing::FailingPartition;
 pub(crate) use table::Lanes;

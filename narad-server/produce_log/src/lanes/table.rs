@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -23,7 +23,7 @@ use tokio::{
 use super::{
     FailingPartition,
     arrivals::Arrivals,
-    entry::Request,
+    entry::Unanswered,
     failing::Failing,
     lane::{Held, Lane},
     slots::Slots,
@@ -47,6 +47,8 @@ pub(crate) struct Lanes {
     pub(super) state: Mutex<State>,
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
+    /// How many requests the recent commits of the produce log had. It falls slowly, because their sizes vary.
+    pub(super) crowd: AtomicUsize,
     changed: Notify,
     pub(super) tokio: Handle,
 }
@@ -69,8 +71,8 @@ pub(super) struct State {
     pub(super) arrivals: Arrivals,
     /// Until this time of the monotonic clock, lanes do not wait for a crowd.
     pub(super) eager_until: Duration,
-    /// The requests of the produce log's running commit that have entered, each with its first offset.
-    pub(super) answers: Vec<(Request, Offset)>,
+    /// The bundles of the produce log's running commit that have entered, each with its first offset.
+    pub(super) answers: Vec<(Unanswered, Offset)>,
     /// `None` once the lanes have stopped.
     tasks: Option<JoinSet<()>>,
 }
@@ -132,6 +134,7 @@ impl Lanes {
             commit_notes,
             state: Mutex::new(state),
             backlog: AtomicU64::new(0),
+            crowd: AtomicUsize::new(0),
             changed: Notify::new(),
             tokio: Handle::current(),
         });

@@ -3,6 +3,7 @@
 
 mod append;
 mod bulk;
+mod bundles;
 mod checkpoint;
 mod commit_notes;
 mod crash;

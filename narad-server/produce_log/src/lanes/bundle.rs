@@ -1,0 +1,151 @@
+//! Takes requests to the produce log, in their order. Under load, small ones that arrive together go as one batch.
+//!
+//! Otherwise the first request of a burst would start an fsync of its own, and the thread that commits would have work
+//! for each request.
+
+use std::{
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
+use narad_core::{
+    Error,
+    format::{Batch, Offset},
+};
+use parking_lot::Mutex;
+use tokio::{sync::oneshot, task::yield_now};
+use tracing::Span;
+
+use super::{
+    Lanes,
+    entry::{Entry, Requests},
+};
+
+/// Requests are bundled while commits have so many.
+const CROWD: usize = 8;
+/// The most requests in a bundle. The disk then works while the next ones are read.
+const MOST: usize = 32;
+/// The largest request that joins a bundle, in bytes.
+const SMALL: usize = 4 << 10;
+/// After this time, a bundle leaves even if it still grows.
+const LONGEST: Duration = Duration::from_millis(1);
+
+/// The first offset of a bundle. If all its producers drop this before the commit begins, the bundle is left out.
+type Outcome = Shared<BoxFuture<'static, Result<Offset, Error>>>;
+type Commit = BoxFuture<'static, Result<Range<Offset>, Error>>;
+
+/// The way into the produce log.
+pub(crate) struct Bundles {
+    lanes: Arc<Lanes>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    open: Option<Bundle>,
+    /// How many bundles have left. This is the number of the open one.
+    sent: u64,
+}
+
+struct Bundle {
+    requests: Requests,
+    batch: Batch,
+    outcome: Outcome,
+    answer: oneshot::Sender<Offset>,
+    commit: oneshot::Sender<Commit>,
+}
+
+impl Bundles {
+    pub(crate) fn new(lanes: Arc<Lanes>) -> Arc<Self> {
+        Arc::new(Self { lanes, state: Mutex::default() })
+    }
+
+    /// Commits one request, whose records are in `batch`.
+    pub(crate) fn commit(self: &Arc<Self>, request: Requests, batch: Batch) -> Outcome {
+        // The span of a commit links to only one span for each batch.
+        let may_join = request.may_join() && batch.size() <= SMALL && Span::current().is_disabled();
+        let mut state = self.state.lock();
+        if may_join && let Some(bundle) = &mut state.open {
+            bundle.batch.append(&batch);
+            bundle.requests.add(request);
+            let outcome = bundle.outcome.clone();
+            if bundle.requests.count >= MOST {
+                self.send(&mut state);
+            }
+            return outcome;
+        }
+        self.send(&mut state);
+        let outcome = state.open.insert(Bundle::new(request, batch)).outcome.clone();
+        if may_join && self.lanes.crowd.load(Ordering::Relaxed) >= CROWD {
+            let departure = Departure { bundles: Arc::clone(self), number: state.sent };
+            drop(state);
+            self.lanes.tokio.spawn(departure.wait());
+        } else {
+            self.send(&mut state);
+        }
+        outcome
+    }
+
+    /// Gives the open bundle to the log.
+    fn send(&self, state: &mut State) {
+        let Some(Bundle { requests, batch, answer, commit, .. }) = state.open.take() else { return };
+        state.sent += 1;
+        let entry = Entry::new(Arc::clone(&self.lanes), requests, answer);
+        // All producers may have gone.
+        _ = commit.send(self.lanes.produce_log.commit_observed_async(batch, Some(entry)).boxed());
+    }
+}
+
+impl Bundle {
+    fn new(requests: Requests, batch: Batch) -> Self {
+        let ((answer, answered), (commit, sent)) = (oneshot::channel(), oneshot::channel::<Commit>());
+        let outcome = async {
+            match answered.await {
+                Ok(first) => Ok(first),
+                Err(_) => Ok(sent.await.map_err(|_| Error::Closed)?.await?.start),
+            }
+        };
+        Self { requests, batch, outcome: outcome.boxed().shared(), answer, commit }
+    }
+}
+
+/// Sends its bundle when it is dropped, which also happens if its task never runs.
+struct Departure {
+    bundles: Arc<Bundles>,
+    number: u64,
+}
+
+impl Departure {
+    /// Lets the other tasks run for as long as they add to the bundle.
+    async fn wait(self) {
+        let clock = self.bundles.lanes.runtime.clock();
+        let (until, mut seen) = (clock.monotonic() + LONGEST, 0);
+        while let Some(count) = self.count()
+            && count > seen
+            && clock.monotonic() < until
+        {
+            seen = count;
+            yield_now().await;
+        }
+    }
+
+    /// Returns how many requests the bundle has, or `None` if it has left.
+    fn count(&self) -> Option<usize> {
+        let state = self.bundles.state.lock();
+        state.open.as_ref().filter(|_| state.sent == self.number).map(|open| open.requests.count)
+    }
+}
+
+impl Drop for Departure {
+    fn drop(&mut self) {
+        let mut state = self.bundles.state.lock();
+        if state.sent == self.number {
+            self.bundles.send(&mut state);
+        }
+    }
+}
