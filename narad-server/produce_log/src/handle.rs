@@ -280,7 +280,13 @@ impl Inner {
     ) -> Result<Offset, ProduceLogError> {
         let (messages, batch) =
             destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
-        match self.bundles.commit(Requests::one(messages, room, noted), batch).await {
+        let (request, answered) = Requests::one(messages, room, noted);
+        let outcome = self.bundles.commit(request, batch);
+        let first = match answered.await {
+            Ok(first) => Ok(first),
+            Err(_) => Box::pin(outcome.first()).await,
+        };
+        match first {
             Ok(first) => {
                 self.health.worked();
                 Ok(first)

@@ -19,14 +19,13 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::yield_now};
-use tracing::Span;
 
 use super::{
     Lanes,
     entry::{Entry, Requests},
 };
 
-/// Requests are bundled while commits have so many.
+/// Requests are bundled while commits have at least this many.
 const CROWD: usize = 8;
 /// The most requests in a bundle. The disk then works while the next ones are read.
 const MOST: usize = 32;
@@ -35,9 +34,20 @@ const SMALL: usize = 4 << 10;
 /// After this time, a bundle leaves even if it still grows.
 const LONGEST: Duration = Duration::from_millis(1);
 
-/// The first offset of a bundle. If all its producers drop this before the commit begins, the bundle is left out.
-type Outcome = Shared<BoxFuture<'static, Result<Offset, Error>>>;
 type Commit = BoxFuture<'static, Result<Range<Offset>, Error>>;
+
+/// The commit of a bundle. If all its producers drop this before the commit begins, the bundle is left out.
+#[derive(Clone)]
+pub(crate) struct Outcome(Arc<tokio::sync::Mutex<Shared<Commit>>>);
+
+impl Outcome {
+    /// Returns the first offset of the bundle.
+    pub(crate) async fn first(&self) -> Result<Offset, Error> {
+        // One at a time: if several poll a `Shared` and one of them is dropped, the others can miss their wake.
+        let commit = self.0.lock().await;
+        Ok(commit.clone().await?.start)
+    }
+}
 
 /// The way into the produce log.
 pub(crate) struct Bundles {
@@ -56,7 +66,6 @@ struct Bundle {
     requests: Requests,
     batch: Batch,
     outcome: Outcome,
-    answer: oneshot::Sender<Offset>,
     commit: oneshot::Sender<Commit>,
 }
 
@@ -67,14 +76,13 @@ impl Bundles {
 
     /// Commits one request, whose records are in `batch`.
     pub(crate) fn commit(self: &Arc<Self>, request: Requests, batch: Batch) -> Outcome {
-        // The span of a commit links to only one span for each batch.
-        let may_join = request.may_join() && batch.size() <= SMALL && Span::current().is_disabled();
+        let may_join = request.may_join() && batch.size() <= SMALL;
         let mut state = self.state.lock();
         if may_join && let Some(bundle) = &mut state.open {
             bundle.batch.append(&batch);
             bundle.requests.add(request);
             let outcome = bundle.outcome.clone();
-            if bundle.requests.count >= MOST {
+            if bundle.requests.count() >= MOST {
                 self.send(&mut state);
             }
             return outcome;
@@ -91,26 +99,23 @@ impl Bundles {
         outcome
     }
 
-    /// Gives the open bundle to the log.
+    /// Gives the open bundle to the log, unless all its producers have gone.
     fn send(&self, state: &mut State) {
-        let Some(Bundle { requests, batch, answer, commit, .. }) = state.open.take() else { return };
+        let Some(Bundle { requests, batch, commit, .. }) = state.open.take() else { return };
         state.sent += 1;
-        let entry = Entry::new(Arc::clone(&self.lanes), requests, answer);
-        // All producers may have gone.
+        if commit.is_closed() {
+            return;
+        }
+        let entry = Entry::new(Arc::clone(&self.lanes), requests);
         _ = commit.send(self.lanes.produce_log.commit_observed_async(batch, Some(entry)).boxed());
     }
 }
 
 impl Bundle {
     fn new(requests: Requests, batch: Batch) -> Self {
-        let ((answer, answered), (commit, sent)) = (oneshot::channel(), oneshot::channel::<Commit>());
-        let outcome = async {
-            match answered.await {
-                Ok(first) => Ok(first),
-                Err(_) => Ok(sent.await.map_err(|_| Error::Closed)?.await?.start),
-            }
-        };
-        Self { requests, batch, outcome: outcome.boxed().shared(), answer, commit }
+        let (commit, sent) = oneshot::channel::<Commit>();
+        let outcome = async { sent.await.map_err(|_| Error::Closed)?.await }.boxed().shared();
+        Self { requests, batch, outcome: Outcome(Arc::new(outcome.into())), commit }
     }
 }
 
@@ -137,7 +142,7 @@ impl Departure {
     /// Returns how many requests the bundle has, or `None` if it has left.
     fn count(&self) -> Option<usize> {
         let state = self.bundles.state.lock();
-        state.open.as_ref().filter(|_| state.sent == self.number).map(|open| open.requests.count)
+        state.open.as_ref().filter(|_| state.sent == self.number).map(|open| open.requests.count())
     }
 }
 

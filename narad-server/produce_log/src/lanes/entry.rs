@@ -13,6 +13,7 @@ use narad_core::{
 use opentelemetry::trace::SpanContext;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tracing::Span;
 
 use super::{
     Lanes,
@@ -28,8 +29,8 @@ use crate::{
 /// One request, or those of a bundle.
 #[derive(Debug)]
 pub(crate) struct Requests {
-    pub(super) count: usize,
     messages: Vec<Staged>,
+    answers: Vec<oneshot::Sender<Offset>>,
     /// Makes the requests count as in flight, even if their producers have gone. `None` beside a slow direct commit.
     room: Option<OwnedSemaphorePermit>,
     trace: Option<SpanContext>,
@@ -38,22 +39,29 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
+    /// Also returns a receiver for the first offset of the bundle. If it gets none, await the commit to learn its
+    /// outcome.
     pub(crate) fn one(
         messages: Vec<Staged>,
         room: Option<OwnedSemaphorePermit>,
         noted: Option<Arc<NotedCommit>>,
-    ) -> Self {
-        Self { count: 1, messages, room, trace: spans::current(), noted }
+    ) -> (Self, oneshot::Receiver<Offset>) {
+        let (answer, answered) = oneshot::channel();
+        (Self { messages, answers: vec![answer], room, trace: spans::current(), noted }, answered)
     }
 
-    /// Returns false if the request needs an entry of its own: for its trace, or because a slow direct commit needs its
+    pub(super) fn count(&self) -> usize {
+        self.answers.len()
+    }
+
+    /// Returns false if the request needs an entry of its own: for its span, or because a slow direct commit needs its
     /// offset.
     pub(super) fn may_join(&self) -> bool {
-        self.room.is_some() && self.trace.is_none()
+        self.room.is_some() && self.trace.is_none() && Span::current().is_disabled()
     }
 
     pub(super) fn add(&mut self, other: Self) {
-        self.count += other.count;
+        self.answers.extend(other.answers);
         self.messages.extend(other.messages);
         if let (Some(room), Some(more)) = (&mut self.room, other.room) {
             room.merge(more);
@@ -65,31 +73,15 @@ impl Requests {
 #[derive(Debug)]
 pub(super) struct Entry {
     lanes: Arc<Lanes>,
-    unanswered: Mutex<Option<Unanswered>>,
+    requests: Mutex<Option<Requests>>,
     callers: usize,
     noted: Option<Arc<NotedCommit>>,
 }
 
-#[derive(Debug)]
-pub(super) struct Unanswered {
-    requests: Requests,
-    answer: oneshot::Sender<Offset>,
-}
-
 impl Entry {
-    /// `answer` gets the offset of the first message. If it is dropped instead, await the commit to learn its outcome.
-    pub(super) fn new(
-        lanes: Arc<Lanes>,
-        mut requests: Requests,
-        answer: oneshot::Sender<Offset>,
-    ) -> Arc<Self> {
-        let (callers, noted) = (requests.count, requests.noted.take());
-        Arc::new(Self {
-            lanes,
-            unanswered: Mutex::new(Some(Unanswered { requests, answer })),
-            callers,
-            noted,
-        })
+    pub(super) fn new(lanes: Arc<Lanes>, mut requests: Requests) -> Arc<Self> {
+        let (callers, noted) = (requests.count(), requests.noted.take());
+        Arc::new(Self { lanes, requests: Mutex::new(Some(requests)), callers, noted })
     }
 
     fn enter(&self, state: &mut State, Requests { messages, trace, .. }: &Requests) {
@@ -123,18 +115,18 @@ impl CommitObserver for Entry {
     }
 
     fn committed(&self, offsets: Range<Offset>) {
-        let Some(unanswered) = self.unanswered.lock().take() else { return };
+        let Some(requests) = self.requests.lock().take() else { return };
         let (lanes, end) = (&self.lanes, self.lanes.produce_log.high_watermark());
         let mut state = lanes.state.lock();
         state.arrivals.note(offsets.clone(), end, &**lanes.runtime.clock());
         state.arrivals.is_shared |= self.callers > 1;
         if state.entered == offsets.start && !state.held.fills(1, &lanes.options) {
             lanes.log_up_to(&mut state, offsets.end);
-            self.enter(&mut state, &unanswered.requests);
+            self.enter(&mut state, &requests);
         } else {
             lanes.catch_up_to(&mut state, offsets.end);
         }
-        state.answers.push((unanswered, offsets.start));
+        state.answers.push((requests, offsets.start));
         if offsets.end == end {
             // The other half of the memory is for what arrives until the commits begin.
             if state.held.fills(2, &lanes.options) {
@@ -150,14 +142,14 @@ impl CommitObserver for Entry {
 impl Lanes {
     /// Answers the producers of one commit. One task wakes them all: each wake from this thread would cost a change of
     /// threads.
-    fn answer(&self, answers: Vec<(Unanswered, Offset)>) {
-        let count: usize = answers.iter().map(|(one, _)| one.requests.count).sum();
+    fn answer(&self, answers: Vec<(Requests, Offset)>) {
+        let count: usize = answers.iter().map(|(requests, _)| requests.count()).sum();
         self.crowd.store(count.max(self.crowd.load(Ordering::Relaxed) * 7 / 8), Ordering::Relaxed);
         let answer = || {
-            for (Unanswered { requests, answer }, first) in answers {
-                drop(requests);
-                // The producer may have gone.
-                _ = answer.send(first);
+            for (Requests { messages, room, answers, .. }, first) in answers {
+                drop((messages, room));
+                // A producer may have gone.
+                answers.into_iter().for_each(|answer| _ = answer.send(first));
             }
         };
         if count == 1 { answer() } else { drop(self.tokio.spawn(async { answer() })) }

@@ -23,7 +23,7 @@ use tokio::{
 use super::{
     FailingPartition,
     arrivals::Arrivals,
-    entry::Unanswered,
+    entry::Requests,
     failing::Failing,
     lane::{Held, Lane},
     slots::Slots,
@@ -72,7 +72,7 @@ pub(super) struct State {
     /// Until this time of the monotonic clock, lanes do not wait for a crowd.
     pub(super) eager_until: Duration,
     /// The bundles of the produce log's running commit that have entered, each with its first offset.
-    pub(super) answers: Vec<(Unanswered, Offset)>,
+    pub(super) answers: Vec<(Requests, Offset)>,
     /// `None` once the lanes have stopped.
     tasks: Option<JoinSet<()>>,
 }

@@ -124,7 +124,6 @@ fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
     let topic_len = u16::try_from(message.topic.len()).ok().filter(|&len| len > 0)?;
     out.clear();
     out.reserve(FIXED_LEN + message.topic.len() + message.key.len());
-    out.reserve(FIXED_LEN + message.topic.len() + message.key.len());
     out.push(match (&message.encrypt_for, message.null_key, message.pinned) {
         (None, false, false) => MOVABLE,
         (None, false, true) => PINNED,

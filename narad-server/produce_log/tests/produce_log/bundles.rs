@@ -12,7 +12,8 @@ use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, seed},
 };
-use narad_produce_log::{ProduceLog, ProduceLogError};
+use narad_produce_log::{ProduceLog, ProduceLogError, spans};
+use opentelemetry::{Context, trace::TraceContextExt};
 use tokio::{task::yield_now, time::timeout};
 
 use crate::support::{BOUND, Fake, ID, message, open_with, quick};
@@ -201,4 +202,18 @@ fn a_bundle_leaves_even_if_the_runtime_of_the_lanes_has_ended() {
         runtime().block_on(async { timeout(BOUND, rig.produce_log.produce(vec![message(0, "a")])).await });
 
     assert!(matches!(answer, Ok(Ok(()))), "{answer:?}");
+}
+
+#[tokio::test]
+async fn a_traced_request_leaves_at_once() {
+    let (rig, traceparent) = (Rig::after(8).await, format!("00-{:032}-{:016}-01", 1, 2));
+    let trace = Context::new().with_remote_span_context(spans::remote(&traceparent, None).unwrap());
+
+    let (gate, in_trace, produce) = (rig.hold(), trace.attach(), rig.begin(0, "a"));
+    drop(in_trace);
+    gate.wait_for(1);
+    gate.open();
+
+    produce.await.unwrap();
+    assert_eq!(rig.stored().await, ["a"]);
 }
