@@ -108,8 +108,7 @@ impl Inner {
             loop {
                 let began = log.wait_for_others(&mut group_delay);
                 let members = log.group_commit.take();
-                group_delay.record(callers(&members));
-                group_delay.is_bundled = group_delay.members > members.len();
+                group_delay.record(callers(&members), members.len());
                 let cycle =
                     catch_unwind(AssertUnwindSafe(|| log.run_cycle(members, began))).unwrap_or_default();
                 let drained = log.group_commit.is_drained();
@@ -135,7 +134,7 @@ impl Inner {
             regroup,
             is_bundled: group_delay.is_bundled,
             fsyncs: self.runtime.fsyncs(),
-            ..NextCommit::new(now, group_delay.members)
+            ..NextCommit::new(now, group_delay.callers)
         };
         match CommitWait::ask(&*self.options.sync, &commit) {
             CommitWait { time: Duration::ZERO, .. } => return now,

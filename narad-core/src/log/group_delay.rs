@@ -16,7 +16,7 @@ const REST: u32 = 64;
 #[derive(Debug, Default)]
 pub(super) struct GroupDelay {
     /// The callers of the last cycle.
-    pub(super) members: usize,
+    pub(super) callers: usize,
     /// True if some of them shared a batch.
     pub(super) is_bundled: bool,
     /// Cycles left in which the leader does not yield.
@@ -24,9 +24,9 @@ pub(super) struct GroupDelay {
 }
 
 impl GroupDelay {
-    /// Records how many members a cycle had.
-    pub(super) fn record(&mut self, members: usize) {
-        self.members = members;
+    /// Records the size of a cycle.
+    pub(super) fn record(&mut self, callers: usize, batches: usize) {
+        (self.callers, self.is_bundled) = (callers, callers > batches);
     }
 
     /// Yields until `is_enough`, up to a limit. `waited` returns the time since the wait began, which
@@ -69,7 +69,7 @@ mod tests {
     /// Returns how often `group_delay` yields if each yield takes `takes` and brings `brings` more waiting callers.
     fn steps(group_delay: &mut GroupDelay, takes: Duration, brings: usize) -> u32 {
         let (waiting, now, steps) = (Cell::new(0), Cell::new(Duration::ZERO), Cell::new(0));
-        let wait = CommitWait::usual(&NextCommit::new(Duration::ZERO, group_delay.members));
+        let wait = CommitWait::usual(&NextCommit::new(Duration::ZERO, group_delay.callers));
         group_delay.wait_for_more(
             |_| waiting.get() >= wait.enough.unwrap_or(0),
             || now.get(),
@@ -88,9 +88,9 @@ mod tests {
     fn it_steps_back_for_half_of_those_who_came_before_and_for_few_not_at_all() {
         let mut group_delay = GroupDelay::default();
         assert_eq!(steps(&mut group_delay, SHORT, 1), 0, "the last cycle had no members");
-        group_delay.record(ENOUGH - 1);
+        group_delay.record(ENOUGH - 1, ENOUGH - 1);
         assert_eq!(steps(&mut group_delay, SHORT, 1), 0);
-        group_delay.record(20);
+        group_delay.record(20, 20);
         assert_eq!(steps(&mut group_delay, SHORT, 1), 10);
         assert_eq!(steps(&mut group_delay, SHORT, 10), 1);
         assert_eq!(steps(&mut group_delay, SHORT, 0), STEPS, "no further caller arrives");
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn where_a_step_takes_too_long_it_takes_none_for_a_while() {
         let mut group_delay = GroupDelay::default();
-        group_delay.record(20);
+        group_delay.record(20, 20);
         assert_eq!(steps(&mut group_delay, TOO_LONG * 2, 1), 1);
         for cycle in 0..REST {
             assert_eq!(steps(&mut group_delay, SHORT, 1), 0, "cycle {cycle}");

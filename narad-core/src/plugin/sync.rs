@@ -71,7 +71,7 @@ pub struct NextCommit {
     pub fsyncs: u64,
     /// The wait that keeps the callers together on a slow disk.
     pub(crate) regroup: Option<CommitWait>,
-    /// True if the callers of the commit before had joined their batches. So they wait for each other by themselves.
+    /// True if callers shared a batch in the commit before. Such callers gather before they reach the log.
     pub(crate) is_bundled: bool,
 }
 
@@ -121,8 +121,8 @@ impl CommitWait {
     ///
     /// - On a slow disk, a commit waits for the callers of the one before, unless such waits have been in vain. It
     ///   waits at most three quarters of a commit's time, and at most 50 ms.
-    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them. It does not while a
-    ///   broker bundles its requests.
+    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them. It skips this wait while a
+    ///   broker joins small requests into one batch.
     /// - A copy waits 5 ms after any crowd.
     pub fn usual(commit: &NextCommit) -> Self {
         if let Some(wait) = commit.regroup {

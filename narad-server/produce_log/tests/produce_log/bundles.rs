@@ -16,7 +16,7 @@ use narad_produce_log::{ProduceLog, ProduceLogError, spans};
 use opentelemetry::{Context, trace::TraceContextExt};
 use tokio::{task::yield_now, time::timeout};
 
-use crate::support::{BOUND, Fake, ID, message, open_with, quick};
+use crate::support::{BOUND, Fake, ID, SEGMENT, message, open_with, quick, until};
 
 const SEGMENTS: &str = "produce/*.log";
 /// In this time, the log would begin a commit.
@@ -34,11 +34,15 @@ struct Rig {
 impl Rig {
     /// Returns a produce log whose last commit had so many requests, all for partition 1.
     async fn after(requests: usize) -> Self {
+        Self::new(requests, false).await
+    }
+
+    async fn new(requests: usize, direct: bool) -> Self {
         let (disk, clock, mut runtime) =
             (SimDisk::new(seed()), ManualClock::new(), RuntimeOptions::default());
         (runtime.disk, runtime.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
         let (runtime, mut options) = (Runtime::new(runtime), quick());
-        options.direct = false;
+        (options.direct, options.direct_patience) = (direct, MOMENT * 20);
         let fake = Fake::new(&runtime);
         let rig = Self { produce_log: open_with(&runtime, &fake, options).await, fake, clock, disk };
         let (gate, mut all) = (rig.hold(), vec![rig.begin(1, "x")]);
@@ -216,4 +220,21 @@ async fn a_traced_request_leaves_at_once() {
 
     produce.await.unwrap();
     assert_eq!(rig.stored().await, ["a"]);
+}
+
+#[tokio::test]
+async fn a_slow_direct_commit_is_not_taken_for_a_message_of_the_open_bundle() {
+    let (rig, gate) = (Rig::new(8, true).await, Gate::new());
+    until("an idle log", || rig.produce_log.backlog() == 0).await;
+    rig.fake.answers_at_once();
+    _ = rig.fake.log("orders", ID, 0);
+    rig.disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    let slow = rig.begin(0, "slow");
+    gate.wait_for(1);
+    tokio::time::sleep(MOMENT * 21).await;
+
+    try_join_all([rig.begin(0, "a"), slow]).await.unwrap();
+    gate.open();
+
+    assert_eq!(rig.stored().await, ["slow", "a"]);
 }
