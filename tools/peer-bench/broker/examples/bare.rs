@@ -1,6 +1,6 @@
 //! The least that a broker of Narad's design must do for single messages: one thread serves, and another writes, syncs
-//! and reads back all that have arrived. A third copies them to a partition, in large pieces. It parses no request, and
-//! has no checksums or leases.
+//! and reads back all that have arrived. A third copies them to a partition, and only then do consumers get them.
+//! It parses no request, and has no checksums or leases.
 //!
 //! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow` and `waiting`. It knows no other client.
 //! With `INLINE=1`, the serving thread commits each message alone, and a disk that hangs blocks every connection.
@@ -15,10 +15,11 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
         mpsc,
     },
     thread,
+    time::Duration,
 };
 
 use bare_log::BareLog;
@@ -34,14 +35,17 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 type Committer = mpsc::Sender<oneshot::Sender<()>>;
 
 const MESSAGE_BYTES: usize = 256;
-/// The fewest messages in a commit to the partition.
+/// The fewest messages in a commit to a partition without consumers.
 const GATHERED: usize = 2048;
+/// How long messages gather for a partition with consumers.
+const LINGER: Duration = Duration::from_millis(5);
 /// The most messages in a consume with `max`.
 const BATCH: usize = 100;
 
 struct Log {
     file: Mutex<BareLog>,
     committed: AtomicUsize,
+    is_read: AtomicBool,
     undelivered: Semaphore,
 }
 
@@ -59,7 +63,8 @@ async fn main() -> Result<()> {
     fs::create_dir(&dir)?;
     let (file, partition) =
         (BareLog::create(&dir.join("log")).into(), BareLog::create(&dir.join("partition")));
-    let log = Arc::new(Log { file, committed: AtomicUsize::new(0), undelivered: Semaphore::new(0) });
+    let log =
+        Arc::new(Log { file, committed: 0.into(), is_read: false.into(), undelivered: Semaphore::new(0) });
     let committer = env::var_os("INLINE").is_none().then(|| commit_thread(Arc::clone(&log), partition));
     let listener = TcpListener::bind(flag("--addr")?).await?;
     loop {
@@ -67,32 +72,43 @@ async fn main() -> Result<()> {
     }
 }
 
-fn commit_thread(log: Arc<Log>, mut partition: BareLog) -> Committer {
+fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
     let (committer, waiting): (Committer, _) = mpsc::channel();
-    let serving = Handle::current();
-    let (copy, copies) = mpsc::channel();
-    thread::spawn(move || copies.iter().for_each(|messages| partition.commit(messages * MESSAGE_BYTES)));
+    let (serving, copy) = (Handle::current(), copy_thread(Arc::clone(&log), partition));
     thread::spawn(move || {
         let mut gathered = 0;
         for first in &waiting {
             let producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
             log.commit(producers.len());
             // A lone message could have gone straight to its partition.
-            if producers.len() > 1 {
-                gathered += producers.len();
-            }
-            if gathered >= GATHERED {
+            let direct = usize::from(producers.len() == 1);
+            gathered += producers.len() - direct;
+            if gathered >= if log.is_read.load(Ordering::Relaxed) { 1 } else { GATHERED } {
                 copy.send(mem::take(&mut gathered)).expect("no copy panics");
             }
             let log = Arc::clone(&log);
             // One task wakes them all: each wake from this thread would cost a system call.
             serving.spawn(async move {
-                log.undelivered.add_permits(producers.len());
+                log.undelivered.add_permits(direct);
                 producers.into_iter().for_each(|producer| _ = producer.send(()));
             });
         }
     });
     committer
+}
+
+/// Returns where to send the number of messages that wait for the partition.
+fn copy_thread(log: Arc<Log>, mut partition: BareLog) -> mpsc::Sender<usize> {
+    let (serving, (copy, copies)) = (Handle::current(), mpsc::channel());
+    thread::spawn(move || {
+        for first in &copies {
+            thread::sleep(LINGER);
+            let (messages, log) = (first + copies.try_iter().sum::<usize>(), Arc::clone(&log));
+            partition.commit(messages * MESSAGE_BYTES);
+            serving.spawn(async move { log.undelivered.add_permits(messages) });
+        }
+    });
+    copy
 }
 
 /// Takes each read for a whole request.
@@ -105,6 +121,7 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
             produce(&log, committer.as_ref()).await?;
             String::new()
         } else if request.starts_with(b"GET /v1/topics/bench/consume") {
+            log.is_read.store(true, Ordering::Relaxed);
             tokio::select! {
                 biased;
                 first = log.undelivered.acquire() => first?.forget(),
