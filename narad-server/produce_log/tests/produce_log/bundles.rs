@@ -12,7 +12,7 @@ use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, seed},
 };
-use narad_produce_log::{ProduceLog, ProduceLogError, spans};
+use narad_produce_log::{ProduceLog, ProduceLogError, ProduceLogOptions, spans};
 use opentelemetry::{Context, trace::TraceContextExt};
 use tokio::{task::yield_now, time::timeout};
 
@@ -34,15 +34,16 @@ struct Rig {
 impl Rig {
     /// Returns a produce log whose last commit had so many requests, all for partition 1.
     async fn after(requests: usize) -> Self {
-        Self::new(requests, false).await
+        Self::new(requests, |_| {}).await
     }
 
-    async fn new(requests: usize, direct: bool) -> Self {
+    async fn new(requests: usize, change: fn(&mut ProduceLogOptions)) -> Self {
         let (disk, clock, mut runtime) =
             (SimDisk::new(seed()), ManualClock::new(), RuntimeOptions::default());
         (runtime.disk, runtime.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
         let (runtime, mut options) = (Runtime::new(runtime), quick());
-        (options.direct, options.direct_patience) = (direct, MOMENT * 20);
+        options.direct = false;
+        change(&mut options);
         let fake = Fake::new(&runtime);
         let rig = Self { produce_log: open_with(&runtime, &fake, options).await, fake, clock, disk };
         let (gate, mut all) = (rig.hold(), vec![rig.begin(1, "x")]);
@@ -50,6 +51,7 @@ impl Rig {
         all.extend((0..requests).map(|_| rig.begin(1, "x")));
         gate.open();
         try_join_all(all).await.unwrap();
+        until("empty lanes", || rig.produce_log.backlog() == 0).await;
         rig
     }
 
@@ -224,8 +226,8 @@ async fn a_traced_request_leaves_at_once() {
 
 #[tokio::test]
 async fn a_slow_direct_commit_is_not_taken_for_a_message_of_the_open_bundle() {
-    let (rig, gate) = (Rig::new(8, true).await, Gate::new());
-    until("an idle log", || rig.produce_log.backlog() == 0).await;
+    let rig = Rig::new(8, |options| (options.direct, options.direct_patience) = (true, MOMENT * 20)).await;
+    let gate = Gate::new();
     rig.fake.answers_at_once();
     _ = rig.fake.log("orders", ID, 0);
     rig.disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
@@ -237,4 +239,28 @@ async fn a_slow_direct_commit_is_not_taken_for_a_message_of_the_open_bundle() {
     gate.open();
 
     assert_eq!(rig.stored().await, ["slow", "a"]);
+}
+
+#[tokio::test]
+async fn each_request_of_a_bundle_keeps_its_room() {
+    let rig = Rig::new(8, |options| (options.pending_bytes, options.produce_wait) = (1000, MOMENT)).await;
+    let (gate, payload) = (rig.hold(), "x".repeat(400));
+    let both = [rig.begin(0, &payload), rig.begin(0, &payload)];
+
+    let third = timeout(BOUND, rig.produce_log.produce(vec![message(0, payload)])).await;
+    gate.open();
+
+    assert!(matches!(third, Ok(Err(ProduceLogError::Full))), "{third:?}");
+    try_join_all(both).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_small_bundle_gives_its_lane_leisure_like_any_shared_commit() {
+    let rig = Rig::after(8).await;
+    *rig.fake.next_leisure.lock() = BOUND;
+
+    try_join_all([rig.begin(0, "a"), rig.begin(0, "b")]).await.unwrap();
+
+    until("the leisure", || rig.fake.next_leisure.lock().is_zero()).await;
+    assert_eq!(rig.stored().await, ["a", "b"]);
 }
