@@ -84,7 +84,7 @@ pub struct PubArgs {
     /// With --lines: keep every byte of a line, also a carriage return or a byte order mark
     #[arg(long, requires = "lines", conflicts_with_all = ["message", "file"])]
     raw: bool,
-    /// With --lines: most lines that wait for an answer at once; 1 sends each line alone
+    /// With --lines: most lines that wait for an answer at once, up to 1024; 1 sends each line alone
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=1024),
         conflicts_with_all = ["message", "file"])]
     in_flight: u16,

@@ -183,6 +183,17 @@ async fn a_topic_that_is_not_there_is_an_error_and_no_measurement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_short_run_reports_no_more_than_its_rate() {
+    let stub = broker(|| Answer::status(202)).await;
+    let rated = ["--json", "bench", "t", "--messages", "1", "--rate", "1", "--connections", "1"];
+
+    let phase: Value =
+        serde_json::from_str(&crate::stub::narad(&stub.address(), &rated, b"").await.text()).unwrap();
+
+    assert!(phase["messages"] == 1 && phase["messages_per_second"].as_f64().unwrap() <= 1.0, "{phase}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_ends_with_the_figures_so_far() {
     let stub = broker(|| Answer::status(202)).await;
     let mut command = crate::clean_env::narad();

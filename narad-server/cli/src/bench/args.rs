@@ -20,22 +20,23 @@ use super::body::{Batch, MAX_BATCH_MESSAGES};
     at most 16 MiB as JSON. Without a key its messages go to one \
     partition, and those of the next batch to the next one.\n\
     \n\
-    Ctrl-C ends the phase and the figures so far are shown. While it runs a line on standard error says how it goes. Exit \
+    Ctrl-C ends the run and the figures so far are shown. While it runs a line on standard error says how it goes. Exit \
     status: 0 when no request failed, else 1. With --json one object for each phase; latencies are in microseconds."
 )]
 pub struct BenchArgs {
     /// The topic
     pub(super) topic: String,
-    /// Connections, each with one request at a time
+    /// Connections, each with one request at a time; at most 1024
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(super) connections: u16,
     /// The size of a message, such as 256 or 64KiB; at most 1MiB
     #[arg(long, value_name = "SIZE", default_value = "256", value_parser = message_size)]
     pub(super) size: u64,
-    /// Messages in each request; several are produced as a batch, all or none
+    /// Messages in each request, at most 1000; several are produced as a batch, all or none
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=MAX_BATCH_MESSAGES))]
     pub(super) batch: u16,
-    /// Messages per second over all connections; by default as many as possible
+    /// Messages per second over all connections; by default as many as possible. The reported time includes the pause after
+    /// the last request
     #[arg(long, value_name = "N")]
     pub(super) rate: Option<NonZeroU64>,
     /// How long to produce

@@ -64,7 +64,10 @@ async fn produce_all(
         never = live::show("produce", &figures, started, out) => match never {},
         (_, interrupted) = all(connections, &stop) => interrupted,
     };
-    let took = started.elapsed();
+    let figures = figures.into_inner();
+    // At a fixed rate, the pause after the last request counts too.
+    let planned = args.rate.map_or(0.0, |rate| figures.messages as f64 / rate.get() as f64);
+    let took = started.elapsed().max(Duration::from_secs_f64(planned));
     let phase = Phase {
         name: "produce",
         request: if args.batch > 1 { "batch produce" } else { "produce" },
@@ -74,7 +77,6 @@ async fn produce_all(
         took,
         interrupted,
     };
-    let figures = figures.into_inner();
     figures.report(phase, out)?;
     Ok((figures.errors() == 0, interrupted))
 }
