@@ -19,7 +19,7 @@ import tempfile
 import time
 
 NARAD, JOB = os.path.abspath(sys.argv[1]), sys.argv[2]
-LOAD = pathlib.Path(NARAD).with_name("examples") / "produce_load"
+LOAD = os.environ.get("PRODUCE_LOAD") or pathlib.Path(NARAD).with_name("examples") / "produce_load"
 TLS = {"NARAD_HTTP_TLS_CERT_FILE": "cert.pem", "NARAD_HTTP_TLS_KEY_FILE": "key.pem"}
 
 
