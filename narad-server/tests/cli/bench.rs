@@ -188,7 +188,7 @@ async fn a_short_run_reports_no_more_than_its_rate() {
     let rated = ["--json", "bench", "t", "--messages", "1", "--rate", "1", "--connections", "1"];
 
     let phase: Value =
-        serde_json::from_str(&crate::stub::narad(&stub.address(), &rated, b"").await.text()).unwrap();
+        serde_json::from_str(&crate::stub::narad(stub.address(), &rated, b"").await.text()).unwrap();
 
     assert!(phase["messages"] == 1 && phase["messages_per_second"].as_f64().unwrap() <= 1.0, "{phase}");
 }
