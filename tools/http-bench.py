@@ -2,7 +2,7 @@
 
 Build first: `cargo build --profile dist --bin narad --example produce_load`. It also needs openssl; nginx for `handshakes`, and the
 Python package rotel for `tracing`. The servers run in turns, and each is compared with the first.
-Their data is in the temporary directory: set TMPDIR to choose the disk.
+Their data is in the temporary directory: set TMPDIR to choose the disk. PRODUCE_LOAD sets the path of `produce_load`.
 """
 
 import contextlib

@@ -537,7 +537,7 @@ fn cm_04_a_policy_counts_each_caller_of_a_shared_batch() {
     let five = || log.commit_observed_async(record("a"), Some(Arc::new(Five)));
     let (mut gate, mut commits, mut questions) = (Gate::new(), Vec::new(), Vec::new());
 
-    // Whole waits in so many rounds would outlast the patience.
+    // If each round waited its full second, 40 rounds would take longer than `PATIENCE`.
     for _ in 0..40 {
         commits.push(five());
         let before = std::mem::replace(&mut gate, Gate::new());

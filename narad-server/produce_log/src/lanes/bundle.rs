@@ -25,9 +25,9 @@ use super::{
     entry::{Entry, Requests},
 };
 
-/// Requests are bundled while commits have at least this many.
+/// Bundling is on while recent commits had at least this many requests.
 const CROWD: usize = 8;
-/// The most requests in a bundle. The disk then works while the next ones are read.
+/// The most requests in a bundle. The limit lets the disk work while the next requests are read.
 const MOST: usize = 32;
 /// The largest request that joins a bundle, in bytes.
 const SMALL: usize = 4 << 10;
@@ -99,7 +99,8 @@ impl Bundles {
         outcome
     }
 
-    /// Gives the open bundle to the log, unless all its producers have gone.
+    /// Gives the open bundle to the log, unless all its producers have gone. This runs under the lock, so that bundles
+    /// keep their order.
     fn send(&self, state: &mut State) {
         let Some(Bundle { requests, batch, commit, .. }) = state.open.take() else { return };
         state.sent += 1;

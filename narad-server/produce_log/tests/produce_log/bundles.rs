@@ -68,7 +68,7 @@ impl Rig {
         produce
     }
 
-    /// Returns how many fsyncs three requests take that come before any other task runs.
+    /// Sends three requests before any other task runs. Returns how many fsyncs they take.
     async fn fsyncs_of_three(&self) -> usize {
         let (before, gate, mut all) =
             (self.disk.count_on(CallKind::SyncData, SEGMENTS), self.hold(), Vec::new());
