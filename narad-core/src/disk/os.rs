@@ -28,7 +28,14 @@ impl Disk for OsDisk {
             OpenMode::ReadWrite => _ = options.write(true),
             OpenMode::CreateNew => _ = options.write(true).create_new(true),
         }
-        Ok(Box::new(open_regular(&mut options, path)?))
+        let file = open_regular(&mut options, path)?;
+        // Reading a commit back would change the access time, which the next fsync may have to write.
+        #[cfg(target_os = "linux")]
+        if mode != OpenMode::Read {
+            // Only the file's owner may set this. It replaces `O_NONBLOCK`, which only the open needed.
+            _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
+        }
+        Ok(Box::new(file))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -210,5 +217,25 @@ impl File for Locked {
 
     fn is_unlinked(&self) -> io::Result<bool> {
         self.0.is_unlinked()
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reading_back_leaves_the_access_time_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("segment");
+        for mode in [OpenMode::CreateNew, OpenMode::ReadWrite] {
+            let file = OsDisk.open(&path, mode).unwrap();
+            fs::File::open(&path).unwrap().set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
+
+            file.write_at(b"x", 0).unwrap();
+            file.read_at(&mut [0], 0).unwrap();
+
+            assert_eq!(fs::metadata(&path).unwrap().accessed().unwrap(), UNIX_EPOCH);
+        }
     }
 }
