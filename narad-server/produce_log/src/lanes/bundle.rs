@@ -4,7 +4,7 @@
 //! for each request.
 
 use std::{
-    ops::Range,
+    ops::{Range, RangeInclusive},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -27,8 +27,9 @@ use super::{
 
 /// Bundling is on while recent commits had at least this many requests.
 const CROWD: usize = 8;
-/// The most requests in a bundle. The limit lets the disk work while the next requests are read.
-const MOST: usize = 32;
+/// A bundle is full with as many requests as recent commits had, within these bounds. The limit lets the disk work while
+/// the next requests are read.
+const FULL: RangeInclusive<usize> = 32..=128;
 /// The largest request that joins a bundle, in bytes.
 const SMALL: usize = 4 << 10;
 /// After this time, a bundle leaves even if it still grows.
@@ -77,19 +78,20 @@ impl Bundles {
     /// Commits one request, whose records are in `batch`.
     pub(crate) fn commit(self: &Arc<Self>, request: Requests, batch: Batch) -> Outcome {
         let may_join = request.may_join() && batch.size() <= SMALL;
+        let crowd = self.lanes.crowd.load(Ordering::Relaxed);
         let mut state = self.state.lock();
         if may_join && let Some(bundle) = &mut state.open {
             bundle.batch.append(&batch);
             bundle.requests.add(request);
             let outcome = bundle.outcome.clone();
-            if bundle.requests.count() >= MOST {
+            if bundle.requests.count() >= crowd.clamp(*FULL.start(), *FULL.end()) {
                 self.send(&mut state);
             }
             return outcome;
         }
         self.send(&mut state);
         let outcome = state.open.insert(Bundle::new(request, batch)).outcome.clone();
-        if may_join && self.lanes.crowd.load(Ordering::Relaxed) >= CROWD {
+        if may_join && crowd >= CROWD {
             let departure = Departure { bundles: Arc::clone(self), number: state.sent };
             drop(state);
             self.lanes.tokio.spawn(departure.wait());

@@ -131,6 +131,22 @@ async fn a_full_bundle_leaves_at_once_and_has_no_answer_before_its_fsync() {
 }
 
 #[tokio::test]
+async fn a_bundle_grows_with_the_crowd_up_to_a_limit() {
+    for (crowd, full) in [(8, 32), (50, 50), (140, 128)] {
+        let rig = Rig::after(crowd).await;
+
+        let (gate, mut all) = (rig.hold(), Vec::from_iter((1..full).map(|_| rig.begin(0, "a"))));
+        thread::sleep(MOMENT);
+        assert_eq!(gate.arrived(), 0);
+        all.push(rig.begin(0, "a"));
+        gate.wait_for(1);
+
+        gate.open();
+        try_join_all(all).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_bundle_waits_while_it_grows_but_not_for_long() {
     for (each_takes, fsyncs) in [(Duration::ZERO, 0), (Duration::from_millis(1), 1)] {
         let rig = Rig::after(8).await;
