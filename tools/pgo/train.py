@@ -60,6 +60,11 @@ async def produce(client: Client, number: int) -> None:
     await client.ask("POST", f"{TOPIC}/produce{key}", PAYLOADS[number % len(PAYLOADS)])
 
 
+async def produce_with_header(client: Client, number: int) -> None:
+    """Its headers never repeat, so the broker parses each request."""
+    await client.ask("POST", f"{TOPIC}/produce", PAYLOADS[number % len(PAYLOADS)], f"narad-header-order: {number}\r\n")
+
+
 async def consume(client: Client, _: int) -> None:
     if message := await client.ask("GET", f"{TOPIC}/consume?wait=1s"):
         await client.ask("POST", f"{TOPIC}/ack?receipt_handle={message['receipt_handle']}")
@@ -105,6 +110,7 @@ def train_topics(endpoint: Endpoint, scale: int) -> None:
     run(endpoint, [produce, consume] * 32, 5 * scale)
     run(endpoint, [produce], 50 * scale)
     run(endpoint, [produce] * 100, 5 * scale)
+    run(endpoint, [produce_with_header] * 32, 5 * scale)
     run(endpoint, [produce_batch] * 2, scale)
     run(endpoint, [consume_batch] * 2, 3 * scale)
     run(endpoint, [lambda client, _: client.ask("GET", TOPIC)])

@@ -12,6 +12,7 @@ pub mod protocol;
 mod requests;
 mod router;
 pub mod settings;
+mod shortcut;
 pub mod spans;
 mod tls;
 

@@ -22,6 +22,7 @@ use crate::{
     listen,
     requests::headers,
     settings::Http,
+    shortcut::Shortcut,
 };
 
 /// Answers the requests of a listener.
@@ -30,6 +31,12 @@ pub trait Protocol: Send + Sync + 'static {
     fn answer<B>(&self, request: Request<B>, peer: Peer, link: Link) -> impl Future<Output = Response> + Send
     where
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static;
+
+    /// Returns a faster way to answer requests with the path and headers of this one.
+    #[doc(hidden)]
+    fn shortcut(&self, _: Request<()>) -> Option<Shortcut> {
+        None
+    }
 }
 
 impl Protocol for Routes {
@@ -38,6 +45,10 @@ impl Protocol for Routes {
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
     {
         Self::answer(self, request, peer, link)
+    }
+
+    fn shortcut(&self, head: Request<()>) -> Option<Shortcut> {
+        Self::shortcut(self, head)
     }
 }
 

@@ -27,6 +27,7 @@ use crate::{
     gate::{admit, body, counting::Counted, head, query},
     handlers::{messages, settle},
     requests::params::{NamePath, Query},
+    shortcut::Shortcut,
 };
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -69,6 +70,16 @@ impl Routes {
         Self { app, access, router, carry_messages }
     }
 
+    /// Returns a shortcut if `head` is that of a single produce.
+    pub(crate) fn shortcut(&self, head: Request<()>) -> Option<Shortcut> {
+        let (Single::Produce, NamePath(topic)) = self.single(&head)? else { return None };
+        Shortcut::new(&self.app, self.access, topic, head)
+    }
+
+    fn single<B>(&self, request: &Request<B>) -> Option<(Single, NamePath)> {
+        self.carry_messages.then(|| Single::find(request.method(), request.uri().path()))?
+    }
+
     /// Answers a request that `peer` sends over `link`.
     pub async fn answer<B>(&self, mut request: Request<B>, peer: Peer, link: Link) -> Response
     where
@@ -83,9 +94,7 @@ impl Routes {
             }
             response
         };
-        let single =
-            self.carry_messages.then(|| Single::find(request.method(), request.uri().path())).flatten();
-        let Some((route, topic)) = single else {
+        let Some((route, topic)) = self.single(&request) else {
             request.extensions_mut().insert(peer);
             request.extensions_mut().insert(link);
             let Ok(response) = self.router.clone().call(request.map(Body::new)).await;
@@ -166,6 +175,8 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
 }
 
 /// Checks the request and its caller, and reads the body. The error is the answer that refuses the request.
+///
+/// A [`Shortcut`] needs each new check too.
 async fn prepare<B>(
     app: &App,
     access: Access,

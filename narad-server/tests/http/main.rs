@@ -39,6 +39,7 @@ mod openapi;
 mod quotas;
 mod reads;
 mod redrive;
+mod repeated_heads;
 mod schemas;
 mod tokens;
 mod topics;

@@ -50,8 +50,20 @@ pub(crate) async fn check<B: Body<Data = Bytes> + Unpin>(
     route: Option<&str>,
     request: &mut Request<B>,
 ) -> Result<Caller, Response> {
-    let shown = guard::check(request, route, access == Access::Loopback)
-        .and_then(|()| shown(app, access, route, request.headers()));
+    match guard::check(request, route, access == Access::Loopback) {
+        Ok(()) => log_in(app, access, route, request).await,
+        Err(error) => Err(Box::pin(body::refuse(app, request, error)).await.into_response()),
+    }
+}
+
+/// Like [`check`], for a request that has passed the [`guard`].
+pub(crate) async fn log_in<B: Body<Data = Bytes> + Unpin>(
+    app: &App,
+    access: Access,
+    route: Option<&str>,
+    request: &mut Request<B>,
+) -> Result<Caller, Response> {
+    let shown = shown(app, access, route, request.headers());
     let has_token = matches!(shown, Ok(Some(Credentials::Token(_))));
     let caller = match shown {
         Ok(None) => return Ok(Caller::anybody()),

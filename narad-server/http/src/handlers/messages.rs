@@ -10,7 +10,7 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{
-    Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, Producer, SHORTEST_LEASE, Session,
+    Consumer, DeliverTime, GroupStart, Headers, LONGEST_LEASE, Message, Producer, SHORTEST_LEASE, Session,
 };
 use narad_core::units::duration::{self, DurationError, WithUnits};
 use narad_queue::leases::{Consume, Delivery, Settle};
@@ -59,13 +59,22 @@ pub(crate) fn begin_produce<'a>(
     if let Some(key) = idempotency_key(uri, request, &body)? {
         producer = producer.idempotent(key);
     }
+    Ok((producer, message(query, headers::of_single(request)?, headers::trace_of(request), body)?))
+}
+
+/// Returns a message with the key, time and partition of `query`.
+pub(crate) fn message(
+    query: &Query,
+    headers: Headers,
+    trace: Headers,
+    payload: Bytes,
+) -> Result<Message, ApiError> {
     let key = query.bytes("key")?.map(Bytes::copy_from_slice).unwrap_or_default();
-    let (headers, trace) = (headers::of_single(request)?, headers::trace_of(request));
     let after = query.duration("deliver_after", Duration::ZERO, Duration::MAX)?;
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
-    Ok((producer, Message { key, payload: body, partition, deliver, headers, trace }))
+    Ok(Message { key, payload, partition, deliver, headers, trace })
 }
 
 /// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.

@@ -2,7 +2,7 @@
 //!
 //! hyper takes the connection over, for good, at the first request or response that is not [`simple`].
 
-use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, task::Poll};
+use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc};
 
 use axum::response::Response;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -81,7 +81,7 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
         let Self { io, activity, link, client, protocol, stop, .. } = self;
         let (mut reader, mut writer) = (simple::Reader::default(), simple::Writer::default());
         let (late, mut begun) = (stop.has_begun(), pin!(stop.begun()));
-        let mut request_for_hyper = Rest::FirstRequest;
+        let (mut repeats, mut request_for_hyper) = (simple::Repeats::new(), Rest::FirstRequest);
         let rest = loop {
             let goes_on = tokio::select! {
                 biased;
@@ -91,22 +91,25 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
             if !goes_on {
                 return Ok(None);
             }
-            let Some(request) = reader.take() else { break request_for_hyper };
-            request_for_hyper = Rest::NextRequest;
-            activity.request_began();
-            activity.body_ended();
-            let mut answer = pin!(protocol.answer(request.map(RequestBody::Arrived), *client, link.clone()));
-            let mut response = poll_fn(|cx| match answer.as_mut().poll(cx) {
-                Poll::Pending => io.look_ahead(cx).map(Err),
-                ready => ready.map(Ok),
-            })
-            .await?;
-            // The last response before a stop must say that the connection closes.
-            let body = if stop.has_begun() { None } else { simple::take_body(&mut response) };
-            let Some(body) = body else { break Rest::Response(response) };
-            writer.write(io, &response.into_parts().0, &body).await?;
+            // In this block, the response does not become a part of the connection's future.
+            let unjoined = {
+                let learn = |head| protocol.shortcut(head);
+                let mut response = if let Some((shortcut, query, body)) = repeats.take(&mut reader, learn) {
+                    io.run(pin!(shortcut.answer(*client, query, body))).await?
+                } else {
+                    let Some(request) = reader.take() else { break request_for_hyper };
+                    request_for_hyper = Rest::NextRequest;
+                    let request = request.map(RequestBody::Arrived);
+                    io.run(pin!(protocol.answer(request, *client, link.clone()))).await?
+                };
+                // The last response before a stop must say that the connection closes.
+                let body = if stop.has_begun() { None } else { simple::take_body(&mut response) };
+                let Some(body) = body else { break Rest::Response(response) };
+                writer.encode(&response, body)
+            };
+            writer.write(io, &unjoined).await?;
             activity.request_ended();
-            io.flush().await?;
+            poll_fn(|cx| io.poll_sent(cx)).await?;
         };
         io.put_back(reader.unread());
         Ok(Some(rest))

@@ -5,6 +5,7 @@ mod closing;
 mod socket;
 
 use std::{
+    future::poll_fn,
     io::{self, IoSlice},
     mem::MaybeUninit,
     pin::Pin,
@@ -220,9 +221,22 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
         self.noted(read)
     }
 
+    /// Runs a request that has arrived whole. Fails if the connection breaks meanwhile.
+    pub(super) fn run<F: Future>(
+        &mut self,
+        mut request: Pin<&mut F>,
+    ) -> impl Future<Output = io::Result<F::Output>> {
+        self.activity.request_began();
+        self.activity.body_ended();
+        poll_fn(move |cx| match request.as_mut().poll(cx) {
+            Poll::Pending => self.look_ahead(cx).map(Err),
+            ready => ready.map(Ok),
+        })
+    }
+
     /// Reads ahead while nothing else is reading, to notice when the client leaves. Ready with an error if the connection
     /// breaks.
-    pub(super) fn look_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+    fn look_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         while !self.at_end && self.ahead.len() < AHEAD {
             let mut bytes = [MaybeUninit::uninit(); 1024];
             let mut buf = ReadBuf::uninit(&mut bytes);
@@ -236,6 +250,14 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
             self.activity.link.client_left();
         }
         Poll::Pending
+    }
+}
+
+impl<S: AsyncWrite + Unpin> TimedIo<S> {
+    /// Flushes, and leaves the idle timeout to the next read.
+    pub(super) fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_flush(cx);
+        self.timed_write(cx, poll)
     }
 }
 
@@ -314,8 +336,7 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let poll = Pin::new(&mut self.stream).poll_flush(cx);
-        let flushed = std::task::ready!(self.timed_write(cx, poll));
+        let flushed = std::task::ready!(self.poll_sent(cx));
         // hyper flushes at the end of each poll, but reads only while it needs bytes. It does not read after a response
         // that it wrote at once, nor during a request if it has already read the next one. So the idle timeout starts
         // here. This is also where a client that pipelined a second request and left is detected.

@@ -5,7 +5,7 @@ use narad_broker::IdempotencyKey;
 
 use crate::{ApiError, requests::headers::PREFIX};
 
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// Returns the key, if the request has one.
 pub(crate) fn idempotency_key(

@@ -1,6 +1,10 @@
 //! A client must not be able to tell whether hyper serves it.
 
-use std::{pin::Pin, task::Context, time::Duration};
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use axum::{BoxError, body::Body, http::StatusCode, response::IntoResponse};
 use bytes::Bytes;

@@ -2,8 +2,11 @@
 //!
 //! It refuses nothing: whatever it does not recognise, valid or not, is left to hyper.
 
+mod pattern;
+mod repeats;
 mod request;
 mod response;
 
+pub(super) use repeats::Repeats;
 pub(super) use request::Reader;
 pub(super) use response::{Writer, take_body};

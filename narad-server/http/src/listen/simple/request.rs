@@ -1,6 +1,6 @@
 //! Reads simple requests: a `GET` or `POST` that arrives in one piece, without headers such as `Expect` or `Upgrade`.
 
-use std::{io, mem::MaybeUninit};
+use std::{io, mem::MaybeUninit, ops::Range};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use bytes::{Buf, Bytes, BytesMut};
@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The size of a read. `max_header_bytes` is never less.
 const MAX_BYTES: usize = 8192;
-const MAX_HEADERS: usize = 32;
+pub(super) const MAX_HEADERS: usize = 32;
 
 /// The incoming bytes of a connection.
 #[derive(Debug, Default)]
@@ -33,42 +33,19 @@ impl Reader {
 
     /// Takes the next request if it is simple.
     pub(crate) fn take(&mut self) -> Option<Request<Bytes>> {
-        let (mut head, mut lines) = (httparse::Request::new(&mut []), [MaybeUninit::uninit(); MAX_HEADERS]);
-        let Ok(Status::Complete(start)) = head.parse_with_uninit_headers(&self.unread, &mut lines) else {
-            return None;
-        };
-        let method = match (head.method?, head.version?) {
-            ("GET", 1) => Method::GET,
-            ("POST", 1) => Method::POST,
-            _ => return None,
-        };
-        let (mut headers, mut length) = (HeaderMap::with_capacity(head.headers.len()), None);
-        for line in &*head.headers {
-            let name = HeaderName::from_bytes(line.name.as_bytes()).ok()?;
-            match name {
-                header::CONTENT_LENGTH if length.is_none() => length = Some(decimal(line.value)?),
-                header::CONNECTION if line.value.eq_ignore_ascii_case(b"keep-alive") => {}
-                header::CONTENT_LENGTH
-                | header::CONNECTION
-                | header::EXPECT
-                | header::TE
-                | header::TRANSFER_ENCODING
-                | header::UPGRADE => return None,
-                _ => {}
-            }
-            headers.append(name, HeaderValue::from_maybe_shared(self.unread.slice_ref(line.value)).ok()?);
-        }
-        let end = start.checked_add(length.unwrap_or(0)).filter(|&end| end <= self.unread.len())?;
-        let mut request = Request::new(self.unread.slice(start..end));
-        *request.uri_mut() = Uri::from_maybe_shared(self.unread.slice_ref(head.path?.as_bytes())).ok()?;
-        *request.method_mut() = method;
-        *request.headers_mut() = headers;
-        self.unread.advance(end);
+        let (head, body) = parse_head(&self.unread)?;
+        self.end_request(body).map(|body| head.map(|()| body))
+    }
+
+    /// Ends the next request if its whole body has arrived, and returns that body.
+    pub(super) fn end_request(&mut self, place: Range<usize>) -> Option<Bytes> {
+        let body = self.unread.slice_ref(self.unread.get(place.clone())?);
+        self.unread.advance(place.end);
         // Some clients end a body with an empty line. It does not begin another request.
         while self.unread.starts_with(b"\r\n") || self.unread.starts_with(b"\n") {
             self.unread.advance(1);
         }
-        Some(request)
+        Some(body)
     }
 
     /// Returns the bytes that no request was taken from.
@@ -77,7 +54,42 @@ impl Reader {
     }
 }
 
+/// If `bytes` begin with a simple head, returns it and the place of its body.
+pub(super) fn parse_head(bytes: &Bytes) -> Option<(Request<()>, Range<usize>)> {
+    let (mut head, mut lines) = (httparse::Request::new(&mut []), [MaybeUninit::uninit(); MAX_HEADERS]);
+    let Ok(Status::Complete(start)) = head.parse_with_uninit_headers(bytes, &mut lines) else {
+        return None;
+    };
+    let method = match (head.method?, head.version?) {
+        ("GET", 1) => Method::GET,
+        ("POST", 1) => Method::POST,
+        _ => return None,
+    };
+    let (mut headers, mut length) = (HeaderMap::with_capacity(head.headers.len()), None);
+    for line in &*head.headers {
+        let name = HeaderName::from_bytes(line.name.as_bytes()).ok()?;
+        match name {
+            header::CONTENT_LENGTH if length.is_none() => length = Some(decimal(line.value)?),
+            header::CONNECTION if line.value.eq_ignore_ascii_case(b"keep-alive") => {}
+            header::CONTENT_LENGTH
+            | header::CONNECTION
+            | header::EXPECT
+            | header::TE
+            | header::TRANSFER_ENCODING
+            | header::UPGRADE => return None,
+            _ => {}
+        }
+        headers.append(name, HeaderValue::from_maybe_shared(bytes.slice_ref(line.value)).ok()?);
+    }
+    let end = start.checked_add(length.unwrap_or(0))?;
+    let mut request = Request::new(());
+    *request.uri_mut() = Uri::from_maybe_shared(bytes.slice_ref(head.path?.as_bytes())).ok()?;
+    *request.method_mut() = method;
+    *request.headers_mut() = headers;
+    Some((request, start..end))
+}
+
 /// Parses digits only. `parse` alone would also accept a plus sign.
-fn decimal(text: &[u8]) -> Option<usize> {
+pub(super) fn decimal(text: &[u8]) -> Option<usize> {
     str::from_utf8(text).ok().filter(|text| !text.starts_with('+'))?.parse().ok()
 }

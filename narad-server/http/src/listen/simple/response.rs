@@ -7,7 +7,7 @@ use std::{
 
 use axum::{
     body::Body,
-    http::{HeaderName, StatusCode, header, response::Parts},
+    http::{HeaderName, StatusCode, header},
     response::Response,
 };
 use bytes::{Buf, Bytes};
@@ -62,22 +62,25 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Writes a response for which [`take_body`] has returned `body`. Does not flush.
-    pub(crate) async fn write(
-        &mut self,
-        stream: &mut (impl AsyncWrite + Unpin),
-        head: &Parts,
-        body: &[u8],
-    ) -> io::Result<()> {
+    /// Encodes a response for which [`take_body`] has returned `body`. Gives a large body back, so as not to copy it.
+    pub(crate) fn encode(&mut self, head: &Response, body: Bytes) -> Bytes {
         self.encode_head(head, body.len());
         if body.len() > JOINED {
-            return stream.write_all_buf(&mut self.buffer.as_slice().chain(body)).await;
+            return body;
         }
-        self.buffer.extend_from_slice(body);
-        stream.write_all(&self.buffer).await
+        self.buffer.extend_from_slice(&body);
+        Bytes::new()
     }
 
-    fn encode_head(&mut self, head: &Parts, length: usize) {
+    /// Writes the encoded response, and the body that [`encode`](Self::encode) gave back. Does not flush.
+    pub(crate) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin), body: &[u8]) -> io::Result<()> {
+        if body.is_empty() {
+            return stream.write_all(&self.buffer).await;
+        }
+        stream.write_all_buf(&mut self.buffer.as_slice().chain(body)).await
+    }
+
+    fn encode_head(&mut self, head: &Response, length: usize) {
         let now = SystemTime::now().max(UNIX_EPOCH);
         let second = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         self.date.take_if(|(_, of)| *of != second);
@@ -85,10 +88,10 @@ impl Writer {
 
         self.buffer.clear();
         let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| self.buffer.extend_from_slice(part));
-        let status = head.status;
+        let status = head.status();
         let reason = status.canonical_reason().unwrap_or("<none>");
         put(&[b"HTTP/1.1 ", status.as_str().as_bytes(), b" ", reason.as_bytes()]);
-        for (name, value) in head.headers.iter().filter(|(name, _)| *name != header::CONTENT_LENGTH) {
+        for (name, value) in head.headers().iter().filter(|(name, _)| *name != header::CONTENT_LENGTH) {
             put(&[b"\r\n", name.as_ref(), b": ", value.as_bytes()]);
         }
         if status != StatusCode::NO_CONTENT {

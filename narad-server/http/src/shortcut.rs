@@ -1,0 +1,71 @@
+//! Answers the produces of a connection that repeat their path and headers, without parsing those again.
+//!
+//! Only what follows from these bytes and the fixed settings is kept. Each message still has its own login, rights,
+//! topic, quotas, metrics and span.
+
+use std::{fmt, pin::pin};
+
+use axum::{
+    http::{Method, Request, StatusCode},
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use http_body_util::Empty;
+use narad_broker::{Headers, security::Access};
+
+use crate::{
+    ApiError, App, PRODUCE, Peer,
+    gate::{admit, counting::Counted, guard, query},
+    handlers::messages,
+    requests::{headers, idempotency::IDEMPOTENCY_KEY, params::Query},
+};
+
+/// The path and headers of a produce, checked and decoded.
+pub struct Shortcut {
+    app: App,
+    access: Access,
+    /// Its query and `Content-Length` are those of the first request.
+    head: Request<Empty<Bytes>>,
+    topic: String,
+    headers: Headers,
+    trace: Headers,
+}
+
+impl Shortcut {
+    /// Returns `None` if the headers are refused, or have an idempotency key.
+    pub(crate) fn new(app: &App, access: Access, topic: String, head: Request<()>) -> Option<Self> {
+        guard::check(&head, Some(PRODUCE), access == Access::Loopback).ok()?;
+        if head.headers().contains_key(IDEMPOTENCY_KEY) {
+            return None;
+        }
+        let (headers, trace) = (headers::of_single(head.headers()).ok()?, headers::trace_of(head.headers()));
+        Some(Self { app: app.clone(), access, head: head.map(|()| Empty::new()), topic, headers, trace })
+    }
+
+    /// Produces `body`, which must be too small to count against the memory for bodies. It has arrived before the
+    /// login, so the caller needs no [`admit::renew`].
+    pub(crate) async fn answer(&mut self, peer: Peer, query: Query, body: Bytes) -> Response {
+        let counted = Counted::new(&self.app, Some(PRODUCE), &self.head);
+        let answer = pin!(async {
+            let caller = admit::log_in(&self.app, self.access, Some(PRODUCE), &mut self.head).await?;
+            let session = self.app.broker().session(caller).at(peer.0);
+            let produced = async {
+                query::check(Some(PRODUCE), &Method::POST, &query)?;
+                let producer = session.producer(&self.topic)?;
+                producer
+                    .produce(messages::message(&query, self.headers.clone(), self.trace.clone(), body)?)
+                    .await?;
+                Ok::<_, ApiError>(StatusCode::ACCEPTED)
+            };
+            Ok(produced.await.into_response())
+        });
+        counted.run(answer).await
+    }
+}
+
+/// Leaves out the head, which may contain credentials.
+impl fmt::Debug for Shortcut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shortcut").field("topic", &self.topic).finish_non_exhaustive()
+    }
+}
