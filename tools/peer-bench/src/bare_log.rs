@@ -1,9 +1,14 @@
 //! Only the system calls of a log that keeps its records and reads them back.
 
-use std::{fs::File, os::unix::fs::FileExt, path::Path};
+use std::{
+    fs::File,
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::Path,
+};
 
 /// Up to this size, zeros ahead make a commit faster.
 const SMALL: usize = 32 << 10;
+const O_NOATIME: i32 = if cfg!(target_os = "linux") { 0o100_0000 } else { 0 };
 static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
 
 pub struct BareLog {
@@ -15,7 +20,8 @@ pub struct BareLog {
 
 impl BareLog {
     pub fn create(path: &Path) -> Self {
-        let file = File::create_new(path).expect("the bare log opens");
+        let file = File::options().read(true).write(true).create_new(true).custom_flags(O_NOATIME).open(path);
+        let file = file.expect("the bare log opens");
         Self { file, bytes: Vec::new(), end: 0, zeroed: 0 }
     }
 

@@ -1,7 +1,9 @@
 //! The compared logs. All have the same interface: append a batch, and return when it is durable.
 
 use std::{
+    fs::File,
     io,
+    os::unix::fs::FileExt,
     path::Path,
     sync::{
         Arc, Mutex,
@@ -20,12 +22,13 @@ use crate::bare_log::BareLog;
 /// Appends a batch, and returns when an fsync has made it durable. Many threads call it.
 pub type Append = Box<dyn Fn(&[Vec<u8>]) + Send + Sync>;
 
-/// A peer's name, and the function that opens it in an empty directory.
-pub type Peer = (&'static str, fn(&Path) -> Append);
+/// Opens a log in an empty directory.
+pub type Peer = fn(&Path) -> Append;
 
-pub const PEERS: &[Peer] = &[("narad", narad), ("okaywal", okaywal), ("fjall", fjall), ("bare", bare)];
+/// The size of the file that [`raw`] overwrites, in bytes.
+const RAW_BYTES: usize = 64 << 20;
 
-fn narad(dir: &Path) -> Append {
+pub fn narad(dir: &Path) -> Append {
     let options = LogOptions::new("peer-bench", Arc::new(narad_codecs::None));
     let log = Log::open(&Runtime::default(), &dir.join("log"), options).expect("narad opens");
     Box::new(move |records| {
@@ -35,9 +38,25 @@ fn narad(dir: &Path) -> Append {
 }
 
 /// Opens a [`BareLog`]. It does not look at the records, and threads share no fsync.
-fn bare(dir: &Path) -> Append {
+pub fn bare(dir: &Path) -> Append {
     let log = Mutex::new(BareLog::create(&dir.join("log")));
     Box::new(move |records| log.lock().expect("no append panics").commit(records.iter().map(Vec::len).sum()))
+}
+
+/// Calls `pwrite` and `fdatasync` over existing blocks. Threads share no fsync.
+pub fn raw(dir: &Path) -> Append {
+    let file = File::create_new(dir.join("raw")).expect("the raw loop's file");
+    let (bytes, next) = (vec![0xA5; RAW_BYTES], Mutex::new(0));
+    file.write_all_at(&bytes, 0).and_then(|()| file.sync_all()).expect("the raw loop's blocks");
+    Box::new(move |records| {
+        let (len, mut at) = (records.iter().map(Vec::len).sum(), next.lock().expect("no append panics"));
+        if *at + len > RAW_BYTES {
+            *at = 0;
+        }
+        file.write_all_at(&bytes[..len], *at as u64).expect("the raw loop writes");
+        file.sync_data().expect("the raw loop syncs");
+        *at += len;
+    })
 }
 
 /// Ignores what it is told to check, because nothing is recovered here.
@@ -59,7 +78,7 @@ impl okaywal::LogManager for Forgets {
     }
 }
 
-fn okaywal(dir: &Path) -> Append {
+pub fn okaywal(dir: &Path) -> Append {
     let configuration = okaywal::Configuration::default_for(dir);
     let configuration = configuration.preallocate_bytes(64 << 20).checkpoint_after_bytes(60 << 20);
     let log = configuration.open(Forgets).expect("okaywal opens");
@@ -72,7 +91,7 @@ fn okaywal(dir: &Path) -> Append {
     })
 }
 
-fn fjall(dir: &Path) -> Append {
+pub fn fjall(dir: &Path) -> Append {
     let database = fjall::Database::builder(dir).open().expect("fjall opens");
     let keyspace =
         database.keyspace("log", fjall::KeyspaceCreateOptions::default).expect("fjall has a keyspace");

@@ -1,8 +1,9 @@
-//! The least that a broker of Narad's design must do for single messages: one thread serves, and another writes, syncs
-//! and reads back all that have arrived. A third copies them to a partition, and only then do consumers get them.
-//! It parses no request, and has no checksums or leases.
+//! The least that a broker of Narad's design must do for single messages: a thread on each core serves, and another
+//! writes, syncs and reads back all that have arrived. One more copies them to a partition, and only then do consumers
+//! get them. It parses no request, and has no checksums or leases.
 //!
 //! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow` and `waiting`. It knows no other client.
+//! With `ONE_THREAD=1`, a single thread serves, however many cores there are.
 //! With `INLINE=1`, the serving thread commits each message alone, and a disk that hangs blocks every connection.
 
 #[path = "../../src/bare_log.rs"]
@@ -27,7 +28,7 @@ use memchr::{memchr_iter, memmem};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    runtime::Handle,
+    runtime::{Builder, Handle},
     sync::{Semaphore, oneshot},
 };
 
@@ -56,8 +57,15 @@ impl Log {
     }
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<()> {
+fn main() -> Result<()> {
+    let mut runtime = match env::var_os("ONE_THREAD") {
+        Some(_) => Builder::new_current_thread(),
+        None => Builder::new_multi_thread(),
+    };
+    runtime.enable_all().build()?.block_on(listen())
+}
+
+async fn listen() -> Result<()> {
     let flag = |name| env::args().skip_while(|word| word != name).nth(1).ok_or(format!("{name} is missing"));
     let dir = PathBuf::from(flag("--data-dir")?);
     fs::create_dir(&dir)?;

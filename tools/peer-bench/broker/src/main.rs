@@ -5,32 +5,35 @@ mod cycle;
 mod http;
 mod jobs;
 mod load;
+#[path = "../../src/median.rs"]
+mod median;
 mod protocol;
 mod resp;
 mod server;
 mod table;
 mod turn;
 
-use std::{env, path::PathBuf, process::ExitCode, time::Duration};
+use std::{env, mem, path::PathBuf, process::ExitCode, time::Duration};
 
 use jobs::{Baseline, JOBS, Job, Load};
-use server::Program;
+use server::{Build, Program};
 use turn::Sample;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const USAGE: &str = "\
-broker-bench [--jobs NAME,...] [--rounds N] [--seconds S] [--dir DIR] NARAD [NARAD...]
+broker-bench [--jobs NAME,...] [--rounds N] [--seconds S] [--dir DIR] ([NAME=VALUE...] NARAD)...
 broker-bench cycle PORT SECONDS [QUEUE_URL]
 
   NARAD      a `narad` program. Further ones are also compared with the first
+  NAME=VALUE an environment variable for the next program
   --jobs     names of jobs, or their first words, such as `produce` (all)
   --rounds   how often each server has its turn (9)
   --seconds  how long a turn is measured (1)
   --dir      a directory on the disk to measure (the temporary directory)";
 
 struct Options {
-    builds: Vec<PathBuf>,
+    builds: Vec<Build>,
     jobs: Vec<&'static Job>,
     rounds: usize,
     duration: Duration,
@@ -60,7 +63,7 @@ fn options() -> Result<Options> {
         duration: Duration::from_secs(1),
         dir: env::temp_dir(),
     };
-    let mut arguments = env::args().skip(1);
+    let (mut arguments, mut variables) = (env::args().skip(1), Vec::new());
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));
         match argument.as_str() {
@@ -75,16 +78,21 @@ fn options() -> Result<Options> {
             }
             "--dir" => options.dir = value()?.into(),
             _ if argument.starts_with('-') => return Err(usage().into()),
-            _ => options.builds.push(argument.into()),
+            _ => match argument.split_once('=').filter(|(name, _)| !name.contains('/')) {
+                Some((name, value)) => variables.push((name.to_owned(), value.to_owned())),
+                None => {
+                    options.builds.push(Build { path: argument.into(), variables: mem::take(&mut variables) })
+                }
+            },
         }
     }
-    if options.builds.is_empty() { Err(usage().into()) } else { Ok(options) }
+    if options.builds.is_empty() || !variables.is_empty() { Err(usage().into()) } else { Ok(options) }
 }
 
 fn run(options: &Options) -> Result<()> {
     table::print_head();
     for job in &options.jobs {
-        let builds = options.builds.iter().map(|path| Program::Narad(path));
+        let builds = options.builds.iter().map(Program::Narad);
         let mut turns: Vec<_> = builds.clone().map(|build| (build, job.load)).collect();
         match job.baseline {
             Baseline::Redis => turns.push((Program::Redis, job.load)),
@@ -96,8 +104,8 @@ fn run(options: &Options) -> Result<()> {
         let (of_builds, of_baselines) = samples.split_at(options.builds.len());
         // All builds share the one series of Redis.
         let series = options.builds.iter().zip(of_builds).zip(of_baselines.iter().cycle());
-        for (number, ((path, own), baseline)) in series.enumerate() {
-            let build = (options.builds.len() > 1).then_some(path.as_path());
+        for (number, ((build, own), baseline)) in series.enumerate() {
+            let build = (options.builds.len() > 1).then_some(Program::Narad(build));
             let first_build = of_builds.first().filter(|_| number > 0).map(Vec::as_slice);
             table::print_rows(job, &table::Series { build, own, baseline, first_build });
         }

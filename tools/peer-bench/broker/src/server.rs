@@ -3,7 +3,7 @@
 use std::{
     fmt, fs,
     net::{Ipv4Addr, SocketAddr, TcpListener},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
 };
@@ -18,16 +18,25 @@ const REDIS_OPTIONS: [&str; 8] =
 /// The unit of the times in `/proc/PID/stat`.
 const TICK: Duration = Duration::from_millis(10);
 
+/// A `narad` program, and the environment variables that only it gets.
+pub struct Build {
+    pub path: PathBuf,
+    pub variables: Vec<(String, String)>,
+}
+
 #[derive(Clone, Copy)]
 pub enum Program<'a> {
-    Narad(&'a Path),
+    Narad(&'a Build),
     Redis,
 }
 
 impl fmt::Display for Program<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Narad(path) => path.display().fmt(out),
+            Self::Narad(Build { path, variables }) => {
+                variables.iter().try_for_each(|(name, value)| write!(out, "{name}={value} "))?;
+                path.display().fmt(out)
+            }
             Self::Redis => out.write_str("redis-server"),
         }
     }
@@ -48,8 +57,9 @@ impl Server {
         let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let mut command;
         let (protocol, advice): (&'static dyn Protocol, _) = match program {
-            Program::Narad(path) => {
+            Program::Narad(Build { path, variables }) => {
                 command = Command::new(path);
+                command.envs(variables.clone());
                 command.args(["serve", "--dev", "--addr", &address.to_string(), "--data-dir"]);
                 command.arg(scratch.path().join("data"));
                 (&Http, "")

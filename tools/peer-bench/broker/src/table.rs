@@ -1,16 +1,16 @@
 //! The rows of Markdown. A value is the median of the rounds, and a ratio is the median of the ratios within a round.
 
-use std::path::Path;
-
 use crate::{
     jobs::{Baseline, Job},
+    median::Median,
+    server::Program,
     turn::Sample,
 };
 
 /// The samples of one build in one job, and those of the same rounds that it is compared with.
 pub struct Series<'a> {
     /// The build, if there are several.
-    pub build: Option<&'a Path>,
+    pub build: Option<Program<'a>>,
     pub own: &'a [Sample],
     pub baseline: &'a [Sample],
     pub first_build: Option<&'a [Sample]>,
@@ -25,7 +25,7 @@ pub fn print_head() {
 
 pub fn print_rows(job: &Job, series: &Series<'_>) {
     let Series { build, own, baseline, first_build } = *series;
-    let build = build.map(|path| format!(" ({})", path.display())).unwrap_or_default();
+    let build = build.map(|build| format!(" ({build})")).unwrap_or_default();
     let other = match job.baseline {
         Baseline::Redis => "Redis".to_owned(),
         Baseline::Partitions(count) => format!("{count} partitions"),
@@ -46,22 +46,13 @@ pub fn print_rows(job: &Job, series: &Series<'_>) {
     }
 }
 
-/// Returns the lowest value, the median and the highest value.
-fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
-    let mut values: Vec<_> = values.collect();
-    values.sort_by(f64::total_cmp);
-    let (last, at) = (values.len().saturating_sub(1), |index| values.get(index).copied().unwrap_or(f64::NAN));
-    [at(0), f64::midpoint(at(last / 2), at(last.div_ceil(2))), at(last)]
-}
-
-fn ratio(own: &[Sample], other: &[Sample], field: Field) -> String {
-    let [low, median, high] = spread(own.iter().zip(other).map(|(own, other)| field(own) / field(other)));
-    format!("{median:.2} ({low:.2} to {high:.2})")
+fn ratio(own: &[Sample], other: &[Sample], field: Field) -> Median {
+    Median::of(own.iter().zip(other).map(|(own, other)| field(own) / field(other)))
 }
 
 /// Returns the median with about three significant digits, such as 0.25, 36.4 or 33,100.
 fn value(samples: &[Sample], field: Field) -> String {
-    let [_, median, _] = spread(samples.iter().map(field));
+    let median = Median::of(samples.iter().map(field)).value;
     if median < 100.0 {
         return format!("{median:.*}", if median < 10.0 { 2 } else { 1 });
     }
