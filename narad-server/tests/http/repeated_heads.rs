@@ -80,8 +80,9 @@ async fn outcome(reconnects: bool) -> Vec<String> {
         }
     }
     narad.post("/v1/topics/t/produce", "last").await.is(202);
-    while !seen.last().unwrap().contains("last") {
-        let message = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
+    let mut message = Value::Null;
+    while message["payload"] != "last" {
+        message = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
         seen.push(json!(["offset", "key", "headers", "payload"].map(|field| &message[field])).to_string());
     }
     let is_count = |line: &&str| line.starts_with("narad_http_requests_total") && line.contains("/produce\"");
