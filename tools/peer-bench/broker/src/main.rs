@@ -86,7 +86,10 @@ fn options() -> Result<Options> {
             },
         }
     }
-    if options.builds.is_empty() || !variables.is_empty() { Err(usage().into()) } else { Ok(options) }
+    if let Some((name, _)) = variables.first() {
+        return Err(format!("{name} must come before the program that it is for").into());
+    }
+    if options.builds.is_empty() { Err(usage().into()) } else { Ok(options) }
 }
 
 fn run(options: &Options) -> Result<()> {
