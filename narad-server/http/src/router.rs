@@ -176,7 +176,7 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
 
 /// Checks the request and its caller, and reads the body. The error is the answer that refuses the request.
 ///
-/// A [`Shortcut`] needs each new check too.
+/// A [`Shortcut`] does not call this, so add any new check there too.
 async fn prepare<B>(
     app: &App,
     access: Access,

@@ -1,7 +1,7 @@
 //! Answers the produces of a connection that repeat their path and headers, without parsing those again.
 //!
-//! Only what follows from these bytes and the fixed settings is kept. Each message still has its own login, rights,
-//! topic, quotas, metrics and span.
+//! Nothing that can change is kept. Login, rights, topic and quotas are checked for each message, and each is counted
+//! and traced as usual.
 
 use std::{fmt, pin::pin};
 

@@ -18,7 +18,7 @@ const DEFAULT_ROUNDS: usize = 9;
 /// The speed of a shared machine changes within a second, so the two logs take several short turns in a round.
 const TURNS: usize = 4;
 const TURN: Duration = Duration::from_millis(50);
-/// In this time, the system gets rid of the files of the job before.
+/// A pause before each job, so that deleting the last job's files does not change its speed.
 const REST: Duration = Duration::from_secs(10);
 
 /// Appending threads, records in an append, bytes in a record.

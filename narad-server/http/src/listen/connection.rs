@@ -91,7 +91,7 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
             if !goes_on {
                 return Ok(None);
             }
-            // In this block, the response does not become a part of the connection's future.
+            // This block drops the response before the write, so the connection's future need not hold it.
             let unjoined = {
                 let learn = |head| protocol.shortcut(head);
                 let mut response = if let Some((shortcut, query, body)) = repeats.take(&mut reader, learn) {

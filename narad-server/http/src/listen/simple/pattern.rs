@@ -46,6 +46,7 @@ impl Pattern {
     pub(super) fn find<'a>(&self, bytes: &'a [u8]) -> Option<(&'a str, Range<usize>)> {
         let next = bytes.strip_prefix(&*self.before_query)?;
         let (query, next) = match next.strip_prefix(b"?") {
+            // A query with any other byte is left to the parser.
             Some(next) => {
                 split_while(next, |byte| byte.is_ascii_alphanumeric() || b"=&%+-._~:/@,".contains(byte))
             }

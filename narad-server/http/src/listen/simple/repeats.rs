@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{Reader, pattern::Pattern};
 use crate::requests::params::Query;
 
-/// One in so many other requests may replace the head, so headers that never repeat cost little.
+/// Of the requests that do not match, only one in this many can replace the head, because that parses it again.
 /// The number is prime, so that each step of a client's loop gets its turn.
 const LEARN_EVERY: u64 = 61;
 
