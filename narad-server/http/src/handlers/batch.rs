@@ -14,7 +14,7 @@ use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{Error, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
+    de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
 };
 use serde_json::value::RawValue;
 
@@ -31,13 +31,6 @@ use crate::{
 };
 
 type Millis = UpTo<{ i64::MAX as u64 }>;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BatchBody<'a> {
-    #[serde(borrow, deserialize_with = "messages")]
-    messages: Vec<MessageBody<'a>>,
-}
 
 /// A batch in which something is refused. It is read message by message, so that the error can name the first one.
 #[derive(Deserialize)]
@@ -128,15 +121,10 @@ fn parse(body: &Bytes) -> Result<Vec<Message>, ApiError> {
 /// Reads all messages at once; `None` if something is refused. If payloads make up most of the body, they are views of
 /// it instead of copies.
 fn read(body: &Bytes) -> Option<Vec<Message>> {
-    if !is_object(body) {
-        return None;
-    }
     // One check of the whole text is faster than one for each payload.
-    let batch: BatchBody<'_> = serde_json::from_str(str::from_utf8(body).ok()?).ok()?;
-    let mut messages = Vec::with_capacity(batch.messages.len());
-    for message in batch.messages {
-        messages.push(message_of(body, message).ok()?);
-    }
+    let mut json = serde_json::Deserializer::from_str(str::from_utf8(body).ok()?);
+    let mut messages = json.deserialize_map(MessagesOf(body)).ok()?;
+    json.end().ok()?;
     // A view keeps the whole body in memory. If the payloads are only a small part of it, copies take less.
     let kept: usize = messages.iter().map(|message| message.payload.len()).sum();
     if kept < body.len() / 2 {
@@ -190,30 +178,43 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
     Ok(Message { key, payload, partition, deliver, headers, ..Message::default() })
 }
 
-/// Takes only objects, and no more of them than a batch may have, so that nothing else takes memory.
-fn messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<MessageBody<'de>>, D::Error> {
-    struct Messages;
+/// Parses `{"messages":[…]}`, as the visitor of both the object and the list. Stops at too many messages, to bound memory.
+struct MessagesOf<'a>(&'a Bytes);
 
-    impl<'de> Visitor<'de> for Messages {
-        type Value = Vec<MessageBody<'de>>;
+impl<'de> DeserializeSeed<'de> for MessagesOf<'de> {
+    type Value = Vec<Message>;
 
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            write!(f, "1 to {MAX_BATCH_MESSAGES} messages")
-        }
+    fn deserialize<D: Deserializer<'de>>(self, list: D) -> Result<Self::Value, D::Error> {
+        list.deserialize_seq(self)
+    }
+}
 
-        fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-            let mut messages = Vec::new();
-            while let Some(Object(message)) = seq.next_element()? {
-                if messages.len() >= MAX_BATCH_MESSAGES {
-                    return Err(A::Error::invalid_length(messages.len() + 1, &self));
-                }
-                messages.push(message);
-            }
-            Ok(messages)
+impl<'de> Visitor<'de> for MessagesOf<'de> {
+    type Value = Vec<Message>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "1 to {MAX_BATCH_MESSAGES} messages")
+    }
+
+    /// Reads only the first field. serde_json then refuses any other.
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        match map.next_key::<String>()?.as_deref() {
+            Some("messages") => map.next_value_seed(self),
+            _ => Err(A::Error::missing_field("messages")),
         }
     }
 
-    deserializer.deserialize_seq(Messages)
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
+        // Bounded by the body's size, so that a small request reserves little.
+        let mut messages = Vec::with_capacity(MAX_BATCH_MESSAGES.min(self.0.len() / size_of::<Message>()));
+        while let Some(Object(message)) = seq.next_element()? {
+            if messages.len() >= MAX_BATCH_MESSAGES {
+                return Err(A::Error::invalid_length(messages.len() + 1, &self));
+            }
+            messages.push(message_of(self.0, message).map_err(A::Error::custom)?);
+        }
+        Ok(messages)
+    }
 }
 
 fn first_messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FirstMessages<'de>, D::Error> {
@@ -302,6 +303,28 @@ mod tests {
         {
             let error = parse(&Bytes::from(body)).unwrap_err();
             assert!(error.message.contains(name), "{body}: {}", error.message);
+        }
+    }
+
+    #[test]
+    fn both_ways_to_read_take_the_same_bodies() {
+        for (body, is_taken) in [
+            (r#" { "messages" : LIST } "#, true),
+            (r#"{"m\u0065ssages":LIST}"#, true),
+            (r#"{"messages":LIST,"messages":LIST}"#, false),
+            (r#"{"messages":LIST,"key":"k"}"#, false),
+            (r#"{"messages":LIST}{"messages":LIST}"#, false),
+            (r#"{"messages":{"messages":LIST}}"#, false),
+            (r#"{"messages":LIST,}"#, false),
+            (r#"{"messages":LIST"#, false),
+            (r#"{"other":LIST}"#, false),
+            ("LIST", false),
+            ("{}", false),
+        ] {
+            let body = Bytes::from(body.replace("LIST", r#"[{"payload":1},{"key":"k","payload":[]}]"#));
+
+            assert_eq!(read(&body).is_some(), is_taken, "{body:?}");
+            assert_eq!(read(&body), refused(&body).ok(), "{body:?}");
         }
     }
 
