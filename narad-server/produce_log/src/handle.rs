@@ -40,6 +40,8 @@ use crate::{
 
 /// How long [`ProduceLog::sync_checkpoint`] waits for messages to reach their partitions.
 const CHECKPOINT_PATIENCE: Duration = Duration::from_millis(250);
+/// A task frees a request with at least this many messages, so that its answer need not wait.
+const SLOW_TO_FREE: usize = 500;
 
 /// The produce log of a server. Clones share it. Dropping the last one stops its tasks like a crash would; use
 /// [`close`](Self::close) for a clean stop.
@@ -159,6 +161,10 @@ impl ProduceLog {
             && inner.may_skip()
             && Box::pin(inner.direct.commit_bulk(&messages, bytes)).await
         {
+            if messages.len() >= SLOW_TO_FREE {
+                // Their memory outlasts `room` until this task runs.
+                tokio::spawn(async { drop(messages) });
+            }
             return Ok(());
         }
         inner.log(messages, bytes, Some(room), None).await.map(drop)
