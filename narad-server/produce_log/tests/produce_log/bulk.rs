@@ -42,6 +42,20 @@ fn of(name: &str) -> [String; 3] {
     [0, 1, 2].map(|n| format!("{name}.{n}"))
 }
 
+#[tokio::test]
+async fn many_messages_are_freed_after_their_answer_and_a_few_before() {
+    let (produce_log, fake) = idle(&SimDisk::new(seed())).await;
+    let one = message(0, "x".repeat(256));
+
+    for (count, is_freed) in [(499, true), (500, false)] {
+        produce_log.produce(vec![one.clone(); count]).await.unwrap();
+
+        assert_eq!(one.payload.is_unique(), is_freed);
+        until("freed messages", || one.payload.is_unique()).await;
+    }
+    assert_eq!(names(&fake, 0).len(), 999);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_request_is_durable_and_visible_when_it_is_acknowledged_after_one_fsync() {
     let disk = SimDisk::new(seed());
