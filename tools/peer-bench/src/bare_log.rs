@@ -13,7 +13,6 @@ static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
 
 pub struct BareLog {
     file: File,
-    bytes: Vec<u8>,
     end: u64,
     zeroed: u64,
 }
@@ -22,13 +21,12 @@ impl BareLog {
     pub fn create(path: &Path) -> Self {
         let file = File::options().read(true).write(true).create_new(true).custom_flags(O_NOATIME).open(path);
         let file = file.expect("the bare log opens");
-        Self { file, bytes: Vec::new(), end: 0, zeroed: 0 }
+        Self { file, end: 0, zeroed: 0 }
     }
 
-    /// Appends `len` bytes, syncs them and reads them back.
-    pub fn commit(&mut self, len: usize) {
-        let Self { file, bytes, end, zeroed } = self;
-        bytes.resize(len, 1);
+    /// Appends `bytes`, syncs them, and reads them back into the same memory.
+    pub fn commit(&mut self, bytes: &mut [u8]) {
+        let (Self { file, end, zeroed }, len) = (self, bytes.len());
         let start = std::mem::replace(end, *end + len as u64);
         file.write_all_at(bytes, start).expect("the bare log writes");
         if len <= SMALL && end > zeroed {

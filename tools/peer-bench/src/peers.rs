@@ -39,8 +39,12 @@ pub fn narad(dir: &Path) -> Append {
 
 /// Opens a [`BareLog`]. It does not look at the records, and threads share no fsync.
 pub fn bare(dir: &Path) -> Append {
-    let log = Mutex::new(BareLog::create(&dir.join("log")));
-    Box::new(move |records| log.lock().expect("no append panics").commit(records.iter().map(Vec::len).sum()))
+    let log = Mutex::new((BareLog::create(&dir.join("log")), Vec::new()));
+    Box::new(move |records| {
+        let (log, filler) = &mut *log.lock().expect("no append panics");
+        filler.resize(records.iter().map(Vec::len).sum(), 1);
+        log.commit(filler);
+    })
 }
 
 /// Calls `pwrite` and `fdatasync` over existing blocks. Threads share no fsync.

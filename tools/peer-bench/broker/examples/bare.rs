@@ -1,8 +1,8 @@
-//! The least that a broker of Narad's design must do for single messages: a thread on each core serves, and another
-//! writes, syncs and reads back all that have arrived. One more copies them to a partition, and only then do consumers
-//! get them. It parses no request, and has no checksums or leases.
+//! The least that a broker of Narad's design must do: a thread on each core serves, and another writes, syncs, reads back
+//! and checks all messages that have arrived. One more commits as many bytes to a partition, and only then do consumers get
+//! an answer. It parses only the JSON of batches, and has no topics, rights, metrics or leases.
 //!
-//! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow` and `waiting`. It knows no other client.
+//! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch-1` and `waiting`. It knows no other client.
 //! With `ONE_THREAD=1`, a single thread serves, however many cores there are.
 //! With `INLINE=1`, the serving thread commits each message alone, and a disk that hangs blocks every connection.
 
@@ -24,7 +24,10 @@ use std::{
 };
 
 use bare_log::BareLog;
+use crc32c::crc32c;
 use memchr::{memchr_iter, memmem};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -33,7 +36,10 @@ use tokio::{
 };
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
-type Committer = mpsc::Sender<oneshot::Sender<()>>;
+type Committer = mpsc::Sender<(Vec<u8>, oneshot::Sender<()>)>;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const MESSAGE_BYTES: usize = 256;
 /// The fewest messages in a commit to a partition without consumers.
@@ -43,6 +49,18 @@ const LINGER: Duration = Duration::from_millis(5);
 /// The most messages in a consume with `max`.
 const BATCH: usize = 100;
 
+#[derive(Deserialize)]
+struct Batch<'a> {
+    #[serde(borrow)]
+    messages: Vec<Message<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Message<'a> {
+    #[serde(borrow)]
+    payload: &'a RawValue,
+}
+
 struct Log {
     file: Mutex<BareLog>,
     committed: AtomicUsize,
@@ -51,9 +69,13 @@ struct Log {
 }
 
 impl Log {
-    fn commit(&self, messages: usize) {
-        self.file.lock().expect("no commit panics").commit(messages * MESSAGE_BYTES);
+    /// Commits `bytes`, and returns how many messages they hold.
+    fn commit(&self, bytes: &mut [u8]) -> usize {
+        let (messages, crc) = (bytes.len() / MESSAGE_BYTES, crc32c(bytes));
+        self.file.lock().expect("no commit panics").commit(bytes);
+        assert_eq!(crc32c(bytes), crc, "other bytes were read back");
         self.committed.fetch_add(messages, Ordering::Relaxed);
+        messages
     }
 }
 
@@ -84,13 +106,18 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
     let (committer, waiting): (Committer, _) = mpsc::channel();
     let (serving, copy) = (Handle::current(), copy_thread(Arc::clone(&log), partition));
     thread::spawn(move || {
-        let mut gathered = 0;
+        let (mut joined, mut gathered) = (Vec::new(), 0);
         for first in &waiting {
-            let producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
-            log.commit(producers.len());
-            // A lone message could have gone straight to its partition.
-            let direct = usize::from(producers.len() == 1);
-            gathered += producers.len() - direct;
+            let mut producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
+            // A lone request could have gone straight to its partition.
+            let direct = if let [(bytes, _)] = &mut *producers {
+                log.commit(bytes)
+            } else {
+                joined.clear();
+                producers.iter().for_each(|(bytes, _)| joined.extend_from_slice(bytes));
+                gathered += log.commit(&mut joined);
+                0
+            };
             if gathered >= if log.is_read.load(Ordering::Relaxed) { 1 } else { GATHERED } {
                 copy.send(mem::take(&mut gathered)).expect("no copy panics");
             }
@@ -98,7 +125,7 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
             // One task wakes them all: each wake from this thread would cost a system call.
             serving.spawn(async move {
                 log.undelivered.add_permits(direct);
-                producers.into_iter().for_each(|producer| _ = producer.send(()));
+                producers.into_iter().for_each(|(_, producer)| _ = producer.send(()));
             });
         }
     });
@@ -109,24 +136,32 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
 fn copy_thread(log: Arc<Log>, mut partition: BareLog) -> mpsc::Sender<usize> {
     let (serving, (copy, copies)) = (Handle::current(), mpsc::channel());
     thread::spawn(move || {
+        let mut filler = Vec::new();
         for first in &copies {
             thread::sleep(LINGER);
             let (messages, log) = (first + copies.try_iter().sum::<usize>(), Arc::clone(&log));
-            partition.commit(messages * MESSAGE_BYTES);
+            filler.resize(messages * MESSAGE_BYTES, 1);
+            partition.commit(&mut filler);
             serving.spawn(async move { log.undelivered.add_permits(messages) });
         }
     });
     copy
 }
 
-/// Takes each read for a whole request.
+/// Assumes that one read is one request. A batch is read until `]}`.
 async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer>) -> Result<()> {
     stream.set_nodelay(true)?;
     let delivery = format!(r#"{{"receipt_handle":"0","payload":"{:MESSAGE_BYTES$}"}}"#, "");
     let mut request = Vec::with_capacity(4096);
     while stream.read_buf(&mut request).await? > 0 {
-        let body = if request.starts_with(b"POST /v1/topics/bench/produce") {
-            produce(&log, committer.as_ref()).await?;
+        let body = if request.starts_with(b"POST /v1/topics/bench/produce/batch") {
+            while !request.ends_with(b"]}") && stream.read_buf(&mut request).await? > 0 {}
+            produce(payloads_of_batch(&request)?, &log, committer.as_ref()).await?;
+            String::new()
+        } else if request.starts_with(b"POST /v1/topics/bench/produce") {
+            // Pads the short requests of the set-up, so that each counts as one message.
+            request.resize(request.len().max(MESSAGE_BYTES), 0);
+            produce(request[request.len() - MESSAGE_BYTES..].to_vec(), &log, committer.as_ref()).await?;
             String::new()
         } else if request.starts_with(b"GET /v1/topics/bench/consume") {
             log.is_read.store(true, Ordering::Relaxed);
@@ -150,13 +185,19 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
     Ok(())
 }
 
-async fn produce(log: &Log, committer: Option<&Committer>) -> Result<()> {
+fn payloads_of_batch(request: &[u8]) -> Result<Vec<u8>> {
+    let (_, body) = str::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
+    let (Batch { messages }, mut bytes) = (serde_json::from_str(body)?, Vec::with_capacity(body.len()));
+    messages.iter().for_each(|message| bytes.extend_from_slice(message.payload.get().as_bytes()));
+    Ok(bytes)
+}
+
+async fn produce(mut bytes: Vec<u8>, log: &Log, committer: Option<&Committer>) -> Result<()> {
     let Some(committer) = committer else {
-        log.commit(1);
-        log.undelivered.add_permits(1);
+        log.undelivered.add_permits(log.commit(&mut bytes));
         return Ok(());
     };
     let (done, committed) = oneshot::channel();
-    committer.send(done)?;
+    committer.send((bytes, done))?;
     Ok(committed.await?)
 }
