@@ -40,7 +40,7 @@ use crate::{
 
 /// How long [`ProduceLog::sync_checkpoint`] waits for messages to reach their partitions.
 const CHECKPOINT_PATIENCE: Duration = Duration::from_millis(250);
-/// A task frees a request with at least this many messages, so that its answer need not wait.
+/// A bulk request with at least this many messages is freed by a separate task, so that its answer need not wait.
 const SLOW_TO_FREE: usize = 500;
 
 /// The produce log of a server. Clones share it. Dropping the last one stops its tasks like a crash would; use
@@ -162,7 +162,7 @@ impl ProduceLog {
             && Box::pin(inner.direct.commit_bulk(&messages, bytes)).await
         {
             if messages.len() >= SLOW_TO_FREE {
-                // Their memory outlasts `room` until this task runs.
+                // From the answer until this task runs, their memory counts against no limit.
                 tokio::spawn(async { drop(messages) });
             }
             return Ok(());
