@@ -23,12 +23,16 @@ pub struct Load {
     pub consume_max: usize,
     /// Sends one message at a time to a consumer that waits for it, with pauses.
     pub paced: bool,
+    /// The producers are those of `narad bench`.
+    pub by_command: bool,
 }
 
 #[derive(Clone, Copy)]
 pub enum Baseline {
     /// Redis, with the job's load on one stream.
     Redis,
+    /// The measured build, with this program's clients in place of `narad bench`.
+    OwnClients,
     /// The measured build, with the job's load on this many partitions.
     Partitions(usize),
 }
@@ -72,6 +76,7 @@ const fn producers(producers: usize) -> Load {
         delayed: false,
         consume_max: 1,
         paced: false,
+        by_command: false,
     }
 }
 
@@ -90,6 +95,11 @@ const fn against_redis(name: &'static str, what: &'static str, load: Load) -> Jo
 const fn spread(name: &'static str, what: &'static str, partitions: usize, load: Load) -> Job {
     let load = Load { partitions, ..load };
     Job { name, what, load, baseline: Baseline::Partitions(6), figures: RATE }
+}
+
+const fn command(name: &'static str, what: &'static str, load: Load) -> Job {
+    let load = Load { by_command: true, ..load };
+    Job { name, what, load, baseline: Baseline::OwnClients, figures: RATE }
 }
 
 pub const JOBS: &[Job] = &[
@@ -164,6 +174,14 @@ pub const JOBS: &[Job] = &[
     against_redis(
         "batch-4",
         "messages in batches of 1,000, 4 connections",
+        Load { batch: 1000, ..producers(4) },
+    ),
+    command("command-1", "`narad bench`, 1 connection", producers(1)),
+    command("command-64", "`narad bench`, 64 connections", producers(64)),
+    command("command-256", "`narad bench`, 256 connections", producers(256)),
+    command(
+        "command-batch",
+        "`narad bench`, batches of 1,000, 4 connections",
         Load { batch: 1000, ..producers(4) },
     ),
     Job { figures: MEMORY, ..against_redis("memory", "resident memory", producers(256)) },

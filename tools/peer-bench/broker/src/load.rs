@@ -16,7 +16,7 @@ use crate::{
     server::Server,
 };
 
-const PAYLOAD_BYTES: usize = 256;
+pub const PAYLOAD_BYTES: usize = 256;
 /// The number of different payloads, and of different keys.
 const PAYLOADS: usize = 4000;
 /// In this time a consumer begins to wait, and the server becomes idle.

@@ -1,5 +1,6 @@
 //! Measures builds of the broker and Redis Streams in turns, and prints rows of Markdown; see ../README.md.
 
+mod command;
 mod connection;
 mod cycle;
 mod http;
@@ -99,6 +100,9 @@ fn run(options: &Options) -> Result<()> {
         let mut turns: Vec<_> = builds.clone().map(|build| (build, job.load)).collect();
         match job.baseline {
             Baseline::Redis => turns.push((Program::Redis, job.load)),
+            Baseline::OwnClients => {
+                turns.extend(builds.map(|build| (build, Load { by_command: false, ..job.load })));
+            }
             Baseline::Partitions(partitions) => {
                 turns.extend(builds.map(|build| (build, Load { partitions, ..job.load })));
             }

@@ -45,7 +45,8 @@ impl fmt::Display for Program<'_> {
 /// Dropping it kills the process and deletes its files.
 pub struct Server {
     pub protocol: &'static dyn Protocol,
-    address: SocketAddr,
+    pub program: PathBuf,
+    pub address: SocketAddr,
     process: Child,
     scratch: TempDir,
 }
@@ -74,7 +75,7 @@ impl Server {
         let output = fs::File::create(scratch.path().join("output"))?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let process = command.spawn().map_err(|error| format!("cannot start it: {error}{advice}"))?;
-        Ok(Self { protocol, address, process, scratch })
+        Ok(Self { protocol, program: command.get_program().into(), address, process, scratch })
     }
 
     /// Returns a connection once the server is ready, or its output if it ends before.

@@ -28,6 +28,7 @@ pub fn print_rows(job: &Job, series: &Series<'_>) {
     let build = build.map(|build| format!(" ({build})")).unwrap_or_default();
     let other = match job.baseline {
         Baseline::Redis => "Redis".to_owned(),
+        Baseline::OwnClients => "broker-bench".to_owned(),
         Baseline::Partitions(count) => format!("{count} partitions"),
     };
     let processor: Field = |sample| sample.processor_us;

@@ -9,7 +9,7 @@ use std::{
 use tokio::{runtime, task::LocalSet, time};
 
 use crate::{
-    Result,
+    Result, command,
     connection::Connection,
     jobs::Load,
     load::Clients,
@@ -86,6 +86,11 @@ async fn run(
     load: Load,
     duration: Duration,
 ) -> Result<(Duration, Vec<Duration>)> {
+    if load.by_command {
+        let (messages, elapsed) = command::produce(server, load, duration)?;
+        clients.accepted.update(|accepted| accepted + messages);
+        return Ok((elapsed, Vec::new()));
+    }
     if load.backlog > 0 {
         return Ok((clients.drain(server, duration).await?, Vec::new()));
     }
