@@ -10,6 +10,8 @@ use crate::{Result, http::values, jobs::Load, load::PAYLOAD_BYTES, server::Serve
 /// Produces with the program of `server`. Returns how many messages it reports, and in what time. Blocks.
 pub fn produce(server: &Server, load: Load, duration: Duration) -> Result<(usize, Duration)> {
     let output = Command::new(&server.program)
+        .env_remove("NARAD_CONTEXT")
+        .env_remove("NARAD_USER")
         .args(["bench", "bench", "--json"])
         .arg(format!("--server=http://{}", server.address))
         .arg(format!("--connections={}", load.producers))

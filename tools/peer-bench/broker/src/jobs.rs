@@ -23,7 +23,7 @@ pub struct Load {
     pub consume_max: usize,
     /// Sends one message at a time to a consumer that waits for it, with pauses.
     pub paced: bool,
-    /// The producers are those of `narad bench`.
+    /// Produces with `narad bench`.
     pub by_command: bool,
 }
 
