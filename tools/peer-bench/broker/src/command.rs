@@ -7,12 +7,14 @@ use std::{
 
 use crate::{Result, http::values, jobs::Load, load::PAYLOAD_BYTES, server::Server};
 
-/// Produces with the program of `server`. Returns how many messages it reports, and in what time. Blocks.
+/// Runs `narad bench` from the same binary as `server`. Returns the number of messages and the time that it reports. Blocks.
 pub fn produce(server: &Server, load: Load, duration: Duration) -> Result<(usize, Duration)> {
+    let topic = "bench";
     let output = Command::new(&server.program)
+        // With a login, it could ask for a password.
         .env_remove("NARAD_CONTEXT")
         .env_remove("NARAD_USER")
-        .args(["bench", "bench", "--json"])
+        .args(["bench", topic, "--json"])
         .arg(format!("--server=http://{}", server.address))
         .arg(format!("--connections={}", load.producers))
         .arg(format!("--batch={}", load.batch))
