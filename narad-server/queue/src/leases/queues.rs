@@ -249,7 +249,12 @@ impl Queues {
                 topics.forgotten.pop_front();
             }
             topics.forgotten.push_back(id);
-            topics.by_id.extract_if(id..=QueueId { group: last_group, ..id }, |_, _| true).collect()
+            let removed =
+                topics.by_id.extract_if(id..=QueueId { group: last_group, ..id }, |_, _| true).collect();
+            if topics.of(id.topic).next().is_none() {
+                self.shared.signals.unwatch(id.topic);
+            }
+            removed
         };
         for (_, queue) in queues {
             queue.with(|state| {

@@ -140,6 +140,7 @@ impl Shared {
         }
         let newest = topics.changed.get(&id.topic).filter(|changed| changed.version > topic.version);
         let topic = QueueTopic { group: topic.group.clone(), ..newest.unwrap_or(topic).clone() };
+        self.signals.watch(id.topic);
         let queue = topics.by_id.entry(id).or_insert_with(|| Arc::new(TopicQueue::new(&topic)));
         Some(Arc::clone(queue))
     }

@@ -9,7 +9,7 @@ use narad_core::{
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{WakeNotifier, WakeReason},
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::group::QueueId;
@@ -20,6 +20,8 @@ pub(super) type Ready = BTreeSet<Option<PartitionId>>;
 /// Collects the events that wake the pump. The logs hold it as their notifier, so it must not refer to them.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
+    /// The topics that have a queue. Commits to other topics are ignored.
+    watched: RwLock<HashSet<Incarnation>>,
     /// Topics that may have records.
     ready: Mutex<HashMap<Incarnation, Ready>>,
     /// When to look at a queue again: a lease ends, a message is due, or a partition is opened again.
@@ -28,6 +30,15 @@ pub(super) struct Signals {
 }
 
 impl Signals {
+    /// Lets the commits to a topic wake the pump. Call it before a new queue first looks at the logs.
+    pub(super) fn watch(&self, id: Incarnation) {
+        self.watched.write().insert(id);
+    }
+
+    pub(super) fn unwatch(&self, id: Incarnation) {
+        self.watched.write().remove(&id);
+    }
+
     /// Notes that a topic may have records in `partition`, or in any if it is `None`.
     pub(super) fn ready(&self, id: Incarnation, partition: Option<PartitionId>) {
         self.ready.lock().entry(id).or_default().insert(partition);
@@ -78,7 +89,9 @@ impl WakeNotifier for Signals {
 
     fn wake(&self, log: &LogIdentity, reason: WakeReason) {
         // A closing log has nothing new, and must not be reopened for waiting consumers: its topic may be deleted.
-        if let Some(id) = log.incarnation.filter(|_| reason != WakeReason::Closed) {
+        if let Some(id) = log.incarnation.filter(|_| reason != WakeReason::Closed)
+            && self.watched.read().contains(&id)
+        {
             self.ready(id, Some(log.partition));
         }
     }
@@ -86,5 +99,26 @@ impl WakeNotifier for Signals {
     /// Always prompt: `wake` only inserts into a set and wakes a task.
     fn is_prompt(&self) -> bool {
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn only_commits_to_a_watched_topic_wake_the_pump() {
+        let (signals, [one, other]) = (Signals::default(), [1, 2].map(Incarnation::new));
+        let wakes = |id| {
+            signals.wake(&LogIdentity::partition("t", id, PartitionId(0)), WakeReason::Committed);
+            signals.woken().now_or_never().is_some()
+        };
+
+        signals.watch(one);
+        assert_eq!([one, other].map(wakes), [true, false]);
+        signals.unwatch(one);
+        assert!(!wakes(one));
     }
 }

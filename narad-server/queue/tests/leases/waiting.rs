@@ -15,7 +15,7 @@ use narad_core::{
 };
 use narad_queue::{
     headers::DELIVER_AT,
-    leases::{QueueError, Settle},
+    leases::{Group, QueueError, QueueTopic, Settle},
 };
 
 use crate::support::{BOUND, Bed, HOUR, ID, pinned, poll, text, texts, wait};
@@ -32,6 +32,23 @@ async fn those_who_wait_are_served_in_the_order_in_which_they_came() {
     assert_eq!(texts(&second.await.unwrap().unwrap()), ["b"], "pinned, and it came before the third");
     bed.put(1, &["c"]);
     assert_eq!(texts(&third.await.unwrap().unwrap()), ["c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_wakes_a_consumer_after_another_group_was_deleted_and_after_a_restore() {
+    let bed = Bed::open(&SimDisk::new(seed()));
+    let waiting = bed.park(wait(BOUND)).await;
+    bed.queues.forget_group(&QueueTopic { group: Group { id: 1, ..Group::default() }, ..bed.topic.clone() });
+    // The pump must be asleep, or it would find the message without a wake.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    bed.put(1, &["a"]);
+    bed.ack(waiting.await.unwrap().unwrap().first().expect("a wake")).await;
+
+    bed.queues.forget("orders", ID);
+    bed.queues.restore(ID);
+    let waiting = bed.park(wait(BOUND)).await;
+    bed.put(1, &["b"]);
+    assert_eq!(texts(&waiting.await.unwrap().unwrap()), ["b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
