@@ -15,8 +15,8 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 
-/// After so many polls in a row, the future yields to other tasks.
-const POLLS: usize = 2;
+/// After so many polls in a row, the future yields to other tasks. Each piece of a large body takes one poll.
+const POLLS: usize = 8;
 
 /// Notes a wake, and passes it on unless the task is running.
 #[derive(Default)]
