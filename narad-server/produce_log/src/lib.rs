@@ -28,6 +28,7 @@ pub mod partitioner;
 pub mod partitions;
 pub mod spans;
 mod staged;
+mod wake_pipe;
 
 pub use error::ProduceLogError;
 pub use handle::ProduceLog;
@@ -36,3 +37,5 @@ pub use lanes::FailingPartition;
 pub use log::dispatched::Dispatched;
 pub use options::ProduceLogOptions;
 pub use staged::Staged;
+#[doc(hidden)]
+pub use wake_pipe::WakePipe;

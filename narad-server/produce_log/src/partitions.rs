@@ -11,6 +11,8 @@ use narad_core::{
     store::TopicSpec,
 };
 
+use crate::WakePipe;
+
 /// The maximum number of lookups per use of a log. On a busy machine, an idle log can be closed between lookup and use.
 const LOOKUPS: usize = 8;
 
@@ -46,6 +48,13 @@ pub trait Partitions: Send + Sync + 'static {
     fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
         _ = (topic, id);
         Duration::ZERO
+    }
+
+    /// Returns the pipe that wakes a lone producer of the topic, if that pays. Never waits.
+    #[doc(hidden)]
+    fn wake_pipe(&self, topic: &str, id: Incarnation) -> Option<&Arc<WakePipe>> {
+        _ = (topic, id);
+        None
     }
 
     /// Commits copies of `records` to a partition that is in another store.

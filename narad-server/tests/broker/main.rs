@@ -26,6 +26,7 @@ mod front_ends;
 mod group_metrics;
 #[cfg(feature = "codec-aead")]
 mod keys;
+mod lone_producer;
 mod lost_messages;
 mod many_waiting;
 mod metadata_comes_back;

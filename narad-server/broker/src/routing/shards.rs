@@ -48,7 +48,7 @@ pub(crate) struct Shards {
     pub(crate) meta: Metadata,
     pub(super) meta_version: watch::Receiver<u64>,
     pub(super) runtime: Runtime,
-    pub(super) common: Arc<Common>,
+    pub(crate) common: Arc<Common>,
     /// True for a single broker whose only shard is `home`.
     pub(super) is_alone: bool,
     /// `home`, for the calls that are for this node and not for a shard.

@@ -22,7 +22,10 @@ use narad_core::{
     store::{Store, TopicSpec},
 };
 use narad_meta::{Topic, TopicChange};
-use narad_produce_log::partitions::{Lookup, Partitions};
+use narad_produce_log::{
+    WakePipe,
+    partitions::{Lookup, Partitions},
+};
 use tokio::sync::watch;
 
 use super::{
@@ -297,6 +300,15 @@ impl Catalog {
         self.get(name).filter(|entry| entry.topic.id == id)
     }
 
+    /// Returns a cached topic, unless it counts as read even while no call reads it.
+    fn unless_always_read(&self, topic: &str, id: Incarnation) -> Option<Arc<Hosted>> {
+        // With leisure, a bucket would store the longer produce log in its checkpoints.
+        if self.readers.has_notifier || self.runtime.disk().replica().is_some() {
+            return None;
+        }
+        self.cached(topic, id).filter(|cached| cached.topic.children.is_empty())
+    }
+
     fn get(&self, name: &str) -> Option<Arc<Hosted>> {
         self.entries.get(name).map(|entry| Arc::clone(&entry))
     }
@@ -392,12 +404,13 @@ impl Partitions for Catalog {
     }
 
     fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
-        // A bucket would store the longer produce log in its checkpoints.
-        if self.readers.has_notifier || self.runtime.disk().replica().is_some() {
-            return Duration::ZERO;
-        }
-        let childless = self.cached(topic, id).filter(|cached| cached.topic.children.is_empty());
-        childless.map_or(Duration::ZERO, |cached| cached.state.demand.give_leisure())
+        self.unless_always_read(topic, id).map_or(Duration::ZERO, |cached| cached.state.demand.give_leisure())
+    }
+
+    fn wake_pipe(&self, topic: &str, id: Incarnation) -> Option<&Arc<WakePipe>> {
+        let pipe = self.common.wake_pipe.get()?.as_ref()?;
+        // A waiting consumer needs a second serving thread anyway, and the pipe would only delay it.
+        (!self.unless_always_read(topic, id)?.state.demand.is_read()).then_some(pipe)
     }
 
     async fn copy_elsewhere(

@@ -31,11 +31,21 @@ struct State {
 /// A running call that reads a topic.
 pub(super) struct Reading<'a>(&'a Demand);
 
+impl State {
+    fn is_read(&self) -> bool {
+        self.readers > 0 || self.read_until > Some(Instant::now())
+    }
+}
+
 impl Demand {
+    pub(super) fn is_read(&self) -> bool {
+        self.0.lock().is_read()
+    }
+
     /// Returns how long a lane may gather from now on.
     pub(super) fn give_leisure(&self) -> Duration {
         let mut state = self.0.lock();
-        if state.readers > 0 || state.read_until > Some(Instant::now()) {
+        if state.is_read() {
             return Duration::ZERO;
         }
         state.is_behind = true;

@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use narad_core::{
     store::{Store, StoreOptions},
 };
 use narad_meta::{MetaStore, RedbMetaStore, is_local_shard};
-use narad_produce_log::partitions::Partitions;
+use narad_produce_log::{WakePipe, partitions::Partitions};
 use narad_queue::{
     fanout::{self, Fanout},
     leases::{DeadLetters, Queues},
@@ -47,6 +47,8 @@ use crate::{
 pub(crate) struct Common {
     pub(crate) settings: BrokerSettings,
     pub(crate) others: Others,
+    /// The first listener opens it, because a broker without one may lack tokio's I/O driver.
+    pub(crate) wake_pipe: OnceLock<Option<Arc<WakePipe>>>,
     registry: Arc<Registry>,
     options: StoreOptions,
 }
@@ -60,7 +62,13 @@ impl Common {
     ) -> Arc<Self> {
         let mut options = store_options(&settings.storage);
         adjust(&mut options);
-        Arc::new(Self { settings, others: Others::default(), registry: Arc::new(registry), options })
+        Arc::new(Self {
+            settings,
+            others: Others::default(),
+            wake_pipe: OnceLock::new(),
+            registry: Arc::new(registry),
+            options,
+        })
     }
 }
 

@@ -117,7 +117,11 @@ impl Direct {
         }
         let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
         let mut commit = commit(&log, std::slice::from_ref(message), message.size(), noted.clone());
-        match timeout(options.direct_patience, &mut commit).await {
+        let outcome = match self.lanes.partitions.wake_pipe(&route.topic, route.id) {
+            Some(pipe) => timeout(options.direct_patience, pipe.wait(&mut commit)).await,
+            None => timeout(options.direct_patience, &mut commit).await,
+        };
+        match outcome {
             Ok(Ok(_)) => Tried::Done,
             Ok(Err(_)) => Tried::No,
             Err(_) => {

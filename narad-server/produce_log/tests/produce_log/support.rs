@@ -4,7 +4,7 @@ use std::{
     collections::{HashMap, HashSet},
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
@@ -23,7 +23,7 @@ use narad_core::{
     testkit::{Call, CallKind, SimDisk},
 };
 use narad_produce_log::{
-    ProduceLog, ProduceLogError, ProduceLogOptions, Staged,
+    ProduceLog, ProduceLogError, ProduceLogOptions, Staged, WakePipe,
     partitions::{Lookup, Partitions},
 };
 use parking_lot::Mutex;
@@ -55,6 +55,7 @@ pub(crate) struct Fake {
     topic: Mutex<Option<Arc<TopicSpec>>>,
     /// The next lane that asks takes this leisure.
     pub(crate) next_leisure: Mutex<Duration>,
+    wake_pipe: OnceLock<Option<Arc<WakePipe>>>,
 }
 
 impl Fake {
@@ -73,6 +74,7 @@ impl Fake {
             too_large: Mutex::default(),
             topic: Mutex::default(),
             next_leisure: Mutex::default(),
+            wake_pipe: OnceLock::new(),
         })
     }
 
@@ -222,6 +224,10 @@ impl Partitions for Fake {
 
     fn leisure(&self, _: &str, _: Incarnation) -> Duration {
         std::mem::take(&mut self.next_leisure.lock())
+    }
+
+    fn wake_pipe(&self, _: &str, _: Incarnation) -> Option<&Arc<WakePipe>> {
+        self.wake_pipe.get_or_init(WakePipe::open).as_ref()
     }
 
     fn count(&self, _: &str, _: Incarnation) -> u32 {

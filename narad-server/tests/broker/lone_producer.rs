@@ -1,0 +1,76 @@
+//! Which thread wakes a lone producer.
+
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{Arc, mpsc},
+    task::{Context, Wake, Waker},
+    thread,
+    time::Duration,
+};
+
+use narad_server::broker::{
+    Offset, PartitionId, ReadRun,
+    front_end::{Socket, Stopper},
+};
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::simulated::{Simulated, message};
+
+/// Passes each wake on, and reports whether a thread of the engine made it.
+struct Witness(Waker, mpsc::Sender<bool>);
+
+impl Wake for Witness {
+    fn wake(self: Arc<Self>) {
+        _ = self.1.send(thread::current().name().is_some_and(|name| name.starts_with("narad-io")));
+        self.0.wake_by_ref();
+    }
+}
+
+/// Produces until 20 wakes in a row come from the expected side. On a busy machine, some messages take the produce log.
+async fn expect_wakes(simulated: &Simulated, by_engine: bool) {
+    let ((report, wakes), mut in_a_row) = (mpsc::channel(), 0);
+    let produce = async {
+        while in_a_row < 20 {
+            let producer = simulated.session.producer("orders").unwrap();
+            let mut produce = pin!(producer.produce_batch(vec![message("x")]));
+            let witnessed = poll_fn(|cx| {
+                let waker = Arc::new(Witness(cx.waker().clone(), report.clone())).into();
+                produce.as_mut().poll(&mut Context::from_waker(&waker))
+            });
+            witnessed.await.unwrap();
+            for wake in wakes.try_iter() {
+                in_a_row = if wake == by_engine { in_a_row + 1 } else { 0 };
+            }
+        }
+    };
+    assert!(timeout(Duration::from_secs(60), produce).await.is_ok(), "by the engine: {by_engine}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_pipe_wakes_it_only_if_the_broker_listens_and_the_topic_is_not_read() {
+    let (simulated, stopper) = (Simulated::start().await, Stopper::default());
+    simulated.create("orders", json!({})).await;
+    expect_wakes(&simulated, true).await;
+
+    let socket = Socket::bind(&"127.0.0.1:0".parse().unwrap(), true).await.unwrap();
+    let (listener, stop) = (socket.listen(&simulated.broker, 1).unwrap(), stopper.stop());
+    tokio::spawn(async move { listener.serve(&stop, |_, _| async {}).await });
+    expect_wakes(&simulated, false).await;
+
+    let consumer = simulated.consumer("orders", "");
+    let read = async {
+        let (from, wait) = (Offset::from(u32::MAX), Duration::from_secs(10));
+        loop {
+            consumer
+                .read_run(ReadRun { partition: PartitionId(0), from, max: 1, max_bytes: 1, wait })
+                .await
+                .unwrap();
+        }
+    };
+    tokio::select! {
+        () = expect_wakes(&simulated, true) => {}
+        () = read => {}
+    }
+}
