@@ -6,6 +6,7 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
+use futures_util::future::Either;
 use narad_core::{
     Error,
     format::{Batch, Offset},
@@ -117,11 +118,11 @@ impl Direct {
         }
         let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
         let mut commit = commit(&log, std::slice::from_ref(message), message.size(), noted.clone());
-        let outcome = match self.lanes.partitions.wake_pipe(&route.topic, route.id) {
-            Some(pipe) => timeout(options.direct_patience, pipe.wait(&mut commit)).await,
-            None => timeout(options.direct_patience, &mut commit).await,
+        let committed = match self.lanes.partitions.wake_pipe(&route.topic, route.id) {
+            Some(pipe) => Either::Left(pipe.wait(&mut commit)),
+            None => Either::Right(&mut commit),
         };
-        match outcome {
+        match timeout(options.direct_patience, committed).await {
             Ok(Ok(_)) => Tried::Done,
             Ok(Err(_)) => Tried::No,
             Err(_) => {
