@@ -50,7 +50,7 @@ pub trait Partitions: Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns the pipe that wakes a lone producer of the topic, if that pays. Never waits.
+    /// Returns the pipe that wakes a lone producer of the topic, or `None` to wake it directly. Never waits.
     #[doc(hidden)]
     fn wake_pipe(&self, topic: &str, id: Incarnation) -> Option<&Arc<WakePipe>> {
         _ = (topic, id);

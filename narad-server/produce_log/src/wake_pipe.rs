@@ -22,7 +22,7 @@ pub struct WakePipe {
 }
 
 impl WakePipe {
-    /// Returns `None` if the runtime has only one thread, or the system gives no pipe.
+    /// Returns `None` if the runtime has only one thread, or the pipe cannot be created.
     ///
     /// # Panics
     /// Outside of a tokio runtime with an I/O driver.

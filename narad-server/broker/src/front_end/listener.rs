@@ -39,6 +39,7 @@ impl Listener {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        // The pipe needs tokio's I/O driver, which a listener always has.
         self.broker.0.shards.common.wake_pipe.get_or_init(WakePipe::open);
         let (mut open, mut late) = (JoinSet::new(), JoinSet::new());
         let mut begun = pin!(stop.begun());

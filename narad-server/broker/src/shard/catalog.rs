@@ -300,7 +300,7 @@ impl Catalog {
         self.get(name).filter(|entry| entry.topic.id == id)
     }
 
-    /// Returns a cached topic, unless it counts as read even while no call reads it.
+    /// Returns a cached topic. `None` with a notifier, a bucket or children, because it then always counts as read.
     fn unless_always_read(&self, topic: &str, id: Incarnation) -> Option<Arc<Hosted>> {
         // With leisure, a bucket would store the longer produce log in its checkpoints.
         if self.readers.has_notifier || self.runtime.disk().replica().is_some() {
