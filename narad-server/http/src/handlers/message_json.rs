@@ -1,6 +1,9 @@
 //! Encodes messages as JSON. The object is written by hand, so that a JSON payload is passed on byte for byte.
 
-use std::io::{self, Write};
+use std::{
+    borrow::Cow,
+    io::{self, Write},
+};
 
 use axum::{
     body::Body,
@@ -21,14 +24,15 @@ use serde_json::value::RawValue;
 use crate::{ApiError, requests::headers::JsonHeaders};
 
 /// Everything except the payload. At least one field is always present, so the payload can follow a comma.
-#[derive(Serialize, JsonSchema)]
+// The `serde` attributes only tell the schema which fields `write` can leave out.
+#[derive(JsonSchema)]
 #[schemars(rename = "Message", transform = with_payload)]
 struct Head<'a> {
     topic: &'a str,
     partition: u32,
     offset: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
+    key: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_encoding: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,10 +44,38 @@ struct Head<'a> {
     payload_type: &'static str,
     timestamp: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    receipt_handle: Option<String>,
+    #[schemars(with = "Option<String>")]
+    receipt_handle: Option<Receipt>,
     /// How often the message was delivered to the group, this time included. Only with a lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     deliveries: Option<u32>,
+}
+
+impl Head<'_> {
+    /// Leaves the object open. A derived `Serialize` is slower, because it searches each name for characters to escape.
+    fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
+        field(body, r#"{"topic":"#, Some(self.topic))?;
+        field(body, r#","partition":"#, Some(self.partition))?;
+        field(body, r#","offset":"#, Some(self.offset))?;
+        field(body, r#","key":"#, self.key.as_deref())?;
+        field(body, r#","key_encoding":"#, self.key_encoding)?;
+        field(body, r#","payload_encoding":"#, self.payload_encoding)?;
+        field(body, r#","headers":"#, Some(self.headers).filter(|headers| !headers.is_empty()))?;
+        field(body, r#","payload_type":"#, Some(self.payload_type))?;
+        field(body, r#","timestamp":"#, Some(self.timestamp))?;
+        if let Some(receipt) = self.receipt_handle {
+            write!(body, r#","receipt_handle":"{receipt}""#)?;
+        }
+        field(body, r#","deliveries":"#, self.deliveries)
+    }
+}
+
+/// Appends `start` and the value as JSON, or nothing if there is no value.
+#[inline]
+fn field(body: &mut Vec<u8>, start: &str, value: Option<impl Serialize>) -> io::Result<()> {
+    let Some(value) = value else { return Ok(()) };
+    body.extend_from_slice(start.as_bytes());
+    Ok(serde_json::to_writer(body, &value)?)
 }
 
 /// The lease of a message.
@@ -167,8 +199,8 @@ impl Object<'_> {
         let (payload_type, payload) = classify(record);
         let (key, key_encoding) = match std::str::from_utf8(&record.key) {
             Ok("") => (None, None),
-            Ok(key) => (Some(key.to_owned()), None),
-            Err(_) => (Some(STANDARD.encode(&record.key)), Some("base64")),
+            Ok(key) => (Some(key.into()), None),
+            Err(_) => (Some(STANDARD.encode(&record.key).into()), Some("base64")),
         };
         let head = Head {
             topic,
@@ -180,11 +212,10 @@ impl Object<'_> {
             headers: &record.headers,
             payload_type,
             timestamp: record.committed_at_ms.div_euclid(1000),
-            receipt_handle: lease.map(|lease| lease.receipt.to_string()),
+            receipt_handle: lease.map(|lease| lease.receipt),
             deliveries: lease.map(|lease| lease.deliveries),
         };
-        serde_json::to_writer(&mut *body, &head)?;
-        body.pop();
+        head.write(body)?;
         body.extend_from_slice(b",\"payload\":");
         match payload {
             Payload::Json(json) => body.extend_from_slice(json.as_bytes()),
@@ -215,6 +246,8 @@ fn classify(record: &Record) -> (&'static str, Payload<'_>) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use narad_core::format::{Batch, Offset, RecordParts};
     use serde_json::{Value, json};
 
@@ -263,6 +296,19 @@ mod tests {
             (&value["payload"], &value["payload_type"], value.get("key")),
             (&json!(""), &json!("text"), None)
         );
+    }
+
+    #[test]
+    fn the_written_fields_are_those_of_the_schema() {
+        let raw = bytes::Bytes::copy_from_slice(&Batch::of(b"\xff", b"\xff").as_bytes()[4..]);
+        let mut record = Record::decode(Offset::ZERO, &raw).unwrap();
+        record.headers = Headers::new([("name", None)]).unwrap();
+        let lease = Lease { receipt: "2:0:5".parse().unwrap(), deliveries: 1 };
+        let names = |object: &Value| BTreeSet::from_iter(object.as_object().unwrap().keys().cloned());
+
+        let written = serde_json::from_slice(&encode(&record, Some(lease))).unwrap();
+
+        assert_eq!(names(&written), names(&schemars::schema_for!(Head<'_>).as_value()["properties"]));
     }
 
     #[test]
