@@ -258,6 +258,7 @@ impl Reader<'_> {
         for range in batch.unreadable {
             self.pass_over(partition, range);
         }
+        self.read.reserve(batch.records.len());
         for record in batch.records {
             let index = self.waiter.held.binary_search_by_key(&(partition, record.offset), place);
             let Some(&grant) = index.ok().and_then(|index| self.waiter.held.get(index)) else { continue };
@@ -289,20 +290,19 @@ impl Reader<'_> {
     fn lease(&mut self) -> Vec<Delivery> {
         let read = std::mem::take(&mut self.read);
         self.bytes = 0;
-        let now = self.shared.now();
         let mut grants: Vec<Receipt> = read.iter().map(|(grant, _)| *grant).collect();
         grants.sort_by_key(place);
         self.waiter.held.retain(|held| grants.binary_search_by_key(&place(held), place).is_err());
         let deliveries = self.queue.with(|state| {
-            let length = self.visibility.unwrap_or(state.topic.visibility);
-            let mut deliveries = Vec::new();
+            let (now, length) = (self.shared.now(), self.visibility.unwrap_or(state.topic.visibility));
+            let mut deliveries = Vec::with_capacity(read.len());
             for (grant, record) in read {
                 if let Some(cell) = state.cell(grant.partition) {
                     cell.failed_read.take_if(|(offset, _)| *offset == grant.offset);
                 }
                 if deliveries.len() == self.wanted {
                     self.waiter.held.push(grant);
-                } else if let Some(count) = state.deliver(&grant, &record, length, self.shared) {
+                } else if let Some(count) = state.deliver(&grant, &record, now, length, self.shared) {
                     let partition = grant.partition;
                     deliveries.push(Delivery { partition, record, receipt: grant, deliveries: count });
                 }

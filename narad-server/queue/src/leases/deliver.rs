@@ -15,13 +15,14 @@ impl State {
         &mut self,
         grant: &Receipt,
         record: &Record,
+        now: Duration,
         length: Duration,
         shared: &Shared,
     ) -> Option<u32> {
         let &Receipt { partition, offset, nonce } = grant;
         let (is_ours, due) =
             if record.headers.is_empty() { (true, None) } else { self.read(&record.headers, shared) };
-        let (ordered, now, store) = (self.topic.ordered, shared.now(), &shared.store);
+        let (ordered, store) = (self.topic.ordered, &shared.store);
         let key = (ordered && !record.key.is_empty()).then(|| partitioner::hash(&record.key));
         // No message of a key is settled before one that is parked, or may be parked later.
         let is_behind = |(key, queue): (u64, &PartitionQueue)| {

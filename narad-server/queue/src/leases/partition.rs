@@ -16,7 +16,7 @@ mod saved;
 mod unsettled;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     ops::Range,
     time::Duration,
 };
@@ -314,12 +314,12 @@ impl PartitionQueue {
         now: Duration,
         length: Duration,
     ) -> Result<u32, LeaseGone> {
-        self.begin(offset, nonce, now.saturating_add(length))?;
-        let lease = self.leases.get_mut(&offset).ok_or(LeaseGone)?;
+        let lease = self.begin(offset, nonce, now.saturating_add(length))?;
         lease.length = length;
+        let deliveries = lease.deliveries;
         // A first delivery is not worth a write to disk.
-        self.has_changed |= lease.deliveries > 1;
-        Ok(lease.deliveries)
+        self.has_changed |= deliveries > 1;
+        Ok(deliveries)
     }
 
     /// Renews a lease for its full length.
@@ -329,13 +329,13 @@ impl PartitionQueue {
     }
 
     /// Called when the record is delivered: the lease now lasts until `expires`.
-    fn begin(&mut self, offset: Offset, nonce: u64, expires: Duration) -> Result<(), LeaseGone> {
+    fn begin(&mut self, offset: Offset, nonce: u64, expires: Duration) -> Result<&mut Lease, LeaseGone> {
         let lease = self.leases.get_mut(&offset).filter(|lease| lease.nonce == nonce).ok_or(LeaseGone)?;
         if let Some(before) = lease.expires.replace(expires) {
             self.expiries.remove(&(before, offset));
         }
         self.expiries.insert((expires, offset));
-        Ok(())
+        Ok(lease)
     }
 
     /// Settles a leased record.
@@ -354,7 +354,7 @@ impl PartitionQueue {
         expires: Duration,
     ) -> Result<(), LeaseGone> {
         self.expire(now);
-        self.begin(offset, nonce, expires)
+        self.begin(offset, nonce, expires).map(drop)
     }
 
     /// Returns a record on which no work has begun, for immediate redelivery. This does not count as a delivery.
@@ -447,8 +447,10 @@ impl PartitionQueue {
 
     /// Ends a lease whose record was not delivered yet, so that it cannot have expired.
     fn end_reading(&mut self, offset: Offset, nonce: u64) -> Result<Lease, LeaseGone> {
-        let lease = *self.leases.get(&offset).filter(|lease| lease.nonce == nonce).ok_or(LeaseGone)?;
-        self.leases.remove(&offset);
+        let lease = match self.leases.entry(offset) {
+            Entry::Occupied(entry) if entry.get().nonce == nonce => entry.remove(),
+            _ => return Err(LeaseGone),
+        };
         self.forget_lease(offset, lease);
         Ok(lease)
     }
@@ -465,9 +467,11 @@ impl PartitionQueue {
             self.recalled.remove(&offset);
             self.forget(offset);
         }
-        if offset >= self.base {
-            self.passed.insert(offset..offset.saturating_add(1));
+        if offset == self.base {
+            self.base = offset.saturating_add(1);
             self.advance();
+        } else if offset > self.base {
+            self.passed.insert(offset..offset.saturating_add(1));
         }
         self.has_details |= self.has_many_acks();
         self.has_changed |= self.has_details;

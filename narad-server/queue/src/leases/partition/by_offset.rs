@@ -90,7 +90,7 @@ impl PartitionQueue {
         }
         self.unsettled.change(offset, |message| message.deliveries = message.deliveries.saturating_sub(1));
         self.start_reading(offset, nonce, length);
-        self.begin(offset, nonce, now.saturating_add(length))
+        self.begin(offset, nonce, now.saturating_add(length)).map(drop)
     }
 
     /// Returns true if this lease is in force.
