@@ -9,6 +9,7 @@ use narad_produce_log::{
     Staged,
     spans::{self, Operation},
 };
+use smallvec::SmallVec;
 use tracing::Instrument;
 
 use super::{Message, Messages, Payer, quotas::wait_for_original};
@@ -28,13 +29,13 @@ impl Messages {
     pub(crate) async fn produce(
         &self,
         topic: &str,
-        messages: Vec<Message>,
+        messages: impl ExactSizeIterator<Item = Message>,
         payer: &Payer,
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
         let _producing = entry.life.turns.producing();
-        let staged = self.stage(&entry, messages.into_iter(), None)?;
+        let staged = self.stage(&entry, messages, None)?;
         self.admit(&entry, &staged, payer).await?;
         if !self.shards.is_direct(&entry.hosted) {
             return self.write_to_shards(&entry, staged, None, Origin::Producer).await;
@@ -62,7 +63,7 @@ impl Messages {
             };
             let (this, payer) = (Arc::clone(self), payer.clone());
             run_to_completion(async move {
-                this.produce(&entry.topic.name, messages, &payer, Some(first_run)).await
+                this.produce(&entry.topic.name, messages.into_iter(), &payer, Some(first_run)).await
             })
             .await
         };
@@ -192,7 +193,8 @@ pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
     call: impl FnOnce(Vec<Staged>) -> F,
     is_new: fn(&T) -> bool,
 ) -> Result<T, BrokerError> {
-    let sizes: Vec<_> = staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
+    let sizes: SmallVec<[_; 1]> =
+        staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
     let span = spans::messaging(Operation::Send, &entry.topic.name);
     spans::messages(&span, staged.iter().map(|one| (one.partition.0, one.payload.len())));
     let written = pin!(call(staged)).instrument(span).await.inspect_err(|error| {

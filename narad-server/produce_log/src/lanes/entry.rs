@@ -12,6 +12,7 @@ use narad_core::{
 };
 use opentelemetry::trace::SpanContext;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
@@ -30,7 +31,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Requests {
     messages: Vec<Staged>,
-    answers: Vec<oneshot::Sender<Offset>>,
+    answers: SmallVec<[oneshot::Sender<Offset>; 1]>,
     /// Makes the requests count as in flight, even if their producers have gone. `None` beside a slow direct commit.
     room: Option<OwnedSemaphorePermit>,
     trace: Option<SpanContext>,
@@ -47,7 +48,7 @@ impl Requests {
         noted: Option<Arc<NotedCommit>>,
     ) -> (Self, oneshot::Receiver<Offset>) {
         let (answer, answered) = oneshot::channel();
-        (Self { messages, answers: vec![answer], room, trace: spans::current(), noted }, answered)
+        (Self { messages, answers: [answer].into(), room, trace: spans::current(), noted }, answered)
     }
 
     pub(super) fn count(&self) -> usize {

@@ -23,8 +23,12 @@ use narad_core::{
     format::{Batch, RecordParts},
     identity::{Incarnation, PartitionId},
 };
+use smallvec::SmallVec;
 
 use crate::Staged;
+
+/// The key field of a produce log record. Most need no allocation.
+type KeyField = SmallVec<[u8; 128]>;
 
 /// The broker chose the partition, and may choose another one later.
 const MOVABLE: u8 = 1;
@@ -81,7 +85,7 @@ pub(crate) async fn records_of(messages: Vec<Staged>, bytes: usize) -> Result<(V
 
 fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
     let mut batch = Batch::with_room(messages.len(), bytes);
-    let mut field = Vec::new();
+    let mut field = KeyField::new();
     for message in messages {
         encode(message, &mut field).ok_or_else(|| {
             let reason = format!("{} bytes do not fit the produce log", message.topic.len());
@@ -120,7 +124,7 @@ fn hexadecimal(id: Incarnation) -> [u8; INCARNATION_LEN] {
 
 /// Writes the key field of the message's produce log record into `out`, which is cleared first. Returns `None` if the
 /// topic's name does not fit.
-fn encode(message: &Staged, out: &mut Vec<u8>) -> Option<()> {
+fn encode(message: &Staged, out: &mut KeyField) -> Option<()> {
     let topic_len = u16::try_from(message.topic.len()).ok().filter(|&len| len > 0)?;
     out.clear();
     out.reserve(FIXED_LEN + message.topic.len() + message.key.len());
@@ -188,10 +192,14 @@ mod tests {
         }
     }
 
+    fn field_of(message: &Staged) -> Option<Vec<u8>> {
+        let mut field = KeyField::from_slice(b"the field before");
+        encode(message, &mut field).map(|()| field.to_vec())
+    }
+
     #[test]
     fn the_header_is_as_documented_and_reads_back() {
-        let mut field = vec![9; 100];
-        encode(&message("orders", b"k1"), &mut field).unwrap();
+        let field = field_of(&message("orders", b"k1")).unwrap();
         assert_eq!(field, b"\x0100000000000000ab\0\0\0\x07\0\x06ordersk1");
         assert_eq!(stored_len(&message("orders", b"k1")), field.len() + 7);
         let address = decode(&Bytes::from(field)).unwrap();
@@ -201,8 +209,7 @@ mod tests {
             ("orders", Incarnation::new(0xAB), PartitionId(7))
         );
         assert_eq!((*pinned, &**key), (false, &b"k1"[..]));
-        let mut field = Vec::new();
-        encode(&Staged { pinned: true, ..message("orders", b"k1") }, &mut field).unwrap();
+        let field = field_of(&Staged { pinned: true, ..message("orders", b"k1") }).unwrap();
         assert_eq!(field[0], 2);
         assert!(decode(&Bytes::from(field)).unwrap().pinned);
     }
@@ -210,9 +217,7 @@ mod tests {
     #[test]
     fn a_null_key_is_told_from_an_empty_one() {
         for (pinned, version) in [(false, 5), (true, 6)] {
-            let mut field = Vec::new();
-
-            encode(&Staged { pinned, null_key: true, ..message("orders", b"") }, &mut field).unwrap();
+            let field = field_of(&Staged { pinned, null_key: true, ..message("orders", b"") }).unwrap();
 
             assert_eq!(field[0], version);
             let address = decode(&Bytes::from(field)).unwrap();
@@ -226,9 +231,8 @@ mod tests {
         let encrypt_for = Some(Arc::new(topic));
         for (pinned, version) in [(false, 3), (true, 4)] {
             let encrypt_for = encrypt_for.clone();
-            let mut field = Vec::new();
 
-            encode(&Staged { pinned, encrypt_for, ..message("orders", b"k1") }, &mut field).unwrap();
+            let field = field_of(&Staged { pinned, encrypt_for, ..message("orders", b"k1") }).unwrap();
 
             assert_eq!(field, [&[version], &b"00000000000000ab\0\0\0\x07\0\x06orders"[..]].concat());
             let address = decode(&Bytes::from(field)).unwrap();
@@ -238,8 +242,7 @@ mod tests {
 
     #[test]
     fn every_proper_prefix_and_other_versions_are_refused() {
-        let mut field = Vec::new();
-        encode(&message("orders", b""), &mut field).unwrap();
+        let mut field = field_of(&message("orders", b"")).unwrap();
         for len in 0..field.len() {
             assert!(decode(&Bytes::copy_from_slice(&field[..len])).is_none(), "{len} bytes");
         }
@@ -257,8 +260,8 @@ mod tests {
 
     #[test]
     fn a_name_that_does_not_fit_is_refused() {
-        assert_eq!(encode(&message(&"n".repeat(65_536), b""), &mut Vec::new()), None);
-        assert_eq!(encode(&message("", b""), &mut Vec::new()), None);
-        assert_eq!(encode(&message(&"n".repeat(65_535), b""), &mut Vec::new()), Some(()));
+        assert_eq!(encode(&message(&"n".repeat(65_536), b""), &mut KeyField::new()), None);
+        assert_eq!(encode(&message("", b""), &mut KeyField::new()), None);
+        assert_eq!(encode(&message(&"n".repeat(65_535), b""), &mut KeyField::new()), Some(()));
     }
 }
