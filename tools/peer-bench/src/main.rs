@@ -1,4 +1,4 @@
-//! Compares the durable appends per second of embedded logs, two at a time; see README.md.
+//! Compares the durable appends per second of embedded logs; see README.md.
 
 mod bare_log;
 mod median;
@@ -15,7 +15,7 @@ use median::Median;
 use peers::{Append, Peer, bare, fjall, narad, okaywal, raw};
 
 const DEFAULT_ROUNDS: usize = 9;
-/// The speed of a shared machine changes within a second, so the two logs take several short turns in a round.
+/// The speed of a shared machine changes within a second, so the logs take several short turns in a round.
 const TURNS: usize = 4;
 const TURN: Duration = Duration::from_millis(50);
 /// A pause before each job, so that deleting the last job's files does not change its speed.
@@ -42,9 +42,14 @@ fn main() {
         thread::sleep(REST);
         let dir = tempfile::tempdir_in(&dir).expect("a directory of its own");
         let job = Job { dir: dir.path(), rounds, threads, batch: vec![vec![0x5A; bytes]; records] };
+        let raw = job.against(raw);
+        // The cost of a growing file changes over seconds, so `bare` is a limit only for the same rounds.
+        let rates = job.compare([narad, bare, okaywal]);
+        let rate = Median::of(rates.iter().map(|[narad, ..]| *narad)).value;
+        let okaywal = Median::of(rates.iter().map(|[narad, _, okaywal]| narad / okaywal));
+        let bare = Median::of(rates.iter().map(|[_, bare, okaywal]| bare / okaywal));
         // fjall is the last, because it deletes files, and that changes the speed of later writes.
-        let pairs: [[Peer; 2]; 4] = [[narad, raw], [narad, okaywal], [bare, okaywal], [narad, fjall]];
-        let [(rate, raw), (_, okaywal), (_, bare), (_, fjall)] = pairs.map(|pair| job.compare(pair));
+        let fjall = job.against(fjall);
         let writers = if threads > 1 { format!("{threads} threads on one log, ") } else { String::new() };
         println!(
             "| {writers}{records} of {bytes} B a commit | {rate:.0} commits a second \
@@ -54,20 +59,26 @@ fn main() {
 }
 
 impl Job<'_> {
-    /// Returns the rate of the first log, and its ratio to the second.
-    fn compare(&self, pair: [Peer; 2]) -> (f64, Median) {
-        let logs = pair.map(|open| open(&tempfile::tempdir_in(self.dir).expect("a directory").keep()));
-        let _warm_up = self.round(&logs);
-        let rounds: Vec<_> = (0..self.rounds).map(|_| self.round(&logs)).collect();
-        let rate = Median::of(rounds.iter().map(|[own, _]| *own));
-        (rate.value, Median::of(rounds.iter().map(|[own, other]| own / other)))
+    /// Returns the ratio of Narad's rate to that of `peer`.
+    fn against(&self, peer: Peer) -> Median {
+        Median::of(self.compare([narad, peer]).iter().map(|[own, other]| own / other))
     }
 
-    /// Returns the appends per second of both logs.
-    fn round(&self, logs: &[Append; 2]) -> [f64; 2] {
-        let mut totals = [(0, Duration::ZERO); 2];
+    /// Returns the rates of each round.
+    fn compare<const N: usize>(&self, peers: [Peer; N]) -> Vec<[f64; N]> {
+        let logs = peers.map(|open| open(&tempfile::tempdir_in(self.dir).expect("a directory").keep()));
+        let _warm_up = self.round(&logs);
+        (0..self.rounds).map(|_| self.round(&logs)).collect()
+    }
+
+    /// Returns the appends per second of each log.
+    fn round<const N: usize>(&self, logs: &[Append; N]) -> [f64; N] {
+        let mut totals = [(0, Duration::ZERO); N];
+        let mut order: Vec<_> = logs.iter().zip(&mut totals).collect();
         for _ in 0..TURNS {
-            for (log, (appends, time)) in logs.iter().zip(&mut totals) {
+            // With up to three logs, each then follows each other one equally often.
+            order[1..].reverse();
+            for (log, (appends, time)) in &mut order {
                 let began = Instant::now();
                 *appends += self.turn(log, began + TURN);
                 *time += began.elapsed();

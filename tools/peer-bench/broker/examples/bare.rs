@@ -1,6 +1,7 @@
 //! The least that a broker of Narad's design must do: a thread on each core serves, and another writes, syncs, reads back
 //! and checks all messages that have arrived. One more commits as many bytes to a partition, and only then do consumers get
-//! an answer. It parses only the JSON of batches, and has no topics, rights, metrics or leases.
+//! an answer. Its answers are fixed texts of about the size of Narad's. It parses only the JSON of batches, and has
+//! no topics, rights, metrics or leases.
 //!
 //! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch-1` and `waiting`. It knows no other client.
 //! With `ONE_THREAD=1`, a single thread serves, however many cores there are.
@@ -12,7 +13,9 @@ mod bare_log;
 use std::{
     env,
     error::Error,
-    fs, iter, mem,
+    fs,
+    io::Write,
+    iter, mem,
     path::PathBuf,
     sync::{
         Arc, Mutex,
@@ -48,6 +51,12 @@ const GATHERED: usize = 2048;
 const LINGER: Duration = Duration::from_millis(5);
 /// The most messages in a consume with `max`.
 const BATCH: usize = 100;
+const DATE: &str = "date: Thu, 01 Jan 1970 00:00:00 GMT";
+/// The fields that `/v1` gives each delivery.
+const FIELDS: &str = concat!(
+    r#""topic":"bench","partition":0,"offset":1000,"payload_type":"json","timestamp":1000000000,"#,
+    r#""receipt_handle":"0:1000:1000000000000000000","deliveries":1"#,
+);
 
 #[derive(Deserialize)]
 struct Batch<'a> {
@@ -151,18 +160,18 @@ fn copy_thread(log: Arc<Log>, mut partition: BareLog) -> mpsc::Sender<usize> {
 /// Assumes that one read is one request. A batch is read until `]}`.
 async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer>) -> Result<()> {
     stream.set_nodelay(true)?;
-    let delivery = format!(r#"{{"receipt_handle":"0","payload":"{:MESSAGE_BYTES$}"}}"#, "");
-    let mut request = Vec::with_capacity(4096);
+    let delivery = format!(r#"{{{FIELDS},"payload":"{:MESSAGE_BYTES$}"}}"#, "");
+    let (mut request, mut answer) = (Vec::with_capacity(4096), Vec::new());
     while stream.read_buf(&mut request).await? > 0 {
-        let body = if request.starts_with(b"POST /v1/topics/bench/produce/batch") {
+        let (text, times) = if request.starts_with(b"POST /v1/topics/bench/produce/batch") {
             while !request.ends_with(b"]}") && stream.read_buf(&mut request).await? > 0 {}
             produce(payloads_of_batch(&request)?, &log, committer.as_ref()).await?;
-            String::new()
+            ("", 0)
         } else if request.starts_with(b"POST /v1/topics/bench/produce") {
             // Pads the short requests of the set-up, so that each counts as one message.
             request.resize(request.len().max(MESSAGE_BYTES), 0);
             produce(request[request.len() - MESSAGE_BYTES..].to_vec(), &log, committer.as_ref()).await?;
-            String::new()
+            ("", 0)
         } else if request.starts_with(b"GET /v1/topics/bench/consume") {
             log.is_read.store(true, Ordering::Relaxed);
             tokio::select! {
@@ -172,14 +181,21 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
                 _ = stream.read_u8() => break,
             }
             let more = if memmem::find(&request, b"&max=").is_some() { BATCH - 1 } else { 0 };
-            delivery.repeat(1 + log.undelivered.forget_permits(more))
+            (&*delivery, 1 + log.undelivered.forget_permits(more))
+        } else if request.starts_with(b"POST /v1/topics/bench/ack?") {
+            ("", 0)
         } else if request.starts_with(b"POST /v1/topics/bench/ack") {
-            r#"{"status":204}"#.repeat(1 + memchr_iter(b',', &request).count())
+            (r#"{"status":204}"#, 1 + memchr_iter(b',', &request).count())
         } else {
-            format!(r#"{{"high_watermark":{},"name":"bench"}}"#, log.committed.load(Ordering::Relaxed))
+            (&*format!(r#"{{"high_watermark":{},"name":"bench"}}"#, log.committed.load(Ordering::Relaxed)), 1)
         };
-        let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(answer.as_bytes()).await?;
+        answer.clear();
+        match text.len() * times {
+            0 => write!(answer, "HTTP/1.1 204 No Content\r\n{DATE}\r\n\r\n")?,
+            length => write!(answer, "HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n{DATE}\r\n\r\n")?,
+        }
+        (0..times).for_each(|_| answer.extend_from_slice(text.as_bytes()));
+        stream.write_all(&answer).await?;
         request.clear();
     }
     Ok(())
