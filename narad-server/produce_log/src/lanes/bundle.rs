@@ -27,9 +27,9 @@ use super::{
 
 /// Bundling is on while recent commits had at least this many requests.
 const CROWD: usize = 8;
-/// A bundle is full with as many requests as recent commits had, within these bounds. The limit lets the disk work while
-/// the next requests are read.
-const FULL: RangeInclusive<usize> = 32..=128;
+/// A bundle is full with half the requests of the largest recent commit, within these bounds. The limit lets the disk
+/// work while the next requests are read.
+const FULL: RangeInclusive<usize> = 22..=128;
 /// The largest request that joins a bundle, in bytes.
 const SMALL: usize = 4 << 10;
 /// After this time, a bundle leaves even if it still grows.
@@ -84,7 +84,7 @@ impl Bundles {
             bundle.batch.append(&batch);
             bundle.requests.add(request);
             let outcome = bundle.outcome.clone();
-            if bundle.requests.count() >= crowd.clamp(*FULL.start(), *FULL.end()) {
+            if bundle.requests.count() >= (crowd / 2).clamp(*FULL.start(), *FULL.end()) {
                 self.send(&mut state);
             }
             return outcome;

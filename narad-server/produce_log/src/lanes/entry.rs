@@ -145,7 +145,7 @@ impl Lanes {
     /// threads.
     fn answer(&self, answers: Vec<(Requests, Offset)>) {
         let count: usize = answers.iter().map(|(requests, _)| requests.count()).sum();
-        self.crowd.store(count.max(self.crowd.load(Ordering::Relaxed) * 7 / 8), Ordering::Relaxed);
+        self.crowd.store(count.max(self.crowd.load(Ordering::Relaxed) * 63 / 64), Ordering::Relaxed);
         let answer = || {
             for (Requests { messages, room, answers, .. }, first) in answers {
                 drop((messages, room));
