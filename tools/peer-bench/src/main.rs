@@ -43,7 +43,7 @@ fn main() {
         let dir = tempfile::tempdir_in(&dir).expect("a directory of its own");
         let job = Job { dir: dir.path(), rounds, threads, batch: vec![vec![0x5A; bytes]; records] };
         let raw = job.against(raw);
-        // The cost of a growing file changes over seconds, so `bare` is a limit only for the same rounds.
+        // The cost of growing a file changes within seconds, so `bare` must run in the same rounds as Narad.
         let rates = job.compare([narad, bare, okaywal]);
         let rate = Median::of(rates.iter().map(|[narad, ..]| *narad)).value;
         let okaywal = Median::of(rates.iter().map(|[narad, _, okaywal]| narad / okaywal));
@@ -76,7 +76,7 @@ impl Job<'_> {
         let mut totals = [(0, Duration::ZERO); N];
         let mut order: Vec<_> = logs.iter().zip(&mut totals).collect();
         for _ in 0..TURNS {
-            // With up to three logs, each then follows each other one equally often.
+            // Three logs alternate between ACB and ABC, so that none always follows the same one.
             order[1..].reverse();
             for (log, (appends, time)) in &mut order {
                 let began = Instant::now();

@@ -52,7 +52,9 @@ struct Head<'a> {
 }
 
 impl Head<'_> {
-    /// Leaves the object open. A derived `Serialize` is slower, because it searches each name for characters to escape.
+    /// Appends the JSON object without its closing brace.
+    ///
+    /// A derived `Serialize` is slower, because it searches each name for characters to escape.
     fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
         field(body, r#"{"topic":"#, Some(self.topic))?;
         field(body, r#","partition":"#, Some(self.partition))?;

@@ -27,7 +27,7 @@ use smallvec::SmallVec;
 
 use crate::Staged;
 
-/// The key field of a produce log record. Most need no allocation.
+/// The key field of a produce log record. It needs no allocation unless the topic's name or the key is long.
 type KeyField = SmallVec<[u8; 128]>;
 
 /// The broker chose the partition, and may choose another one later.

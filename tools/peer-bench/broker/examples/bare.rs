@@ -1,6 +1,6 @@
 //! The least that a broker of Narad's design must do: a thread on each core serves, and another writes, syncs, reads back
 //! and checks all messages that have arrived. One more commits as many bytes to a partition, and only then do consumers get
-//! an answer. Its answers are fixed texts of about the size of Narad's. It parses only the JSON of batches, and has
+//! an answer. Answers are fixed texts, about as long as Narad's. It parses only the JSON of batches, and has
 //! no topics, rights, metrics or leases.
 //!
 //! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch-1` and `waiting`. It knows no other client.
