@@ -1,5 +1,7 @@
 //! Produces up to a thousand messages, all or none.
 
+mod quick;
+
 use std::{borrow::Cow, fmt, time::Duration};
 
 use axum::{
@@ -14,7 +16,7 @@ use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
+    de::{SeqAccess, Visitor},
 };
 use serde_json::value::RawValue;
 
@@ -32,10 +34,10 @@ use crate::{
 
 type Millis = UpTo<{ i64::MAX as u64 }>;
 
-/// A batch in which something is refused. It is read message by message, so that the error can name the first one.
+/// A batch that is read message by message, so that an error can name its message.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RefusedBody<'a> {
+struct RawBatch<'a> {
     #[serde(borrow, deserialize_with = "first_messages")]
     messages: FirstMessages<'a>,
 }
@@ -66,9 +68,9 @@ pub(crate) struct Accepted {
 #[serde(deny_unknown_fields)]
 struct MessageBody<'a> {
     /// Stored as it is written: a string keeps its quotes.
-    #[serde(borrow)]
+    #[serde(borrow, deserialize_with = "raw_text")]
     #[schemars(with = "serde_json::Value", required)]
-    payload: &'a RawValue,
+    payload: &'a str,
     #[schemars(extend("enum" = ["base64", "", null]))]
     payload_encoding: Option<Box<str>>,
     key: Option<String>,
@@ -109,22 +111,13 @@ pub(crate) async fn produce(
     Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
 }
 
-/// Reads the messages of a body.
+/// Reads the messages of a body. If payloads make up most of it, they are views of it instead of copies.
 fn parse(body: &Bytes) -> Result<Vec<Message>, ApiError> {
     let body = match utf8_body(body)? {
         Cow::Borrowed(part) => body.slice_ref(part),
         Cow::Owned(converted) => converted.into(),
     };
-    read(&body).map_or_else(|| refused(&body), Ok)
-}
-
-/// Reads all messages at once; `None` if something is refused. If payloads make up most of the body, they are views of
-/// it instead of copies.
-fn read(body: &Bytes) -> Option<Vec<Message>> {
-    // One check of the whole text is faster than one for each payload.
-    let mut json = serde_json::Deserializer::from_str(str::from_utf8(body).ok()?);
-    let mut messages = json.deserialize_map(MessagesOf(body)).ok()?;
-    json.end().ok()?;
+    let mut messages = quick::read(&body).map_or_else(|| read_each(&body), Ok)?;
     // A view keeps the whole body in memory. If the payloads are only a small part of it, copies take less.
     let kept: usize = messages.iter().map(|message| message.payload.len()).sum();
     if kept < body.len() / 2 {
@@ -132,12 +125,12 @@ fn read(body: &Bytes) -> Option<Vec<Message>> {
             message.payload = Bytes::copy_from_slice(&message.payload);
         }
     }
-    Some(messages)
+    Ok(messages)
 }
 
 /// Reads the messages one by one, and returns an error for the first that is refused.
-fn refused(body: &Bytes) -> Result<Vec<Message>, ApiError> {
-    let RefusedBody { messages: FirstMessages { first: messages, count } } = json_object(body)?;
+fn read_each(body: &Bytes) -> Result<Vec<Message>, ApiError> {
+    let RawBatch { messages: FirstMessages { first: messages, count } } = json_object(body)?;
     if count > MAX_BATCH_MESSAGES {
         return Err(ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}")));
     }
@@ -158,11 +151,11 @@ fn message(within: &Bytes, raw: &str) -> Result<Message, String> {
 /// Makes a message of `body`, which is a part of `within`.
 fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> {
     let payload = if is_base64("payload_encoding", body.payload_encoding.as_deref())? {
-        let text: String = serde_json::from_str(body.payload.get())
-            .map_err(|_| "payload: base64 needs a string".to_owned())?;
+        let text: String =
+            serde_json::from_str(body.payload).map_err(|_| "payload: base64 needs a string".to_owned())?;
         decode("payload", &text)?
     } else {
-        within.slice_ref(body.payload.get().as_bytes())
+        within.slice_ref(body.payload.as_bytes())
     };
     let key = body.key.unwrap_or_default();
     let key = if is_base64("key_encoding", body.key_encoding.as_deref())? {
@@ -178,43 +171,8 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
     Ok(Message { key, payload, partition, deliver, headers, ..Message::default() })
 }
 
-/// Parses `{"messages":[…]}`, as the visitor of both the object and the list. Stops at too many messages, to bound memory.
-struct MessagesOf<'a>(&'a Bytes);
-
-impl<'de> DeserializeSeed<'de> for MessagesOf<'de> {
-    type Value = Vec<Message>;
-
-    fn deserialize<D: Deserializer<'de>>(self, list: D) -> Result<Self::Value, D::Error> {
-        list.deserialize_seq(self)
-    }
-}
-
-impl<'de> Visitor<'de> for MessagesOf<'de> {
-    type Value = Vec<Message>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "1 to {MAX_BATCH_MESSAGES} messages")
-    }
-
-    /// Reads only the first field. serde_json then refuses any other.
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        match map.next_key::<String>()?.as_deref() {
-            Some("messages") => map.next_value_seed(self),
-            _ => Err(A::Error::missing_field("messages")),
-        }
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-        // Bounded by the body's size, so that a small request reserves little.
-        let mut messages = Vec::with_capacity(MAX_BATCH_MESSAGES.min(self.0.len() / size_of::<Message>()));
-        while let Some(Object(message)) = seq.next_element()? {
-            if messages.len() >= MAX_BATCH_MESSAGES {
-                return Err(A::Error::invalid_length(messages.len() + 1, &self));
-            }
-            messages.push(message_of(self.0, message).map_err(A::Error::custom)?);
-        }
-        Ok(messages)
-    }
+fn raw_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&'de str, D::Error> {
+    <&RawValue>::deserialize(deserializer).map(RawValue::get)
 }
 
 fn first_messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FirstMessages<'de>, D::Error> {
@@ -240,29 +198,6 @@ fn first_messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FirstMes
     }
 
     deserializer.deserialize_seq(Each)
-}
-
-/// A message that is a JSON object. Without this, serde would also fill it from an array, by position.
-struct Object<'a>(MessageBody<'a>);
-
-impl<'de> Deserialize<'de> for Object<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Map;
-
-        impl<'de> Visitor<'de> for Map {
-            type Value = Object<'de>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a JSON object")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-                MessageBody::deserialize(MapAccessDeserializer::new(map)).map(Object)
-            }
-        }
-
-        deserializer.deserialize_map(Map)
-    }
 }
 
 fn is_base64(name: &str, encoding: Option<&str>) -> Result<bool, String> {
@@ -307,28 +242,6 @@ mod tests {
     }
 
     #[test]
-    fn both_ways_to_read_take_the_same_bodies() {
-        for (body, is_taken) in [
-            (r#" { "messages" : LIST } "#, true),
-            (r#"{"m\u0065ssages":LIST}"#, true),
-            (r#"{"messages":LIST,"messages":LIST}"#, false),
-            (r#"{"messages":LIST,"key":"k"}"#, false),
-            (r#"{"messages":LIST}{"messages":LIST}"#, false),
-            (r#"{"messages":{"messages":LIST}}"#, false),
-            (r#"{"messages":LIST,}"#, false),
-            (r#"{"messages":LIST"#, false),
-            (r#"{"other":LIST}"#, false),
-            ("LIST", false),
-            ("{}", false),
-        ] {
-            let body = Bytes::from(body.replace("LIST", r#"[{"payload":1},{"key":"k","payload":[]}]"#));
-
-            assert_eq!(read(&body).is_some(), is_taken, "{body:?}");
-            assert_eq!(read(&body), refused(&body).ok(), "{body:?}");
-        }
-    }
-
-    #[test]
     fn messages_are_views_of_the_body_that_they_are_most_of_and_keep_no_other() {
         let is_view = |payload: &str| {
             let body = Bytes::from(format!(r#"{{"messages":[{{"payload":{payload}}}]}}"#));
@@ -357,6 +270,10 @@ mod tests {
             ("{}", "payload"),
             ("[1,null,null,null,null]", "object"),
             (r#"{"payload":1,"paylod":2}"#, "paylod"),
+            (r#"{"payload":NaN}"#, "expected value"),
+            (r#"{"payload":-Infinity}"#, "invalid number"),
+            (r#"{"payload":1,"payload":2}"#, "duplicate field `payload`"),
+            (r#"{"payload":1,"key":null,"key":"k"}"#, "duplicate field `key`"),
             (r#"{"payload":1,"payload_encoding":"hex"}"#, "payload_encoding"),
             (r#"{"payload":1,"payload_encoding":"base64"}"#, "string"),
             (r#"{"payload":"?","payload_encoding":"base64"}"#, "payload"),

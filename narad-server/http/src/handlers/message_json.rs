@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use base64::{Engine, display::Base64Display, engine::general_purpose::STANDARD};
+use jiter::Jiter;
 use narad_broker::Session;
 use narad_core::{
     format::{Headers, Record},
@@ -239,11 +240,16 @@ enum Payload<'a> {
 fn classify(record: &Record) -> (&'static str, Payload<'_>) {
     match std::str::from_utf8(&record.payload) {
         _ if record.null_payload => ("null", Payload::Json("null")),
-        // This only checks the grammar. It builds nothing, and depth does not matter.
-        Ok(text) if serde_json::from_str::<&RawValue>(text).is_ok() => ("json", Payload::Json(text)),
+        Ok(text) if is_json(text) => ("json", Payload::Json(text)),
         Ok(text) => ("text", Payload::Text(text)),
         Err(_) => ("binary", Payload::Binary(&record.payload)),
     }
+}
+
+/// Returns true if `text` is valid JSON. jiter is faster, but refuses rare JSON, such as very deep nesting.
+fn is_json(text: &str) -> bool {
+    let mut json = Jiter::new(text.as_bytes());
+    (json.next_skip().is_ok() && json.finish().is_ok()) || serde_json::from_str::<&RawValue>(text).is_ok()
 }
 
 #[cfg(test)]
@@ -328,7 +334,7 @@ mod tests {
 
     #[test]
     fn what_only_looks_like_json_is_text() {
-        for payload in ["{", "1 2", "\u{feff}{}", "NaN", "{'a':1}", "01", "\"a\nb\""] {
+        for payload in ["{", "1 2", "\u{feff}{}", "NaN", "-Infinity", "{'a':1}", "01", "\"a\nb\""] {
             let value: Value = serde_json::from_str(&object(b"", payload.as_bytes())).unwrap();
             assert_eq!((&value["payload"], &value["payload_type"]), (&json!(payload), &json!("text")));
         }
