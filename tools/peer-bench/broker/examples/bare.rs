@@ -28,9 +28,8 @@ use std::{
 
 use bare_log::BareLog;
 use crc32c::crc32c;
+use jiter::Jiter;
 use memchr::{memchr_iter, memmem};
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -57,18 +56,6 @@ const FIELDS: &str = concat!(
     r#""topic":"bench","partition":0,"offset":1000,"payload_type":"json","timestamp":1000000000,"#,
     r#""receipt_handle":"0:1000:1000000000000000000","deliveries":1"#,
 );
-
-#[derive(Deserialize)]
-struct Batch<'a> {
-    #[serde(borrow)]
-    messages: Vec<Message<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Message<'a> {
-    #[serde(borrow)]
-    payload: &'a RawValue,
-}
 
 struct Log {
     file: Mutex<BareLog>,
@@ -203,8 +190,18 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
 
 fn payloads_of_batch(request: &[u8]) -> Result<Vec<u8>> {
     let (_, body) = str::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
-    let (Batch { messages }, mut bytes) = (serde_json::from_str(body)?, Vec::with_capacity(body.len()));
-    messages.iter().for_each(|message| bytes.extend_from_slice(message.payload.get().as_bytes()));
+    let (mut json, mut bytes) = (Jiter::new(body.as_bytes()), Vec::with_capacity(body.len()));
+    json.next_object_bytes()?;
+    let mut next = json.next_array()?;
+    while next.is_some() {
+        // The payload is the only field.
+        json.next_object_bytes()?;
+        let start = json.current_index();
+        json.next_skip()?;
+        bytes.extend_from_slice(json.slice_to_current(start));
+        json.next_key_bytes()?;
+        next = json.array_step()?;
+    }
     Ok(bytes)
 }
 
