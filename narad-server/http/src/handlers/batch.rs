@@ -34,7 +34,7 @@ use crate::{
 
 type Millis = UpTo<{ i64::MAX as u64 }>;
 
-/// A batch that is read message by message, so that an error can name its message.
+/// A batch that is read message by message, so that an error can say which one is wrong.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawBatch<'a> {
@@ -111,7 +111,7 @@ pub(crate) async fn produce(
     Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
 }
 
-/// Reads the messages of a body. If payloads make up most of it, they are views of it instead of copies.
+/// Reads the messages of a body. Payloads share the memory of the body if they make up most of it.
 fn parse(body: &Bytes) -> Result<Vec<Message>, ApiError> {
     let body = match utf8_body(body)? {
         Cow::Borrowed(part) => body.slice_ref(part),

@@ -1,4 +1,4 @@
-//! Reads a batch in one pass with jiter, which checks payloads faster than serde_json.
+//! Reads a batch with jiter, which checks payloads faster than serde_json.
 //!
 //! It gives up on an invalid batch, and on rare JSON, such as very deep nesting or half a surrogate pair. The caller
 //! then falls back to serde_json, which reports any error.
