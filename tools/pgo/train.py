@@ -21,7 +21,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 TOPIC = "/v1/topics/training"
-PAYLOADS = ["a short text", "text " * 60, {"order": 17, "lines": [{"item": "tea", "price": 4.5}] * 8}]
+ORDER = {"order": 17, "lines": [{"item": "tea", "price": 4.5}] * 8}
+PAYLOADS = ["a short text", "text " * 60, ORDER, json.dumps(ORDER)]
 
 
 @dataclasses.dataclass
@@ -56,7 +57,7 @@ Step = Callable[[Client, int], Awaitable[object]]
 
 
 async def produce(client: Client, number: int) -> None:
-    key = f"?key=user-{number}" if number % 8 == 7 else ""
+    key = f"?key=user-{number}" if number % 7 == 6 else ""
     await client.ask("POST", f"{TOPIC}/produce{key}", PAYLOADS[number % len(PAYLOADS)])
 
 

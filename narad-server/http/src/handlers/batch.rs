@@ -1,6 +1,7 @@
 //! Produces up to a thousand messages, all or none.
 
 mod quick;
+mod string;
 
 use std::{borrow::Cow, fmt, time::Duration};
 

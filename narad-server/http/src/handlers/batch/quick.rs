@@ -3,19 +3,17 @@
 //! It gives up on an invalid batch, and on rare JSON, such as very deep nesting or half a surrogate pair. The caller
 //! then falls back to serde_json, which reports any error.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use jiter::Jiter;
 use narad_broker::{MAX_BATCH_MESSAGES, Message};
 use serde::de::DeserializeOwned;
 
-use super::{MessageBody, message_of};
+use super::{MessageBody, message_of, string};
 
 /// Reads `{"messages":[…]}`. Returns `None` if it gives up.
 pub(super) fn read(body: &Bytes) -> Option<Vec<Message>> {
     // jiter does not check the encoding of what it skips.
-    let text = str::from_utf8(body).ok()?;
+    let input = &mut str::from_utf8(body).ok()?;
     let json = &mut Jiter::new(body);
     json.next_object().ok()?.filter(|&name| name == "messages")?;
     // Bounded by the body's size, so that a small request reserves little.
@@ -25,14 +23,14 @@ pub(super) fn read(body: &Bytes) -> Option<Vec<Message>> {
         if messages.len() == MAX_BATCH_MESSAGES {
             return None;
         }
-        messages.push(message_of(body, next_message(json, text)?).ok()?);
+        messages.push(message_of(body, next_message(json, input)?).ok()?);
         next = json.array_step().ok()?;
     }
     (json.next_key().ok()?.is_none() && json.finish().is_ok()).then_some(messages)
 }
 
-/// Reads a message from `text`, which is the input of `json`.
-fn next_message<'a>(json: &mut Jiter<'_>, text: &'a str) -> Option<MessageBody<'a>> {
+/// Reads a message from `input`, which is the input of `json`.
+fn next_message<'a>(json: &mut Jiter<'a>, input: &mut &'a str) -> Option<MessageBody<'a>> {
     let [mut payload, mut payload_encoding, mut key, mut key_encoding] = [None; 4];
     let [mut partition, mut headers, mut deliver_after_ms, mut deliver_at_ms] = [None; 4];
     let mut next = json.next_object_bytes().ok()?;
@@ -48,7 +46,7 @@ fn next_message<'a>(json: &mut Jiter<'_>, text: &'a str) -> Option<MessageBody<'
             b"deliver_at_ms" => &mut deliver_at_ms,
             _ => return None,
         };
-        let is_duplicate = field.replace(text.get(skip_value(json)?)?).is_some();
+        let is_duplicate = field.replace(next_value(json, input)?).is_some();
         if is_duplicate {
             return None;
         }
@@ -66,12 +64,17 @@ fn next_message<'a>(json: &mut Jiter<'_>, text: &'a str) -> Option<MessageBody<'
     })
 }
 
-/// Checks the next value, and returns its place in the input.
-fn skip_value(json: &mut Jiter<'_>) -> Option<Range<usize>> {
+/// Checks the next value, and returns its text. May replace `json` and `input` with what follows the value.
+fn next_value<'a>(json: &mut Jiter<'a>, input: &mut &'a str) -> Option<&'a str> {
     let kind = json.peek().ok()?;
     let start = json.current_index();
+    if let Some((string, rest)) = string::split(input.get(start..)?) {
+        // jiter cannot seek. It does not track nesting either, so a new one can go on from here.
+        (*json, *input) = (Jiter::new(rest.as_bytes()), rest);
+        return Some(string);
+    }
     json.known_skip(kind).ok()?;
-    Some(start..json.current_index())
+    input.get(start..json.current_index())
 }
 
 /// Parses a field that may be missing or `null`.
@@ -113,8 +116,9 @@ mod tests {
         let valid = r#"{"messages":[
             {"payload": {"a":[-10.5e+3,0,true,false,null,{},[]],"é\n\u00e9":"more than sixteen bytes"} ,"key":null},
             {"payload":"/w==","payload_encoding":"base64","key":"k","partition":2,"deliver_after_ms":3},
+            {"payload":"{\"a\":[\"\",\"more than thirty-two bytes\"]}","key":"\\"},
             {"key":"/w==","key_encoding":"base64","headers":{"h":"v"},"deliver_at_ms":4,"payload":10}]}"#;
-        assert_eq!(read(&valid.into()).unwrap().len(), 3);
+        assert_eq!(read(&valid.into()).unwrap().len(), 4);
 
         for at in 0..valid.len() {
             let (before, rest) = valid.as_bytes().split_at(at);
