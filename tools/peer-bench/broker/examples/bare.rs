@@ -3,12 +3,15 @@
 //! an answer. Answers are fixed texts, about as long as Narad's. It parses only the JSON of batches, and has
 //! no topics, rights, metrics or leases.
 //!
-//! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch-1` and `waiting`. It knows no other client.
+//! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch-1`, `batch-quoted` and `waiting`.
+//! It knows no other client.
 //! With `ONE_THREAD=1`, a single thread serves, however many cores there are.
 //! With `INLINE=1`, the serving thread commits each message alone, and a disk that hangs blocks every connection.
 
 #[path = "../../src/bare_log.rs"]
 mod bare_log;
+#[path = "../../../../narad-server/http/src/handlers/batch/string.rs"]
+mod string;
 
 use std::{
     env,
@@ -189,7 +192,7 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
 }
 
 fn payloads_of_batch(request: &[u8]) -> Result<Vec<u8>> {
-    let (_, body) = str::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
+    let (_, mut body) = str::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
     let (mut json, mut bytes) = (Jiter::new(body.as_bytes()), Vec::with_capacity(body.len()));
     json.next_object_bytes()?;
     let mut next = json.next_array()?;
@@ -197,8 +200,13 @@ fn payloads_of_batch(request: &[u8]) -> Result<Vec<u8>> {
         // The payload is the only field.
         json.next_object_bytes()?;
         let start = json.current_index();
-        json.next_skip()?;
-        bytes.extend_from_slice(json.slice_to_current(start));
+        if let Some((string, rest)) = string::split(&body[start..]) {
+            bytes.extend_from_slice(string.as_bytes());
+            (json, body) = (Jiter::new(rest.as_bytes()), rest);
+        } else {
+            json.next_skip()?;
+            bytes.extend_from_slice(json.slice_to_current(start));
+        }
         json.next_key_bytes()?;
         next = json.array_step()?;
     }

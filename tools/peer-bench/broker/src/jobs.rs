@@ -9,6 +9,8 @@ pub struct Load {
     pub producers: usize,
     /// Messages in a produce.
     pub batch: usize,
+    /// Each payload is a string with many escaped quotes, in place of an object.
+    pub quoted: bool,
     pub keys: bool,
     pub consumers: usize,
     /// Each producer consumes and acks a message before it sends the next, in place of `consumers`.
@@ -68,6 +70,7 @@ const fn producers(producers: usize) -> Load {
         partitions: 6,
         producers,
         batch: 1,
+        quoted: false,
         keys: false,
         consumers: 0,
         lockstep: false,
@@ -175,6 +178,11 @@ pub const JOBS: &[Job] = &[
         "batch-4",
         "messages in batches of 1,000, 4 connections",
         Load { batch: 1000, ..producers(4) },
+    ),
+    against_redis(
+        "batch-quoted",
+        "messages in batches of 1,000, 1 connection, strings with escaped quotes",
+        Load { batch: 1000, quoted: true, ..producers(1) },
     ),
     command("command-1", "`narad bench`, 1 connection", producers(1)),
     command("command-64", "`narad bench`, 64 connections", producers(64)),

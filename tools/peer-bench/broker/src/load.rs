@@ -46,9 +46,19 @@ fn payload(number: usize) -> String {
     text + "\"}"
 }
 
+/// Returns a JSON string with about as many escaped quotes as JSON in a string has: one for eight bytes.
+fn quoted_payload(number: usize) -> String {
+    let mut text = payload(number).replace('"', "").replace(['0', '1'], r#"\""#);
+    let room = PAYLOAD_BYTES - 2;
+    text.truncate(room);
+    // The cut may leave half an escape.
+    format!("\"{:room$}\"", text.trim_end_matches('\\'))
+}
+
 impl Clients {
     pub fn new(load: Load, protocol: &dyn Protocol) -> Rc<Self> {
-        let payloads: Vec<_> = (0..PAYLOADS).map(payload).collect();
+        let payloads: Vec<_> =
+            (0..PAYLOADS).map(if load.quoted { quoted_payload } else { payload }).collect();
         let produces = payloads.chunks_exact(load.batch).enumerate().map(|(number, batch)| match batch {
             [payload] => protocol.produce(load.keys.then_some(number), payload),
             _ => protocol.produce_batch(batch),
