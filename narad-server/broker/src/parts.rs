@@ -19,6 +19,8 @@ use crate::{
 };
 
 /// The parts of a broker, which it shares with its sessions. Each owns its state.
+// Aligned, so that its fields share no cache line with the count of its `Arc`, which each request changes.
+#[repr(align(64))]
 pub(crate) struct Parts {
     pub(crate) node_id: String,
     pub(crate) runtime: Runtime,

@@ -15,15 +15,16 @@ const AWAY: Duration = Duration::from_secs(1);
 
 /// The bucket of a data directory. Without one, nothing here waits.
 #[derive(Clone)]
-pub(super) struct Bucket(Runtime);
+pub(super) struct Bucket(Option<Runtime>);
 
 impl Bucket {
     pub(super) fn of(runtime: &Runtime) -> Self {
-        Self(runtime.clone())
+        // Asked once, because the question passes through each layer of the disk.
+        Self(runtime.disk().replica().map(|_| runtime.clone()))
     }
 
     pub(super) fn replica(&self) -> Option<&dyn Replica> {
-        self.0.disk().replica()
+        self.0.as_ref()?.disk().replica()
     }
 
     /// Returns how long a request waits for the bucket; `None` if there is none.

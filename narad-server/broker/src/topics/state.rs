@@ -37,6 +37,8 @@ pub(crate) struct Topics {
 
 /// A topic, ready for requests.
 #[derive(Debug)]
+// Aligned, so that its fields share no cache line with the count of its `Arc`, which each request changes.
+#[repr(align(64))]
 pub(crate) struct TopicEntry {
     pub(crate) topic: Arc<Topic>,
     /// The topic for calls of its shard.

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -25,7 +25,7 @@ use narad_core::metrics::{
 };
 use tracing::{Instrument, Span};
 
-use crate::{App, METRICS, spans};
+use crate::{App, METRICS, PRODUCE, spans};
 
 /// The `route` label of a request that matches no route.
 const NO_ROUTE: &str = "none";
@@ -34,11 +34,15 @@ const NO_ROUTE: &str = "none";
 #[derive(Clone)]
 struct Beside(MatchedPath);
 
+type ByAnswer = BTreeMap<(&'static str, u16), Arc<Histogram>>;
+
 /// Counts answered requests by route (the pattern, never the path), method and status, and counts requests in flight.
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounts {
     /// How long requests took: by route, then by method and status.
-    routes: DashMap<String, BTreeMap<(&'static str, u16), Histogram>, RandomState>,
+    routes: DashMap<String, ByAnswer, RandomState>,
+    /// The entry of `routes` for accepted produces. They are the most frequent answer, and find it here without a lock.
+    produces: OnceLock<Arc<Histogram>>,
     in_flight: AtomicU64,
 }
 
@@ -67,13 +71,19 @@ impl RequestCounts {
 
     fn answered(&self, route: &str, method: &'static str, status: u16, duration: Duration) {
         let answer = (method, status);
+        let entry = || {
+            let mut answers = self.routes.entry(route.to_owned()).or_default();
+            Arc::clone(answers.entry(answer).or_insert_with(|| Histogram::new(WAIT_BOUNDS).into()))
+        };
+        if answer == ("POST", 202) && route == PRODUCE {
+            return self.produces.get_or_init(entry).observe(duration);
+        }
         if let Some(answers) = self.routes.get(route)
             && let Some(durations) = answers.get(&answer)
         {
             return durations.observe(duration);
         }
-        let mut answers = self.routes.entry(route.to_owned()).or_default();
-        answers.entry(answer).or_insert_with(|| Histogram::new(WAIT_BOUNDS)).observe(duration);
+        entry().observe(duration);
     }
 }
 

@@ -67,7 +67,11 @@ enum Phase {
 
 impl Activity {
     pub(super) fn request_began(&self) {
-        *self.phase.lock() = Phase::Body;
+        self.begin(Phase::Body);
+    }
+
+    fn begin(&self, phase: Phase) {
+        *self.phase.lock() = phase;
         self.link.request_began();
     }
 
@@ -226,8 +230,7 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
         &mut self,
         mut request: Pin<&mut F>,
     ) -> impl Future<Output = io::Result<F::Output>> {
-        self.activity.request_began();
-        self.activity.body_ended();
+        self.activity.begin(Phase::Request);
         poll_fn(move |cx| match request.as_mut().poll(cx) {
             Poll::Pending => self.look_ahead(cx).map(Err),
             ready => ready.map(Ok),

@@ -79,19 +79,22 @@ impl Bundles {
     pub(crate) fn commit(self: &Arc<Self>, request: Requests, batch: Batch) -> Outcome {
         let may_join = request.may_join() && batch.size() <= SMALL;
         let crowd = self.lanes.crowd.load(Ordering::Relaxed);
+        let full = (crowd / 2).clamp(*FULL.start(), *FULL.end());
         let mut state = self.state.lock();
         if may_join && let Some(bundle) = &mut state.open {
             bundle.batch.append(&batch);
             bundle.requests.add(request);
             let outcome = bundle.outcome.clone();
-            if bundle.requests.count() >= (crowd / 2).clamp(*FULL.start(), *FULL.end()) {
+            if bundle.requests.count() >= full {
                 self.send(&mut state);
             }
             return outcome;
         }
         self.send(&mut state);
-        let outcome = state.open.insert(Bundle::new(request, batch)).outcome.clone();
+        let bundle = state.open.insert(Bundle::new(request, batch));
+        let outcome = bundle.outcome.clone();
         if may_join && crowd >= CROWD {
+            bundle.requests.reserve(full);
             let departure = Departure { bundles: Arc::clone(self), number: state.sent };
             drop(state);
             self.lanes.tokio.spawn(departure.wait());

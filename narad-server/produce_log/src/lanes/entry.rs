@@ -61,6 +61,11 @@ impl Requests {
         self.room.is_some() && self.trace.is_none() && Span::current().is_disabled()
     }
 
+    pub(super) fn reserve(&mut self, requests: usize) {
+        self.answers.reserve_exact(requests);
+        self.messages.reserve_exact(requests);
+    }
+
     pub(super) fn add(&mut self, other: Self) {
         self.answers.extend(other.answers);
         self.messages.extend(other.messages);

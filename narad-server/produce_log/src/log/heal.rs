@@ -15,6 +15,8 @@ use crate::{ProduceLogError, ProduceLogOptions};
 pub(crate) struct Health {
     /// Why the last commit failed; `None` after a later commit or a reopen succeeds.
     failure: Mutex<Option<Error>>,
+    /// True once any commit has failed. Until then, a commit that succeeds takes no lock.
+    has_ever_failed: AtomicBool,
     /// True while the produce log is poisoned: it takes nothing until it is reopened.
     healing: AtomicBool,
 }
@@ -35,7 +37,7 @@ impl Health {
 
     /// Notes that a commit succeeded.
     pub(crate) fn worked(&self) {
-        if !self.healing.load(Ordering::Acquire) {
+        if self.has_ever_failed.load(Ordering::Acquire) && !self.healing.load(Ordering::Acquire) {
             *self.failure.lock() = None;
         }
     }
@@ -55,6 +57,7 @@ impl Health {
         if self.healing.load(Ordering::Acquire) || (matches!(error, Error::Poisoned { .. }) && !poisoned) {
             return;
         }
+        self.has_ever_failed.store(true, Ordering::Release);
         *failure = Some(error.clone());
         if poisoned {
             self.healing.store(true, Ordering::Release);
