@@ -15,17 +15,12 @@ use std::{
 use narad_core::{disk::Disk, identity::Incarnation};
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
-use tokio::{
-    sync::{Semaphore, watch},
-    task::JoinHandle,
-};
+use tokio::sync::watch;
 
 use crate::{MetaError, MetaStore, Topic, failure::Failure, file, reserve::Reserve, tables::NUMBERS};
 
 /// How often to try to refill a reserve that was used up.
 const REFILL_INTERVAL: Duration = Duration::from_secs(5);
-/// The most lookups that run at a time.
-const LOOKUPS: usize = 4;
 
 /// The embedded metastore. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -44,8 +39,6 @@ struct Inner {
     writer: Mutex<()>,
     /// See [`RedbMetaStore::topic_in_turn`].
     turn: tokio::sync::Mutex<()>,
-    /// See [`RedbMetaStore::looking_up`].
-    lookups: Semaphore,
     version: watch::Sender<u64>,
     closed: AtomicBool,
 }
@@ -90,7 +83,6 @@ impl RedbMetaStore {
             database: RwLock::new(Some(database)),
             writer: Mutex::new(()),
             turn: tokio::sync::Mutex::default(),
-            lookups: Semaphore::new(LOOKUPS),
             version,
             closed: AtomicBool::new(false),
         })))
@@ -102,21 +94,6 @@ impl RedbMetaStore {
         work: impl FnOnce(&ReadTransaction) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, MetaError> {
         self.on_database(|_, database| read(database, work).map_err(Failure::of_read)).await
-    }
-
-    /// Like [`reading`](Self::reading), for a short read that all running requests repeat after a change. Only a few run
-    /// at a time, or each request would start a thread. If these few hang on the disk, all other lookups wait.
-    pub(super) async fn looking_up<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&ReadTransaction) -> Result<T, Failure> + Send + 'static,
-    ) -> Result<T, MetaError> {
-        let store = self.clone();
-        // In a task, so that a caller that is not polled cannot keep a permit.
-        let done = tokio::spawn(async move {
-            let _permit = store.0.lookups.acquire().await;
-            store.reading(work).await
-        });
-        outcome_of(done).await
     }
 
     /// Runs `work` in its own write transaction, syncs it, and advances the version. `work` receives the new version.
@@ -240,7 +217,10 @@ impl RedbMetaStore {
             }
             outcome.map_err(MetaError::from)
         });
-        outcome_of(done).await
+        match done.await {
+            Ok(outcome) => outcome,
+            Err(stopped) => Err(MetaError::Failed { source: Arc::new(stopped) }),
+        }
     }
 }
 
@@ -278,10 +258,6 @@ impl Inner {
     }
 }
 
-async fn outcome_of<T>(task: JoinHandle<Result<T, MetaError>>) -> Result<T, MetaError> {
-    task.await.map_err(|stopped| MetaError::Failed { source: Arc::new(stopped) })?
-}
-
 fn read<T>(
     database: &Database,
     work: impl FnOnce(&ReadTransaction) -> Result<T, Failure>,
@@ -292,61 +268,4 @@ fn read<T>(
 pub(super) fn stored_version(transaction: &ReadTransaction) -> Result<u64, Failure> {
     let stored = transaction.open_table(NUMBERS)?.get("version")?;
     Ok(stored.map_or(0, |stored| stored.value()))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{
-        sync::atomic::AtomicUsize,
-        task::{Context, Waker},
-    };
-
-    use narad_core::testkit::SimDisk;
-    use tokio::{
-        runtime::Builder,
-        task::JoinSet,
-        time::{sleep, timeout},
-    };
-
-    use super::*;
-
-    fn open() -> RedbMetaStore {
-        let disk = SimDisk::new(1);
-        disk.plant_dir("/meta");
-        RedbMetaStore::open(Arc::new(disk), Path::new("/meta")).unwrap()
-    }
-
-    #[test]
-    fn many_lookups_at_once_start_few_threads() {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        let count = || _ = THREADS.fetch_add(1, Ordering::Relaxed);
-        let runtime = Builder::new_current_thread().enable_time().on_thread_start(count).build().unwrap();
-        let (store, mut callers, id) = (open(), JoinSet::new(), Incarnation::new(7));
-        let blocks_reads = store.0.database.write();
-
-        runtime.block_on(async {
-            for store in vec![store.clone(); 50] {
-                callers.spawn(async move {
-                    tokio::try_join!(store.topic("t"), store.user("u"), store.schema(id, 1)).unwrap();
-                });
-            }
-            // Lets threads beyond the limit start.
-            sleep(Duration::from_millis(100)).await;
-        });
-
-        assert!(THREADS.load(Ordering::Relaxed) <= LOOKUPS, "{THREADS:?}");
-        drop(blocks_reads);
-        runtime.block_on(callers.join_all());
-    }
-
-    #[tokio::test]
-    async fn lookups_that_are_not_polled_hold_up_no_other() {
-        let store = open();
-        let mut stalled: Vec<_> = (0..100).map(|_| store.topic("t")).collect();
-        for lookup in &mut stalled {
-            _ = lookup.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        }
-
-        assert!(timeout(Duration::from_secs(60), store.topic("t")).await.unwrap().unwrap().is_none());
-    }
 }

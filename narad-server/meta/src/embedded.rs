@@ -184,7 +184,7 @@ impl MetaStore for RedbMetaStore {
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>, MetaError> {
         let name = name.to_owned();
-        self.looking_up(move |transaction| {
+        self.reading(move |transaction| {
             let stored = transaction.open_table(TOPICS)?.get(name.as_str())?;
             Ok(stored.map(|bytes| record::decode(&name, bytes.value())).transpose()?)
         })
@@ -312,7 +312,7 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn schema(&self, id: Incarnation, version: u32) -> Result<Option<Arc<str>>, MetaError> {
-        self.looking_up(move |transaction| schemas::one(transaction, id, version)).await
+        self.reading(move |transaction| schemas::one(transaction, id, version)).await
     }
 
     async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
@@ -366,7 +366,7 @@ impl MetaStore for RedbMetaStore {
 
     async fn user(&self, name: &str) -> Result<Option<User>, MetaError> {
         let name = name.to_owned();
-        self.looking_up(move |transaction| users::find(transaction, &name)).await
+        self.reading(move |transaction| users::find(transaction, &name)).await
     }
 
     async fn users(&self) -> Result<Vec<User>, MetaError> {
