@@ -39,9 +39,10 @@ const BULK_SHARE: usize = 4;
 const PATIENCE: Duration = Duration::from_millis(50);
 /// Bytes per millisecond that a slow disk writes.
 const SLOW_DISK: u64 = 20_000;
-/// How often a lone message waits for the copy of the one before, and how long at most.
-const RETURN_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest that a lone message waits for the copy of the one before.
 const RETURN_PATIENCE: Duration = Duration::from_millis(20);
+/// Such waits take at most one part in so many of the time.
+const RETURN_SHARE: u32 = 50;
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
@@ -91,14 +92,17 @@ impl Direct {
     /// Now and then waits for the copy of the last message. Without this, a steady producer could send each message
     /// during such a copy. It would never find the broker idle, and each message would cost two fsyncs.
     pub(crate) async fn let_copy_finish(&self) {
+        let began = Instant::now();
         {
-            let (now, mut next_return) = (Instant::now(), self.next_return.lock());
-            if now < *next_return || self.rests() {
+            let mut next_return = self.next_return.lock();
+            if began < *next_return || self.rests() {
                 return;
             }
-            *next_return = now + RETURN_INTERVAL;
+            // This stays if the producer disconnects during the wait.
+            *next_return = began + RETURN_PATIENCE * RETURN_SHARE;
         }
         _ = timeout(RETURN_PATIENCE, self.lanes.emptied()).await;
+        *self.next_return.lock() = began + began.elapsed().min(RETURN_PATIENCE) * RETURN_SHARE;
     }
 
     fn rests(&self) -> bool {

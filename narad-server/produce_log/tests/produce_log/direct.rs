@@ -35,26 +35,39 @@ async fn a_lone_message_is_durable_and_visible_when_it_is_acknowledged_after_one
     assert_eq!(fake.payloads("orders", ID, 0).len(), 10, "durable");
 }
 
+/// Produces a message during the copy of another. Returns true if it skips the produce log.
+async fn is_direct_after_a_copy(disk: &SimDisk, produce_log: &ProduceLog, fake: &Fake) -> bool {
+    let gate = Gate::new();
+    fake.answers_later();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    produce_log.produce(vec![message(0, "copied")]).await.unwrap();
+    until("the copy", || gate.arrived() == 1).await;
+    fake.answers_at_once();
+    disk.take_calls();
+
+    let next = produce_log.produce(vec![message(0, "direct")]);
+    tokio::join!(biased; next, async { gate.open() }).0.unwrap();
+
+    produce_log_writes(disk) == 0
+}
+
 #[tokio::test]
-async fn a_lone_message_waits_for_the_copy_of_the_one_before_and_skips_the_produce_log() {
+async fn a_lone_message_waits_for_the_copy_of_the_one_before_and_soon_again_if_that_was_short() {
     // On a busy machine, the copy may take longer than a message waits.
     for _ in 0..100 {
-        let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+        let disk = SimDisk::new(seed());
         let (produce_log, fake) = open(&disk, quick()).await;
-        disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
-        produce_log.produce(vec![message(0, "copied")]).await.unwrap();
-        until("the copy", || gate.arrived() == 1).await;
-        fake.answers_at_once();
-        disk.take_calls();
-
-        let next = produce_log.produce(vec![message(0, "direct")]);
-        tokio::join!(biased; next, async { gate.open() }).0.unwrap();
-
-        if produce_log_writes(&disk) == 0 {
-            return assert_eq!(fake.payloads("orders", ID, 0), ["copied", "direct"]);
+        if !is_direct_after_a_copy(&disk, &produce_log, &fake).await {
+            continue;
+        }
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_millis(500)).await;
+        tokio::time::resume();
+        if is_direct_after_a_copy(&disk, &produce_log, &fake).await {
+            return assert_eq!(fake.payloads("orders", ID, 0), ["copied", "direct"].repeat(2));
         }
     }
-    unreachable!("the second message always takes the produce log");
+    unreachable!("a message behind a copy always takes the produce log");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -100,6 +100,11 @@ impl Fake {
         self.at_once.store(true, Ordering::SeqCst);
     }
 
+    /// Allows no direct or bulk commits from now on.
+    pub(crate) fn answers_later(&self) {
+        self.at_once.store(false, Ordering::SeqCst);
+    }
+
     /// Sets the topic that encrypted messages are decoded with.
     pub(crate) fn set_topic(&self, topic: &Arc<TopicSpec>) {
         *self.topic.lock() = Some(Arc::clone(topic));
