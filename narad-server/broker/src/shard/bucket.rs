@@ -19,7 +19,7 @@ pub(super) struct Bucket(Option<Runtime>);
 
 impl Bucket {
     pub(super) fn of(runtime: &Runtime) -> Self {
-        // Asked once, because the question passes through each layer of the disk.
+        // `replica` calls through each layer of the disk. Without a bucket, requests skip those calls.
         Self(runtime.disk().replica().map(|_| runtime.clone()))
     }
 

@@ -41,7 +41,7 @@ type ByAnswer = BTreeMap<(&'static str, u16), Arc<Histogram>>;
 pub(crate) struct RequestCounts {
     /// How long requests took: by route, then by method and status.
     routes: DashMap<String, ByAnswer, RandomState>,
-    /// The entry of `routes` for accepted produces. They are the most frequent answer, and find it here without a lock.
+    /// The entry of `routes` for accepted produces, so that counting them takes no lock.
     produces: OnceLock<Arc<Histogram>>,
     in_flight: AtomicU64,
 }

@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 const SLOW_DISK: u64 = 20_000;
 /// The longest that a lone message waits for the copy of the one before.
 const RETURN_PATIENCE: Duration = Duration::from_millis(20);
-/// Such waits take at most one part in so many of the time.
+/// From one such wait to the next, at least this many times its length must pass.
 const RETURN_SHARE: u32 = 50;
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
@@ -98,7 +98,7 @@ impl Direct {
             if began < *next_return || self.rests() {
                 return;
             }
-            // This stays if the producer disconnects during the wait.
+            // Assume the longest wait, because the producer may disconnect before it ends.
             *next_return = began + RETURN_PATIENCE * RETURN_SHARE;
         }
         _ = timeout(RETURN_PATIENCE, self.lanes.emptied()).await;

@@ -46,7 +46,7 @@ fn payload(number: usize) -> String {
     text + "\"}"
 }
 
-/// Returns a JSON string with about as many escaped quotes as JSON in a string has: one for eight bytes.
+/// Returns a JSON string in which about every eighth character is an escaped quote.
 fn quoted_payload(number: usize) -> String {
     let mut text = payload(number).replace('"', "").replace(['0', '1'], r#"\""#);
     let room = PAYLOAD_BYTES - 2;

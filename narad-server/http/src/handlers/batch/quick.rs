@@ -29,7 +29,7 @@ pub(super) fn read(body: &Bytes) -> Option<Vec<Message>> {
     (json.next_key().ok()?.is_none() && json.finish().is_ok()).then_some(messages)
 }
 
-/// Reads a message from `input`, which is the input of `json`.
+/// Reads a message. `input` is the text that `json` parses.
 fn next_message<'a>(json: &mut Jiter<'a>, input: &mut &'a str) -> Option<MessageBody<'a>> {
     let [mut payload, mut payload_encoding, mut key, mut key_encoding] = [None; 4];
     let [mut partition, mut headers, mut deliver_after_ms, mut deliver_at_ms] = [None; 4];
