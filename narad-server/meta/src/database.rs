@@ -17,7 +17,9 @@ use parking_lot::{Mutex, RwLock};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
 use tokio::sync::watch;
 
-use crate::{MetaError, MetaStore, Topic, failure::Failure, file, reserve::Reserve, tables::NUMBERS};
+use crate::{
+    MetaError, MetaStore, Topic, failure::Failure, file, lookups::Lookups, reserve::Reserve, tables::NUMBERS,
+};
 
 /// How often to try to refill a reserve that was used up.
 const REFILL_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,6 +41,7 @@ struct Inner {
     writer: Mutex<()>,
     /// See [`RedbMetaStore::topic_in_turn`].
     turn: tokio::sync::Mutex<()>,
+    lookups: Lookups,
     version: watch::Sender<u64>,
     closed: AtomicBool,
 }
@@ -83,6 +86,7 @@ impl RedbMetaStore {
             database: RwLock::new(Some(database)),
             writer: Mutex::new(()),
             turn: tokio::sync::Mutex::default(),
+            lookups: Lookups::default(),
             version,
             closed: AtomicBool::new(false),
         })))
@@ -94,6 +98,18 @@ impl RedbMetaStore {
         work: impl FnOnce(&ReadTransaction) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, MetaError> {
         self.on_database(|_, database| read(database, work).map_err(Failure::of_read)).await
+    }
+
+    /// Like [`reading`](Self::reading), for one record. Other lookups may wait for `work`.
+    pub(super) async fn looking_up<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&ReadTransaction) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, MetaError> {
+        let inner = Arc::clone(&self.0);
+        let lookup = move || inner.run(|_, database| read(database, work).map_err(Failure::of_read));
+        let stopped =
+            |_| MetaError::Failed { source: Arc::new(io::Error::other("a read panicked or was cancelled")) };
+        self.0.lookups.run(lookup).await.map_err(stopped)?
     }
 
     /// Runs `work` in its own write transaction, syncs it, and advances the version. `work` receives the new version.
@@ -203,20 +219,7 @@ impl RedbMetaStore {
         work: impl FnOnce(&Inner, &Database) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, MetaError> {
         let inner = Arc::clone(&self.0);
-        let done = tokio::task::spawn_blocking(move || {
-            inner.reopen_if_failed()?;
-            let outcome = match inner.database.read().as_ref() {
-                Some(database) => work(&inner, database),
-                None => Err(Failure::NotBegun(StorageError::PreviousIo.into())),
-            };
-            if let Err(Failure::Store(_) | Failure::NotBegun(_)) = &outcome {
-                // Taking the lock waits for running reads. Then close the file and reopen it at once, because the
-                // change may have been made after all. If that fails, the next call tries again.
-                *inner.database.write() = None;
-                let _ = inner.reopen_if_failed();
-            }
-            outcome.map_err(MetaError::from)
-        });
+        let done = tokio::task::spawn_blocking(move || inner.run(work));
         match done.await {
             Ok(outcome) => outcome,
             Err(stopped) => Err(MetaError::Failed { source: Arc::new(stopped) }),
@@ -225,6 +228,22 @@ impl RedbMetaStore {
 }
 
 impl Inner {
+    /// Runs `work` on the open file. Blocks.
+    fn run<T>(&self, work: impl FnOnce(&Self, &Database) -> Result<T, Failure>) -> Result<T, MetaError> {
+        self.reopen_if_failed()?;
+        let outcome = match self.database.read().as_ref() {
+            Some(database) => work(self, database),
+            None => Err(Failure::NotBegun(StorageError::PreviousIo.into())),
+        };
+        if let Err(Failure::Store(_) | Failure::NotBegun(_)) = &outcome {
+            // Taking the lock waits for running reads. Then close the file and reopen it at once, because the
+            // change may have been made after all. If that fails, the next call tries again.
+            *self.database.write() = None;
+            let _ = self.reopen_if_failed();
+        }
+        outcome.map_err(MetaError::from)
+    }
+
     /// Reopens the file after a failure. Never creates a new one.
     ///
     /// After a failed sync, this may read data that is in the system's memory but not on the disk. That is safe: a

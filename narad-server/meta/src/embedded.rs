@@ -184,7 +184,7 @@ impl MetaStore for RedbMetaStore {
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>, MetaError> {
         let name = name.to_owned();
-        self.reading(move |transaction| {
+        self.looking_up(move |transaction| {
             let stored = transaction.open_table(TOPICS)?.get(name.as_str())?;
             Ok(stored.map(|bytes| record::decode(&name, bytes.value())).transpose()?)
         })
@@ -366,7 +366,7 @@ impl MetaStore for RedbMetaStore {
 
     async fn user(&self, name: &str) -> Result<Option<User>, MetaError> {
         let name = name.to_owned();
-        self.reading(move |transaction| users::find(transaction, &name)).await
+        self.looking_up(move |transaction| users::find(transaction, &name)).await
     }
 
     async fn users(&self) -> Result<Vec<User>, MetaError> {

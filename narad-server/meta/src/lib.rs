@@ -21,6 +21,7 @@ mod history;
 mod link;
 mod linking;
 mod local;
+mod lookups;
 mod moves;
 mod names;
 mod record;
