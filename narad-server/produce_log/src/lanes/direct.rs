@@ -19,7 +19,7 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::Lanes;
+use super::{Lanes, wait_budget::WaitBudget};
 use crate::{
     ProduceLogError, Staged,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
@@ -39,10 +39,6 @@ const BULK_SHARE: usize = 4;
 const PATIENCE: Duration = Duration::from_millis(50);
 /// Bytes per millisecond that a slow disk writes.
 const SLOW_DISK: u64 = 20_000;
-/// The longest that a lone message waits for the copy of the one before.
-const RETURN_PATIENCE: Duration = Duration::from_millis(20);
-/// From one such wait to the next, at least this many times its length must pass.
-const RETURN_SHARE: u32 = 50;
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
@@ -52,8 +48,7 @@ pub(crate) struct Direct {
     lanes: Arc<Lanes>,
     /// After a slow commit, no lone message skips the produce log before this time.
     rests_until: Mutex<Option<Instant>>,
-    /// No lone message waits for a copy before this time.
-    next_return: Mutex<Instant>,
+    copy_waits: WaitBudget,
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
     late: Arc<()>,
@@ -83,7 +78,7 @@ impl Direct {
         Self {
             lanes,
             rests_until: Mutex::default(),
-            next_return: Instant::now().into(),
+            copy_waits: WaitBudget::new(),
             bulk_slots,
             late: Arc::default(),
         }
@@ -92,17 +87,9 @@ impl Direct {
     /// Now and then waits for the copy of the last message. Without this, a steady producer could send each message
     /// during such a copy. It would never find the broker idle, and each message would cost two fsyncs.
     pub(crate) async fn let_copy_finish(&self) {
-        let began = Instant::now();
-        {
-            let mut next_return = self.next_return.lock();
-            if began < *next_return || self.rests() {
-                return;
-            }
-            // Assume the longest wait, because the producer may disconnect before it ends.
-            *next_return = began + RETURN_PATIENCE * RETURN_SHARE;
+        if !self.rests() {
+            self.copy_waits.wait(self.lanes.emptied()).await;
         }
-        _ = timeout(RETURN_PATIENCE, self.lanes.emptied()).await;
-        *self.next_return.lock() = began + began.elapsed().min(RETURN_PATIENCE) * RETURN_SHARE;
     }
 
     fn rests(&self) -> bool {

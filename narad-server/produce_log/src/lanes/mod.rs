@@ -19,6 +19,7 @@ mod leisure;
 mod reload;
 mod slots;
 mod table;
+mod wait_budget;
 
 pub(crate) use bundle::Bundles;
 pub(crate) use direct::{Direct, SlowCommit, Tried};
