@@ -57,7 +57,7 @@ struct Common {
 impl Runtime {
     /// Creates a runtime with threads of its own.
     pub fn new(options: RuntimeOptions) -> Self {
-        let pool = Pool::new(options.workers);
+        let pool = Pool::new(options.workers, options.on_worker_start);
         Self::build(options, Some(pool))
     }
 

@@ -20,6 +20,9 @@ pub struct RuntimeOptions {
     pub workers: usize,
     /// Bytes of decoded frames kept in memory.
     pub cache_bytes: usize,
+    /// Runs in each new thread for file I/O, before its first job. Must not panic.
+    #[doc(hidden)]
+    pub on_worker_start: fn(),
 }
 
 impl Default for RuntimeOptions {
@@ -29,6 +32,7 @@ impl Default for RuntimeOptions {
             clock: Arc::new(SystemClock::new()),
             workers: 16,
             cache_bytes: 64 << 20,
+            on_worker_start: || (),
         }
     }
 }

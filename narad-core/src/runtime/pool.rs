@@ -22,6 +22,7 @@ struct Shared {
     state: Mutex<State>,
     threads: usize,
     keep_alive: Duration,
+    on_start: fn(),
 }
 
 struct State {
@@ -40,15 +41,15 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Pool {
-    /// Creates a pool of at most `threads` threads.
-    pub(crate) fn new(threads: usize) -> Self {
-        Self::keeping_alive(threads, KEEP_ALIVE)
+    /// Creates a pool of at most `threads` threads. Each calls `on_start` first.
+    pub(crate) fn new(threads: usize, on_start: fn()) -> Self {
+        Self::keeping_alive(threads, KEEP_ALIVE, on_start)
     }
 
-    fn keeping_alive(threads: usize, keep_alive: Duration) -> Self {
+    fn keeping_alive(threads: usize, keep_alive: Duration, on_start: fn()) -> Self {
         let threads = threads.max(1);
         let state = State { jobs: Shares::of(threads), started: 0, idle: Vec::new(), ended: false };
-        Self { shared: Arc::new(Shared { state: Mutex::new(state), threads, keep_alive }) }
+        Self { shared: Arc::new(Shared { state: Mutex::new(state), threads, keep_alive, on_start }) }
     }
 
     /// Queues a job. Jobs with equal labels start in the order in which they were queued.
@@ -90,6 +91,7 @@ impl Shared {
     }
 
     fn work(self: &Arc<Self>) {
+        (self.on_start)();
         let woken = Arc::new(Condvar::new());
         let mut state = self.state.lock();
         loop {
@@ -151,7 +153,7 @@ mod tests {
 
     #[test]
     fn two_jobs_that_waited_for_the_same_one_get_a_worker_each() {
-        let pool = Pool::new(2);
+        let pool = Pool::new(2, || ());
         let scan = |name| Label { scan: Some(Scan::Open), ..group(name) };
         let ((release, held), (second, first), (done, finished)) =
             (mpsc::channel(), mpsc::channel(), mpsc::channel());
@@ -166,7 +168,7 @@ mod tests {
 
     #[test]
     fn one_group_cannot_take_every_worker() {
-        let pool = Pool::new(4);
+        let pool = Pool::new(4, || ());
         let (release, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
         for _ in 0..8 {
@@ -183,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_job_does_not_wait_for_a_worker_that_was_woken_for_another() {
-        let pool = Pool::new(2);
+        let pool = Pool::new(2, || ());
         for round in 0..200 {
             let (done, finished) = mpsc::channel();
             // One worker is idle again, or about to be. If the first job gets it, that job blocks until the second one
@@ -203,7 +205,7 @@ mod tests {
 
     #[test]
     fn idle_workers_end_but_for_one_and_no_job_is_missed_meanwhile() {
-        let pool = Pool::keeping_alive(3, Duration::from_micros(50));
+        let pool = Pool::keeping_alive(3, Duration::from_micros(50), || ());
         let (done, finished) = mpsc::channel();
         for _ in 0..1000 {
             let all_run = Arc::new(std::sync::Barrier::new(3));
@@ -223,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_panic_takes_no_worker_with_it() {
-        let pool = Pool::new(1);
+        let pool = Pool::new(1, || ());
         pool.spawn(group("g"), Box::new(|| panic!("on purpose")));
         let (done, finished) = mpsc::channel();
         pool.spawn(group("g"), Box::new(move || done.send(()).unwrap()));

@@ -12,6 +12,8 @@
 mod bare_log;
 #[path = "../../../../narad-server/http/src/handlers/batch/string.rs"]
 mod string;
+#[path = "../../../../narad-server/src/serve/time_slice.rs"]
+mod time_slice;
 
 use std::{
     env,
@@ -105,6 +107,7 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
     let (committer, waiting): (Committer, _) = mpsc::channel();
     let (serving, copy) = (Handle::current(), copy_thread(Arc::clone(&log), partition));
     thread::spawn(move || {
+        time_slice::shorten();
         let (mut joined, mut gathered) = (Vec::new(), 0);
         for first in &waiting {
             let mut producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
@@ -135,6 +138,7 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
 fn copy_thread(log: Arc<Log>, mut partition: BareLog) -> mpsc::Sender<usize> {
     let (serving, (copy, copies)) = (Handle::current(), mpsc::channel());
     thread::spawn(move || {
+        time_slice::shorten();
         let mut filler = Vec::new();
         for first in &copies {
             thread::sleep(LINGER);
