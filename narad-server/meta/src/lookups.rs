@@ -1,7 +1,7 @@
 //! Runs short reads that arrive together on one blocking thread.
 //!
 //! After a change of the metadata, each running request looks up its topic and user again. With a thread for each, the
-//! allocator would keep memory for hundreds of threads.
+//! allocator would keep memory for dozens of threads.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -18,7 +18,7 @@ type Job = Box<dyn FnOnce() + Send>;
 pub(crate) struct Lookups(Mutex<Option<mpsc::UnboundedSender<Job>>>);
 
 impl Lookups {
-    /// Runs `work` on a blocking thread. The receiver fails if it panics, or if the runtime shuts down.
+    /// Runs `work` on a blocking thread. The receiver fails if `work` panics, or if the runtime shuts down.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -9,8 +9,8 @@ use tokio::time::{Instant, timeout};
 const LONGEST: Duration = Duration::from_millis(20);
 /// A wait is paid for when this many times its length has passed.
 const PRICE: u32 = 50;
-/// The debt at which no wait begins. Below it, waits can follow each other, as they must while partitions open.
-/// It is below the price of the longest wait, so that a second wait does not begin beside it.
+/// No wait begins while earlier ones need this long to be paid for. So a few short waits can follow each other.
+/// Keep it below `LONGEST * PRICE`, so that two waits do not run at once.
 const MAX_DEBT: Duration = Duration::from_millis(900);
 
 #[derive(Debug)]
