@@ -72,7 +72,8 @@ async def consume(client: Client, _: int) -> None:
 
 
 async def produce_batch(client: Client, number: int) -> None:
-    messages = [{"payload": PAYLOADS[number % len(PAYLOADS)]}] * 500
+    key = {"key": f"user-{number}"} if number % 7 == 6 else {}
+    messages = [{**key, "payload": PAYLOADS[number % len(PAYLOADS)]}] * 500
     await client.ask("POST", f"{TOPIC}/produce/batch", {"messages": messages})
 
 

@@ -196,7 +196,8 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
 }
 
 fn payloads_of_batch(request: &[u8]) -> Result<Vec<u8>> {
-    let (_, mut body) = str::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
+    let (_, mut body) =
+        simdutf8::basic::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
     let (mut json, mut bytes) = (Jiter::new(body.as_bytes()), Vec::with_capacity(body.len()));
     json.next_object_bytes()?;
     let mut next = json.next_array()?;

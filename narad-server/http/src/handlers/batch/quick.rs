@@ -1,7 +1,9 @@
-//! Reads a batch with jiter, which checks payloads faster than serde_json.
+//! Reads a batch faster than serde_json does.
 //!
-//! It gives up on an invalid batch, and on rare JSON, such as very deep nesting or half a surrogate pair. The caller
-//! then falls back to serde_json, which reports any error.
+//! It gives up on an invalid batch, and on rare JSON, such as very deep nesting or an escape in a field's name. The
+//! caller then falls back to serde_json, which reports any error.
+
+use std::mem;
 
 use bytes::Bytes;
 use jiter::Jiter;
@@ -12,46 +14,50 @@ use super::{MessageBody, message_of, string};
 
 /// Reads `{"messages":[…]}`. Returns `None` if it gives up.
 pub(super) fn read(body: &Bytes) -> Option<Vec<Message>> {
-    // jiter does not check the encoding of what it skips.
-    let input = &mut str::from_utf8(body).ok()?;
-    let json = &mut Jiter::new(body);
-    json.next_object().ok()?.filter(|&name| name == "messages")?;
+    let json = &mut Unread(simdutf8::basic::from_utf8(body).ok()?);
+    json.require(["{", r#""messages""#, ":", "["])?;
     // Bounded by the body's size, so that a small request reserves little.
     let mut messages = Vec::with_capacity(MAX_BATCH_MESSAGES.min(body.len() / size_of::<Message>()));
-    let mut next = json.next_array().ok()?;
-    while next.is_some() {
+    while messages.is_empty() || json.take(",") {
         if messages.len() == MAX_BATCH_MESSAGES {
             return None;
         }
-        messages.push(message_of(body, next_message(json, input)?).ok()?);
-        next = json.array_step().ok()?;
+        json.require(["{"])?;
+        let payload = if json.take(r#""payload":"#) { Some(json.value()?) } else { None };
+        // A message with only a payload needs none of the work for optional fields.
+        if json.take("}") {
+            messages.push(Message { payload: body.slice_ref(payload?.as_bytes()), ..Message::default() });
+        } else {
+            messages.push(message_of(body, other_fields(json, payload)?).ok()?);
+        }
     }
-    (json.next_key().ok()?.is_none() && json.finish().is_ok()).then_some(messages)
+    json.require(["]", "}"])?;
+    json.skip_space().is_empty().then_some(messages)
 }
 
-/// Reads a message. `input` is the text that `json` parses.
-fn next_message<'a>(json: &mut Jiter<'a>, input: &mut &'a str) -> Option<MessageBody<'a>> {
-    let [mut payload, mut payload_encoding, mut key, mut key_encoding] = [None; 4];
+/// Reads the rest of a message, after its `{` or after a `payload` that came first.
+fn other_fields<'a>(json: &mut Unread<'a>, mut payload: Option<&'a str>) -> Option<MessageBody<'a>> {
+    let [mut payload_encoding, mut key, mut key_encoding] = [None; 3];
     let [mut partition, mut headers, mut deliver_after_ms, mut deliver_at_ms] = [None; 4];
-    let mut next = json.next_object_bytes().ok()?;
-    while let Some(name) = next {
-        let field = match name {
-            b"payload" => &mut payload,
-            b"payload_encoding" => &mut payload_encoding,
-            b"key" => &mut key,
-            b"key_encoding" => &mut key_encoding,
-            b"partition" => &mut partition,
-            b"headers" => &mut headers,
-            b"deliver_after_ms" => &mut deliver_after_ms,
-            b"deliver_at_ms" => &mut deliver_at_ms,
+    let mut is_first = payload.is_none();
+    while mem::take(&mut is_first) || json.take(",") {
+        let field = match json.name()? {
+            "payload" => &mut payload,
+            "payload_encoding" => &mut payload_encoding,
+            "key" => &mut key,
+            "key_encoding" => &mut key_encoding,
+            "partition" => &mut partition,
+            "headers" => &mut headers,
+            "deliver_after_ms" => &mut deliver_after_ms,
+            "deliver_at_ms" => &mut deliver_at_ms,
             _ => return None,
         };
-        let is_duplicate = field.replace(next_value(json, input)?).is_some();
+        let is_duplicate = field.replace(json.value()?).is_some();
         if is_duplicate {
             return None;
         }
-        next = json.next_key_bytes().ok()?;
     }
+    json.require(["}"])?;
     Some(MessageBody {
         payload: payload?,
         payload_encoding: optional(payload_encoding).ok()?,
@@ -64,22 +70,55 @@ fn next_message<'a>(json: &mut Jiter<'a>, input: &mut &'a str) -> Option<Message
     })
 }
 
-/// Checks the next value, and returns its text. May replace `json` and `input` with what follows the value.
-fn next_value<'a>(json: &mut Jiter<'a>, input: &mut &'a str) -> Option<&'a str> {
-    let kind = json.peek().ok()?;
-    let start = json.current_index();
-    if let Some((string, rest)) = string::split(input.get(start..)?) {
-        // jiter cannot seek. It does not track nesting either, so a new one can go on from here.
-        (*json, *input) = (Jiter::new(rest.as_bytes()), rest);
-        return Some(string);
-    }
-    json.known_skip(kind).ok()?;
-    input.get(start..json.current_index())
-}
-
 /// Parses a field that may be missing or `null`.
 fn optional<T: DeserializeOwned>(raw: Option<&str>) -> serde_json::Result<Option<T>> {
     raw.map_or(Ok(None), serde_json::from_str)
+}
+
+/// The rest of a JSON text.
+struct Unread<'a>(&'a str);
+
+impl<'a> Unread<'a> {
+    /// Skips white space, and returns what follows.
+    #[inline]
+    fn skip_space(&mut self) -> &'a str {
+        while let Some(rest) = self.0.strip_prefix([' ', '\t', '\n', '\r']) {
+            self.0 = rest;
+        }
+        self.0
+    }
+
+    /// Takes `token` and returns true if it comes next.
+    #[inline]
+    fn take(&mut self, token: &str) -> bool {
+        let rest = self.0.strip_prefix(token).or_else(|| self.skip_space().strip_prefix(token));
+        self.0 = rest.unwrap_or(self.0);
+        rest.is_some()
+    }
+
+    #[inline]
+    fn require<const N: usize>(&mut self, tokens: [&str; N]) -> Option<()> {
+        tokens.iter().all(|token| self.take(token)).then_some(())
+    }
+
+    /// Takes the name of a field and its colon. Escapes stay as they are.
+    fn name(&mut self) -> Option<&'a str> {
+        let name = self.value()?.strip_prefix('"')?.strip_suffix('"')?;
+        self.take(":").then_some(name)
+    }
+
+    /// Checks the next value, and returns its text.
+    #[inline]
+    fn value(&mut self) -> Option<&'a str> {
+        let text = self.skip_space();
+        let (value, rest) = string::split(text).or_else(|| {
+            let mut json = Jiter::new(text.as_bytes());
+            json.next_skip().ok()?;
+            text.split_at_checked(json.current_index())
+        })?;
+        self.0 = rest;
+        Some(value)
+    }
 }
 
 #[cfg(test)]
@@ -93,7 +132,6 @@ mod tests {
     fn both_ways_to_read_take_the_same_bodies() {
         for (body, is_taken) in [
             (r#" { "messages" : LIST } "#, true),
-            (r#"{"m\u0065ssages":LIST}"#, true),
             (r#"{"messages":LIST,"messages":LIST}"#, false),
             (r#"{"messages":LIST,"key":"k"}"#, false),
             (r#"{"messages":LIST}{"messages":LIST}"#, false),
@@ -117,8 +155,9 @@ mod tests {
             {"payload": {"a":[-10.5e+3,0,true,false,null,{},[]],"é\n\u00e9":"more than sixteen bytes"} ,"key":null},
             {"payload":"/w==","payload_encoding":"base64","key":"k","partition":2,"deliver_after_ms":3},
             {"payload":"{\"a\":[\"\",\"more than thirty-two bytes\"]}","key":"\\"},
+            {"payload":"alone"},{"payload":1},
             {"key":"/w==","key_encoding":"base64","headers":{"h":"v"},"deliver_at_ms":4,"payload":10}]}"#;
-        assert_eq!(read(&valid.into()).unwrap().len(), 4);
+        assert_eq!(read(&valid.into()).unwrap().len(), 6);
 
         for at in 0..valid.len() {
             let (before, rest) = valid.as_bytes().split_at(at);
@@ -132,6 +171,7 @@ mod tests {
 
     #[test]
     fn rare_json_is_still_accepted() {
+        assert_eq!(parse(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap()[0].payload, "1");
         let deep = "[".repeat(1000) + &"]".repeat(1000);
         let long = "9".repeat(5000);
         for (name, payload) in
