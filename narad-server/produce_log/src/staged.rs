@@ -51,7 +51,9 @@ impl Staged {
 
     /// Returns true if both messages are for the same partition.
     pub(crate) fn goes_with(&self, other: &Self) -> bool {
-        self.partition == other.partition && self.id == other.id && self.topic == other.topic
+        self.partition == other.partition
+            && self.id == other.id
+            && (Arc::ptr_eq(&self.topic, &other.topic) || self.topic == other.topic)
     }
 
     /// Returns the parts of the message's record.

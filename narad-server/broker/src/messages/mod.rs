@@ -22,4 +22,4 @@ pub use self::{
     publish::Envelope,
     staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
 };
-pub(crate) use self::{dead_letters::Copies, quotas::Payer, state::Messages};
+pub(crate) use self::{dead_letters::Copies, quotas::Payer, staging::MessageList, state::Messages};

@@ -12,7 +12,7 @@ use narad_produce_log::{
 use smallvec::SmallVec;
 use tracing::Instrument;
 
-use super::{Message, Messages, Payer, quotas::wait_for_original};
+use super::{Message, MessageList, Messages, Payer, quotas::wait_for_original};
 use crate::{
     BrokerError,
     routing::Origin,
@@ -29,7 +29,7 @@ impl Messages {
     pub(crate) async fn produce(
         &self,
         topic: &str,
-        messages: impl ExactSizeIterator<Item = Message>,
+        messages: impl MessageList,
         payer: &Payer,
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
@@ -63,7 +63,7 @@ impl Messages {
             };
             let (this, payer) = (Arc::clone(self), payer.clone());
             run_to_completion(async move {
-                this.produce(&entry.topic.name, messages.into_iter(), &payer, Some(first_run)).await
+                this.produce(&entry.topic.name, messages, &payer, Some(first_run)).await
             })
             .await
         };
@@ -85,7 +85,7 @@ impl Messages {
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
         let used: BTreeSet<_> =
             messages.iter().map(|message| message.partition(partitions, || turn)).collect();
-        let (admitted, staged) = match self.stage(entry, messages.into_iter(), Some(turn)) {
+        let (admitted, staged) = match self.stage(entry, messages, Some(turn)) {
             Ok(staged) => (self.try_admit(entry, &staged, payer).await, staged),
             Err(refusal) => (Err(refusal), Vec::new()),
         };
@@ -119,7 +119,7 @@ impl Messages {
         &self,
         topic: &str,
         partition: PartitionId,
-        messages: Vec<Message>,
+        mut messages: Vec<Message>,
         payer: &Payer,
     ) -> Result<Range<Offset>, BrokerError> {
         let entry = self.topics.get(topic).await?;
@@ -133,7 +133,7 @@ impl Messages {
             .at(index));
         }
         let count = messages.len() as u64;
-        let messages = messages.into_iter().map(|message| Message { partition: Some(partition), ..message });
+        messages.iter_mut().for_each(|message| message.partition = Some(partition));
         let staged = self.stage(&entry, messages, None)?;
         self.admit(&entry, &staged, payer).await?;
         let first =

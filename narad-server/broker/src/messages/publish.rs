@@ -73,7 +73,7 @@ impl Messages {
         let opened =
             envelopes.into_iter().enumerate().map(|(index, one)| one.open().map_err(|error| error.at(index)));
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
-        let mut staged = self.stage_with(&entry, messages.into_iter(), None, |_| Ok(()))?;
+        let mut staged = self.stage_with(&entry, messages, None, |_| Ok(()))?;
         match self.try_admit(&entry, &staged, payer).await {
             Err(refusal @ BrokerError::Quota(Exceeded::Storage { .. })) => {
                 Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal)).await?

@@ -1,6 +1,6 @@
 //! Checks the messages of a producer, and gives each its partition: by number, by key or round-robin.
 
-use std::{cell::LazyCell, sync::Arc, time::Duration};
+use std::{cell::LazyCell, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
@@ -8,7 +8,7 @@ use narad_core::{
     identity::PartitionId,
     units::duration::{millis, shown},
 };
-use narad_meta::{MAX_DELAY_MS, TopicSettings};
+use narad_meta::MAX_DELAY_MS;
 use narad_produce_log::{Staged, partitioner};
 
 use super::{Messages, headers};
@@ -53,6 +53,12 @@ impl Message {
     }
 }
 
+/// The messages of a request: a `Vec`, or an array for a single message, which needs no allocation.
+pub(crate) trait MessageList: AsMut<[Message]> + IntoIterator<Item = Message> {}
+
+impl MessageList for Vec<Message> {}
+impl MessageList for [Message; 1] {}
+
 /// When consumers may get a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliverTime {
@@ -71,7 +77,7 @@ impl Messages {
     pub(super) fn stage(
         &self,
         entry: &TopicEntry,
-        messages: impl ExactSizeIterator<Item = Message>,
+        messages: impl MessageList,
         turn: Option<PartitionId>,
     ) -> Result<Vec<Staged>, BrokerError> {
         self.stage_with(entry, messages, turn, |headers| headers::check_headers(headers.iter()))
@@ -81,14 +87,20 @@ impl Messages {
     pub(super) fn stage_with(
         &self,
         entry: &TopicEntry,
-        messages: impl ExactSizeIterator<Item = Message>,
+        mut messages: impl MessageList,
         turn: Option<PartitionId>,
         check: fn(&Headers) -> Result<(), BrokerError>,
     ) -> Result<Vec<Staged>, BrokerError> {
-        let count = messages.len();
+        let count = messages.as_mut().len();
         check_takes_produce(entry, count)?;
         if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
             return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
+        }
+        for (index, message) in messages.as_mut().iter_mut().enumerate() {
+            if !message.headers.is_empty() {
+                check(&message.headers).map_err(|refusal| refusal.at(index))?;
+            }
+            self.prepare(entry, message).map_err(|refusal| refusal.at(index))?;
         }
         let (turns, partitions) = (&entry.life.turns, entry.topic.settings.partitions);
         let turn = LazyCell::new(|| match (turn, count) {
@@ -96,29 +108,22 @@ impl Messages {
             (None, 1) => turns.for_one(partitions, self.clock.monotonic()),
             (None, _) => turns.next(partitions),
         });
-        let mut staged = Vec::with_capacity(count);
-        for (index, message) in messages.enumerate() {
-            if !message.headers.is_empty() {
-                check(&message.headers).map_err(|refusal| refusal.at(index))?;
-            }
-            staged.push(self.stage_one(entry, message, &turn).map_err(|refusal| refusal.at(index))?);
-        }
-        Ok(staged)
+        // This second pass cannot fail, so each message is built in its place.
+        let stager = entry.hosted.stager()?;
+        let staged = messages.into_iter().map(|message| {
+            let partition = message.partition(partitions, || *turn);
+            let mut staged = stager(partition, message.key, message.payload, message.headers);
+            staged.pinned |= message.partition.is_some();
+            staged
+        });
+        Ok(staged.collect())
     }
 
-    /// Checks a message and gives it its partition: `turn` if it has neither key nor partition.
-    fn stage_one(
-        &self,
-        entry: &TopicEntry,
-        message: Message,
-        turn: &LazyCell<PartitionId, impl FnOnce() -> PartitionId>,
-    ) -> Result<Staged, BrokerError> {
-        let TopicSettings { partitions, ordered, .. } = entry.topic.settings;
-        // Another partition would break the order.
-        let (pinned, partition) =
-            (message.partition.is_some() || ordered, message.partition(partitions, || **turn));
-        let Message { key, payload, deliver, headers, trace, .. } = message;
-        let deliver_at = match deliver {
+    /// Checks a message, and adds its trace context and delivery time to its headers.
+    #[inline]
+    fn prepare(&self, entry: &TopicEntry, message: &mut Message) -> Result<(), BrokerError> {
+        let Message { key, payload, partition, deliver, headers, trace } = message;
+        let deliver_at = match *deliver {
             Some(time) => deliver_at(entry, time, self.clock.unix_ms())?,
             None => None,
         };
@@ -132,17 +137,20 @@ impl Messages {
             let reason = format!("{} bytes; at most {MAX_KEY_BYTES} are taken", key.len());
             return Err(BrokerError::invalid("key", reason));
         }
-        entry.hosted.check_partition(partition)?;
-        let is_traced = self.trace_headers && !trace.is_empty();
-        let mut headers = if is_traced { headers::with_trace(headers, trace) } else { headers };
+        if let Some(partition) = *partition {
+            entry.hosted.check_partition(partition)?;
+        }
+        if self.trace_headers && !trace.is_empty() {
+            *headers = headers::with_trace(mem::take(headers), mem::take(trace));
+        }
         if let Some(at_ms) = deliver_at {
-            let due = match deliver {
+            let due = match *deliver {
                 Some(DeliverTime::After(pause)) => Some(self.shards.home.due_after(pause)),
                 _ => None,
             };
-            headers = headers::with_delivery(&headers, at_ms, due);
+            *headers = headers::with_delivery(headers, at_ms, due);
         }
-        Ok(Staged { pinned, ..entry.hosted.staged(partition, key, payload, headers)? })
+        Ok(())
     }
 }
 

@@ -45,8 +45,7 @@ impl AuditLog {
             );
         }
         let message = Message { payload: line.into(), ..Message::default() };
-        if let Err(error) = self.messages.produce(topic, std::iter::once(message), &Payer::Broker, None).await
-        {
+        if let Err(error) = self.messages.produce(topic, [message], &Payer::Broker, None).await {
             let error = error.without_index();
             tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");
         }

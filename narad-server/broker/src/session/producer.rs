@@ -1,6 +1,6 @@
 //! Produces messages for one caller.
 
-use std::{iter, ops::Range};
+use std::ops::Range;
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Action;
@@ -9,7 +9,7 @@ use narad_security::quotas::Slot;
 use super::Session;
 use crate::{
     BrokerError,
-    messages::{Message, Payer},
+    messages::{Message, MessageList, Payer},
     shard::IdempotencyKey,
 };
 
@@ -48,7 +48,7 @@ impl<'a> Producer<'a> {
     /// # Errors
     /// `Quota` if a quota of the topic or of a user is used up. After an error, nothing of the message is kept.
     pub async fn produce(&self, message: Message) -> Result<(), BrokerError> {
-        self.send(iter::once(message)).await.map_err(BrokerError::without_index)
+        self.send([message]).await.map_err(BrokerError::without_index)
     }
 
     /// Stores 1 to 1000 messages in order, all or none. Returns how many, once they are synced to disk.
@@ -57,7 +57,7 @@ impl<'a> Producer<'a> {
     /// `Quota`, as for one message. `Message` names the first refused message. Nothing of the batch is kept then.
     pub async fn produce_batch(&self, messages: Vec<Message>) -> Result<usize, BrokerError> {
         let count = messages.len();
-        self.send(messages.into_iter()).await.map(|()| count)
+        self.send(messages).await.map(|()| count)
     }
 
     /// Commits 1 to 1000 messages to `partition`, all or none, and returns their offsets once they are synced to disk.
@@ -85,12 +85,14 @@ impl<'a> Producer<'a> {
         self.session.parts.messages.append(self.topic, partition, messages, &self.payer).await
     }
 
-    async fn send(&self, batch: impl ExactSizeIterator<Item = Message>) -> Result<(), BrokerError> {
+    async fn send(&self, batch: impl MessageList) -> Result<(), BrokerError> {
         let messages = &self.session.parts.messages;
         match &self.request {
             None => messages.produce(self.topic, batch, &self.payer, None).await,
             // Most requests have no key. Without the box, their futures would be larger, and each is moved several times.
-            Some(key) => Box::pin(messages.produce_once(self.topic, batch.collect(), &self.payer, key)).await,
+            Some(key) => {
+                Box::pin(messages.produce_once(self.topic, Vec::from_iter(batch), &self.payer, key)).await
+            }
         }
     }
 }

@@ -172,13 +172,21 @@ impl Hosted {
         payload: Bytes,
         headers: Headers,
     ) -> Result<Staged, BrokerError> {
-        let spec = self.spec()?;
-        Ok(Staged {
+        Ok(self.stager()?(partition, key, payload, headers))
+    }
+
+    /// Returns [`staged`](Self::staged) as a function that cannot fail, for many messages.
+    pub(crate) fn stager(
+        &self,
+    ) -> Result<impl Fn(PartitionId, Bytes, Bytes, Headers) -> Staged, BrokerError> {
+        let encrypt_for = Some(self.spec()?).filter(|spec| spec.codec.encrypts());
+        Ok(move |partition, key, payload, headers| Staged {
             topic: Arc::clone(&self.topic.name),
             id: self.topic.id,
             partition,
+            // Another partition would break the order.
             pinned: self.topic.settings.ordered,
-            encrypt_for: spec.codec.encrypts().then(|| Arc::clone(spec)),
+            encrypt_for: encrypt_for.cloned(),
             key,
             payload,
             headers,
