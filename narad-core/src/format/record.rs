@@ -132,11 +132,19 @@ impl Record {
 ///
 /// Adding a record copies its key and payload once, and allocates nothing beyond the buffer. The engine fills in the
 /// commit time.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, Eq)]
 pub struct Batch {
     raw: Vec<u8>,
     count: u32,
     largest: u64,
+    /// The time of the last [`stamp`](Self::stamp), and the size of the records that got it.
+    stamped: (i64, usize),
+}
+
+impl PartialEq for Batch {
+    fn eq(&self, other: &Self) -> bool {
+        self.raw == other.raw
+    }
 }
 
 impl Batch {
@@ -264,10 +272,15 @@ impl Batch {
         self.raw.shrink_to(keep);
         self.count = 0;
         self.largest = 0;
+        self.stamped = (0, 0);
     }
 
     /// Sets the commit time of every record to `unix_ms`.
     pub fn stamp(&mut self, unix_ms: i64) {
+        if self.stamped == (unix_ms, self.raw.len()) {
+            return;
+        }
+        self.stamped = (unix_ms, self.raw.len());
         let mut rest = self.raw.as_mut_slice();
         while let Some((prefix, tail)) = rest.split_first_chunk_mut::<LEN_PREFIX>() {
             let len = u32::from_be_bytes(*prefix) as usize;
@@ -471,6 +484,24 @@ mod tests {
             batch.as_bytes()
         );
         assert_eq!(batch.runs(1).len(), 10);
+    }
+
+    #[test]
+    fn a_stamp_reaches_every_record_whatever_was_stamped_before() {
+        let times = |batch: &mut Batch, unix_ms| -> Vec<i64> {
+            batch.stamp(unix_ms);
+            let records = split_records(&Bytes::copy_from_slice(batch.as_bytes()), batch.count).unwrap();
+            records.iter().map(|raw| Record::decode(Offset::ZERO, raw).unwrap().committed_at_ms).collect()
+        };
+        let mut batch = Batch::of(b"", b"a");
+        assert_eq!(times(&mut batch, 7), [7]);
+        batch.clear(0);
+        batch.push(b"", b"a");
+        assert_eq!(times(&mut batch, 7), [7]);
+        batch.append(&Batch::of(b"", b"a"));
+        assert_eq!(times(&mut batch, 7), [7, 7]);
+        assert_eq!(times(&mut batch, 0), [0, 0]);
+        assert_eq!(batch, Batch::from_iter([("", "a"); 2]));
     }
 
     #[test]

@@ -28,6 +28,9 @@ use crate::{
 
 /// Frames up to this many uncompressed bytes enter the cache as they are written.
 const CACHED_ON_WRITE: usize = 1 << 20;
+/// A batch of at least this many records is stamped in the caller's thread, whose core has them in its cache. The worker
+/// would miss its cache for each record. It stamps them again only if the commit time differs.
+const STAMPED_EARLY: usize = 256;
 
 /// The result of a successful cycle.
 struct Committed {
@@ -79,9 +82,12 @@ impl Inner {
     /// Commits on a worker of the pool. If the future is dropped before its cycle has started, the batch is left out.
     pub(super) fn commit_async(
         self: &Arc<Self>,
-        batch: Batch,
+        mut batch: Batch,
         observer: Option<Arc<dyn CommitObserver>>,
     ) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
+        if batch.len() >= STAMPED_EARLY {
+            batch.stamp(self.runtime.clock().unix_ms());
+        }
         let entered = self.check_commit(&batch).map(|()| {
             let (deliver, outcome) = promise();
             if self.group_commit.enter(batch, observer, deliver) == Next::Worker {
