@@ -2,6 +2,7 @@
 
 mod quick;
 mod string;
+mod unread;
 
 use std::{borrow::Cow, fmt, time::Duration};
 

@@ -6,11 +6,10 @@
 use std::mem;
 
 use bytes::Bytes;
-use jiter::Jiter;
 use narad_broker::{MAX_BATCH_MESSAGES, Message};
 use serde::de::DeserializeOwned;
 
-use super::{MessageBody, message_of, string};
+use super::{MessageBody, message_of, unread::Unread};
 
 /// Reads `{"messages":[…]}`. Returns `None` if it gives up.
 pub(super) fn read(body: &Bytes) -> Option<Vec<Message>> {
@@ -73,52 +72,6 @@ fn other_fields<'a>(json: &mut Unread<'a>, mut payload: Option<&'a str>) -> Opti
 /// Parses a field that may be missing or `null`.
 fn optional<T: DeserializeOwned>(raw: Option<&str>) -> serde_json::Result<Option<T>> {
     raw.map_or(Ok(None), serde_json::from_str)
-}
-
-/// The rest of a JSON text.
-struct Unread<'a>(&'a str);
-
-impl<'a> Unread<'a> {
-    /// Skips white space, and returns what follows.
-    #[inline]
-    fn skip_space(&mut self) -> &'a str {
-        while let Some(rest) = self.0.strip_prefix([' ', '\t', '\n', '\r']) {
-            self.0 = rest;
-        }
-        self.0
-    }
-
-    /// Takes `token` and returns true if it comes next.
-    #[inline]
-    fn take(&mut self, token: &str) -> bool {
-        let rest = self.0.strip_prefix(token).or_else(|| self.skip_space().strip_prefix(token));
-        self.0 = rest.unwrap_or(self.0);
-        rest.is_some()
-    }
-
-    #[inline]
-    fn require<const N: usize>(&mut self, tokens: [&str; N]) -> Option<()> {
-        tokens.iter().all(|token| self.take(token)).then_some(())
-    }
-
-    /// Takes the name of a field and its colon. Escapes stay as they are.
-    fn name(&mut self) -> Option<&'a str> {
-        let name = self.value()?.strip_prefix('"')?.strip_suffix('"')?;
-        self.take(":").then_some(name)
-    }
-
-    /// Checks the next value, and returns its text.
-    #[inline]
-    fn value(&mut self) -> Option<&'a str> {
-        let text = self.skip_space();
-        let (value, rest) = string::split(text).or_else(|| {
-            let mut json = Jiter::new(text.as_bytes());
-            json.next_skip().ok()?;
-            text.split_at_checked(json.current_index())
-        })?;
-        self.0 = rest;
-        Some(value)
-    }
 }
 
 #[cfg(test)]
