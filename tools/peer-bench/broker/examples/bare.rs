@@ -14,6 +14,8 @@ mod bare_log;
 mod string;
 #[path = "../../../../narad-server/src/serve/time_slice.rs"]
 mod time_slice;
+#[path = "../../../../narad-server/http/src/handlers/batch/unread.rs"]
+mod unread;
 
 use std::{
     env,
@@ -33,7 +35,6 @@ use std::{
 
 use bare_log::BareLog;
 use crc32c::crc32c;
-use jiter::Jiter;
 use memchr::{memchr_iter, memmem};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -41,6 +42,7 @@ use tokio::{
     runtime::{Builder, Handle},
     sync::{Semaphore, oneshot},
 };
+use unread::Unread;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 type Committer = mpsc::Sender<(Vec<u8>, oneshot::Sender<()>)>;
@@ -159,7 +161,7 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
     while stream.read_buf(&mut request).await? > 0 {
         let (text, times) = if request.starts_with(b"POST /v1/topics/bench/produce/batch") {
             while !request.ends_with(b"]}") && stream.read_buf(&mut request).await? > 0 {}
-            produce(payloads_of_batch(&request)?, &log, committer.as_ref()).await?;
+            produce(payloads_of_batch(&request).ok_or("an invalid batch")?, &log, committer.as_ref()).await?;
             ("", 0)
         } else if request.starts_with(b"POST /v1/topics/bench/produce") {
             // Pads the short requests of the set-up, so that each counts as one message.
@@ -195,27 +197,19 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
     Ok(())
 }
 
-fn payloads_of_batch(request: &[u8]) -> Result<Vec<u8>> {
-    let (_, mut body) =
-        simdutf8::basic::from_utf8(request)?.split_once("\r\n\r\n").ok_or("a batch has no body")?;
-    let (mut json, mut bytes) = (Jiter::new(body.as_bytes()), Vec::with_capacity(body.len()));
-    json.next_object_bytes()?;
-    let mut next = json.next_array()?;
-    while next.is_some() {
+fn payloads_of_batch(request: &[u8]) -> Option<Vec<u8>> {
+    let (_, body) = simdutf8::basic::from_utf8(request).ok()?.split_once("\r\n\r\n")?;
+    let (mut json, mut bytes) = (Unread(body), Vec::with_capacity(body.len()));
+    json.require(["{"])?;
+    json.name()?;
+    json.require(["["])?;
+    while bytes.is_empty() || json.take(",") {
         // The payload is the only field.
-        json.next_object_bytes()?;
-        let start = json.current_index();
-        if let Some((string, rest)) = string::split(&body[start..]) {
-            bytes.extend_from_slice(string.as_bytes());
-            (json, body) = (Jiter::new(rest.as_bytes()), rest);
-        } else {
-            json.next_skip()?;
-            bytes.extend_from_slice(json.slice_to_current(start));
-        }
-        json.next_key_bytes()?;
-        next = json.array_step()?;
+        json.require([r#"{"payload":"#])?;
+        bytes.extend_from_slice(json.value()?.as_bytes());
+        json.require(["}"])?;
     }
-    Ok(bytes)
+    Some(bytes)
 }
 
 async fn produce(mut bytes: Vec<u8>, log: &Log, committer: Option<&Committer>) -> Result<()> {
