@@ -137,10 +137,12 @@ pub struct Batch {
     raw: Vec<u8>,
     count: u32,
     largest: u64,
-    /// The time of the last [`stamp`](Self::stamp), and the size of the records that got it.
+    /// The time of the last [`stamp`](Self::stamp), and the size of the records that got it. Removing records must
+    /// reset this.
     stamped: (i64, usize),
 }
 
+/// Batches with the same bytes are equal, however they were stamped.
 impl PartialEq for Batch {
     fn eq(&self, other: &Self) -> bool {
         self.raw == other.raw

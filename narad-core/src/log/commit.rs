@@ -29,7 +29,7 @@ use crate::{
 /// Frames up to this many uncompressed bytes enter the cache as they are written.
 const CACHED_ON_WRITE: usize = 1 << 20;
 /// A batch of at least this many records is stamped in the caller's thread, whose core has them in its cache. The worker
-/// would miss its cache for each record. It stamps them again only if the commit time differs.
+/// would miss its cache for each record. It stamps them again only if the time differs or the commit has other records.
 const STAMPED_EARLY: usize = 256;
 
 /// The result of a successful cycle.

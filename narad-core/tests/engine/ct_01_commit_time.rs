@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use narad_core::{clock::Clock, log::Log};
 
-use crate::write_path::{Bench, offset, options, record};
+use crate::{
+    threads::wait,
+    write_path::{Bench, offset, options, record},
+};
 
 fn time_of(log: &Log, record: u64) -> i64 {
     log.read(offset(record)).unwrap().committed_at_ms
@@ -23,6 +26,18 @@ fn ct_01_a_clock_that_steps_back_moves_no_commit_time_back() {
     bench.clock.set_unix_ms(start + 5);
     log.commit(record("d")).unwrap();
     assert_eq!([0, 1, 2, 3].map(|record| time_of(&log, record)), [start, start, start, start + 5]);
+}
+
+#[test]
+fn ct_01_a_large_batch_gets_the_time_of_its_commit_and_not_of_its_caller() {
+    let bench = Bench::new(1);
+    let log = bench.open_with(options());
+    let start = bench.clock.unix_ms();
+    for now in [start, start - 86_400_000] {
+        bench.clock.set_unix_ms(now);
+        wait(log.commit_async([("", "a"); 1000].into_iter().collect())).unwrap();
+    }
+    assert_eq!([0, 999, 1000, 1999].map(|record| time_of(&log, record)), [start; 4]);
 }
 
 #[test]

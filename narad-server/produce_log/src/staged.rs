@@ -51,6 +51,7 @@ impl Staged {
 
     /// Returns true if both messages are for the same partition.
     pub(crate) fn goes_with(&self, other: &Self) -> bool {
+        // `==` on `Arc<str>` compares the bytes even if both share them.
         self.partition == other.partition
             && self.id == other.id
             && (Arc::ptr_eq(&self.topic, &other.topic) || self.topic == other.topic)

@@ -108,8 +108,8 @@ impl Messages {
             (None, 1) => turns.for_one(partitions, self.clock.monotonic()),
             (None, _) => turns.next(partitions),
         });
-        // This second pass cannot fail, so each message is built in its place.
         let stager = entry.hosted.stager()?;
+        // This second pass cannot fail, so each message is built in its place.
         let staged = messages.into_iter().map(|message| {
             let partition = message.partition(partitions, || *turn);
             let mut staged = stager(partition, message.key, message.payload, message.headers);

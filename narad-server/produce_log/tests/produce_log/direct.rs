@@ -52,7 +52,7 @@ async fn is_direct_after_a_copy(disk: &SimDisk, produce_log: &ProduceLog, fake: 
 }
 
 #[tokio::test]
-async fn a_lone_message_waits_for_the_copy_of_the_one_before_and_soon_again_if_that_was_short() {
+async fn a_lone_message_waits_for_the_copy_of_the_one_before_and_later_waits_again() {
     // On a busy machine, the copy may take longer than a message waits.
     for _ in 0..100 {
         let disk = SimDisk::new(seed());

@@ -1,7 +1,7 @@
 //! Reads a batch faster than serde_json does.
 //!
-//! It gives up on an invalid batch, and on rare JSON, such as very deep nesting or an escape in a field's name. The
-//! caller then falls back to serde_json, which reports any error.
+//! It gives up on an invalid or empty batch, and on rare JSON, such as very deep nesting or an escape in a field's name.
+//! The caller then falls back to serde_json, which reports any error.
 
 use std::mem;
 
@@ -119,6 +119,16 @@ mod tests {
             for body in changed.chain([before.to_vec(), [before, &rest[1..]].concat()]).map(Bytes::from) {
                 assert_eq!(read(&body), read_each(&body).ok(), "{body:?}");
             }
+        }
+    }
+
+    #[test]
+    fn the_last_string_is_read_wherever_its_block_ends() {
+        for length in 0..100 {
+            let payload = format!(r#""{}\"""#, "a".repeat(length));
+            let body = Bytes::from(format!(r#"{{"messages":[{{"payload":{payload}}}]}}"#));
+
+            assert_eq!(read(&body).unwrap()[0].payload, payload);
         }
     }
 

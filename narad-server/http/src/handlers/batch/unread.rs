@@ -25,6 +25,7 @@ impl<'a> Unread<'a> {
         rest.is_some()
     }
 
+    /// Takes all `tokens`, or returns `None`.
     #[inline]
     pub(super) fn require<const N: usize>(&mut self, tokens: [&str; N]) -> Option<()> {
         tokens.iter().all(|token| self.take(token)).then_some(())
