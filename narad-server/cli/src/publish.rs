@@ -56,7 +56,7 @@ pub struct PubArgs {
     /// Publish this file as one message; - is standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Publish each line of this file as a message; - is standard input
+    /// Publish each line of this file as a message; - is standard input. Add --key or --partition to keep all in order
     #[arg(long, value_name = "FILE")]
     lines: Option<PathBuf>,
     /// The key of the message, or of every line; it picks the partition
