@@ -2,6 +2,11 @@
 //!
 //! `docs/format.md` describes it byte for byte.
 
+#[cfg_attr(
+    not(feature = "engine"),
+    allow(dead_code, reason = "what writes and splits frames is the engine's")
+)]
+mod batch;
 mod crc;
 mod cursor;
 #[cfg(feature = "engine")]
@@ -13,15 +18,12 @@ mod headers_json;
 mod offset;
 mod parts;
 mod positions;
-#[cfg_attr(
-    not(feature = "engine"),
-    allow(dead_code, reason = "what writes and splits frames is the engine's")
-)]
 mod record;
 mod records;
 
 #[expect(deprecated, reason = "its path in an earlier release")]
 pub use crate::compat::frame_crc;
+pub use batch::Batch;
 pub use cursor::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor};
 pub use frame::{
     CodecNumber, EXTENDED_CODEC, FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, MAX_FRAME_BYTES,
@@ -34,7 +36,7 @@ pub use positions::{
     AHEAD_SLOT_LEN, AheadRecord, AheadSlots, decode_consumer_offset, decode_watermark,
     encode_consumer_offset, encode_watermark,
 };
-pub use record::{Batch, FULL_RECORD_VERSION, RECORD_VERSION, Record, RecordError, split_records};
+pub use record::{FULL_RECORD_VERSION, RECORD_VERSION, Record, RecordError, split_records};
 pub use records::{RecordRef, Records, records};
 
 #[cfg(feature = "engine")]
