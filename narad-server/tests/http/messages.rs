@@ -77,7 +77,7 @@ async fn a_key_keeps_its_partition_and_without_one_they_take_turns() {
     for _ in 0..3 {
         narad.post("/v1/topics/t/produce", "x").await.is(202);
         seen.push(consume(&narad, "").await["partition"].as_u64().unwrap());
-        // An invalid batch uses no turn. Two that did would send each message to the same partition.
+        // An invalid batch uses no turn. Otherwise these two would make every valid message go to the same partition.
         let invalid = r#"{"messages":[{"payload":1},{"payload":1,"partition":3}]}"#;
         for _ in 0..2 {
             narad.post("/v1/topics/t/produce/batch", invalid).await.is(400);

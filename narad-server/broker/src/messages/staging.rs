@@ -109,7 +109,7 @@ impl Messages {
             (None, _) => turns.next(partitions),
         });
         let stager = entry.hosted.stager()?;
-        // This second pass cannot fail, so each message is built in its place.
+        // This pass cannot fail, so `collect` writes each message straight into the vector.
         let staged = messages.into_iter().map(|message| {
             let partition = message.partition(partitions, || *turn);
             let mut staged = stager(partition, message.key, message.payload, message.headers);
