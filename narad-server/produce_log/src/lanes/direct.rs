@@ -19,7 +19,7 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::{Lanes, wait_budget::WaitBudget};
+use super::{Lanes, rest::Rest, wait_budget::WaitBudget};
 use crate::{
     ProduceLogError, Staged,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
@@ -46,8 +46,7 @@ type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 #[derive(Debug)]
 pub(crate) struct Direct {
     lanes: Arc<Lanes>,
-    /// After a slow commit, no lone message skips the produce log before this time.
-    rests_until: Mutex<Option<Instant>>,
+    rest: Mutex<Rest>,
     copy_waits: WaitBudget,
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
@@ -77,7 +76,7 @@ impl Direct {
         let bulk_slots = Arc::new(Semaphore::new((lanes.options.parallel_commits / BULK_SHARE).max(1)));
         Self {
             lanes,
-            rests_until: Mutex::default(),
+            rest: Mutex::default(),
             copy_waits: WaitBudget::new(),
             bulk_slots,
             late: Arc::default(),
@@ -87,19 +86,15 @@ impl Direct {
     /// Now and then waits for the copy of the last message. Without this, a steady producer could send each message
     /// during such a copy. It would never find the broker idle, and each message would cost two fsyncs.
     pub(crate) async fn let_copy_finish(&self) {
-        if !self.rests() {
+        if !self.rest.lock().lasts() {
             self.copy_waits.wait(self.lanes.emptied()).await;
         }
-    }
-
-    fn rests(&self) -> bool {
-        self.rests_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
     /// Commits one small message. Call it only on an idle broker: several producers should share the produce log's
     /// fsync.
     pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
-        if self.rests() || size_without_key(message) > LARGE {
+        if self.rest.lock().lasts() || size_without_key(message) > LARGE {
             return Tried::No;
         }
         let (route, options) = (Route::of(message), &self.lanes.options);
@@ -114,10 +109,13 @@ impl Direct {
             None => Either::Right(&mut commit),
         };
         match timeout(options.direct_patience, committed).await {
-            Ok(Ok(_)) => Tried::Done,
+            Ok(Ok(_)) => {
+                self.rest.lock().note_commit_in_time();
+                Tried::Done
+            }
             Ok(Err(_)) => Tried::No,
             Err(_) => {
-                *self.rests_until.lock() = Instant::now().checked_add(options.direct_rest);
+                self.rest.lock().begin(options.direct_rest);
                 Tried::Slow(SlowCommit { commit, noted, route, turn })
             }
         }

@@ -17,6 +17,7 @@ mod gather;
 mod lane;
 mod leisure;
 mod reload;
+mod rest;
 mod slots;
 mod table;
 mod wait_budget;

@@ -35,6 +35,13 @@ async fn a_lone_message_is_durable_and_visible_when_it_is_acknowledged_after_one
     assert_eq!(fake.payloads("orders", ID, 0).len(), 10, "durable");
 }
 
+/// Moves tokio's clock ahead.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 /// Produces a message during the copy of another. Returns true if it skips the produce log.
 async fn is_direct_after_a_copy(disk: &SimDisk, produce_log: &ProduceLog, fake: &Fake) -> bool {
     let gate = Gate::new();
@@ -60,9 +67,7 @@ async fn a_lone_message_waits_for_the_copy_of_the_one_before_and_later_waits_aga
         if !is_direct_after_a_copy(&disk, &produce_log, &fake).await {
             continue;
         }
-        tokio::time::pause();
-        tokio::time::advance(Duration::from_millis(500)).await;
-        tokio::time::resume();
+        skip(Duration::from_millis(500)).await;
         if is_direct_after_a_copy(&disk, &produce_log, &fake).await {
             return assert_eq!(fake.payloads("orders", ID, 0), ["copied", "direct"].repeat(2));
         }
@@ -168,6 +173,34 @@ async fn after_a_partition_was_slow_messages_go_through_the_produce_log_for_a_wh
     assert_eq!(produce_log_writes(&disk), 1);
     fake.wait_for("orders", ID, 0, 2).await;
     produce_log.close(BOUND).await;
+}
+
+#[tokio::test]
+async fn one_stall_among_many_fast_commits_causes_only_a_short_rest() {
+    let disk = SimDisk::new(seed());
+    let mut options = quick();
+    (options.direct_patience, options.direct_rest) = (BOUND, 100 * BOUND);
+    let (produce_log, fake) = open(&disk, options).await;
+    fake.answers_at_once();
+    _ = fake.log("orders", ID, 0);
+    for _ in 0..100 {
+        produce_log.produce(vec![message(0, "fast")]).await.unwrap();
+    }
+    let gate = Gate::new();
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    let stalled = spawn(&produce_log, vec![message(0, "stalled")]);
+    until("the held fsync", || gate.arrived() == 1).await;
+    skip(BOUND).await;
+    stalled.await.unwrap().unwrap();
+    gate.open();
+    until("everything done", || produce_log.backlog() == 0).await;
+
+    skip(BOUND).await;
+    disk.take_calls();
+    produce_log.produce(vec![message(0, "next")]).await.unwrap();
+
+    assert_eq!(produce_log_writes(&disk), 0);
+    assert_eq!(fake.payloads("orders", ID, 0)[99..], ["fast", "stalled", "next"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
