@@ -44,7 +44,8 @@ pub trait Partitions: Send + Sync + 'static {
     }
 
     /// Returns how much longer a busy lane of the topic may gather messages, because no reader waits for them.
-    /// [`ProduceLog::clear_of`](crate::ProduceLog::clear_of) ends that time. Never waits.
+    /// [`ProduceLog::clear_of`](crate::ProduceLog::clear_of) ends that time. Never waits. It applies only to partitions
+    /// for which [`open_log`](Self::open_log) returns a log.
     fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
         _ = (topic, id);
         Duration::ZERO

@@ -105,11 +105,14 @@ impl Lanes {
         None
     }
 
+    pub(super) async fn is_open(&self, route: &Route) -> bool {
+        let log = calmly(async { self.partitions.open_log(&route.topic, route.id, route.partition) });
+        matches!(log.await, Ok(Some(_)))
+    }
+
     /// Commits the next messages of a lane to `target`. The caller has the turn of `target`.
     async fn commit_next(&self, route: &Route, target: &Route) {
-        let log = calmly(async { self.partitions.open_log(&target.topic, target.id, target.partition) });
-        let is_open = matches!(log.await, Ok(Some(_)));
-        let _slot = self.slots.take(route.id, is_open).await;
+        let _slot = self.slots.take(route.id, self.is_open(target).await).await;
         let mut load = self.state.lock().with_lane(route, |lane| lane.take(target != route, &self.options));
         let taken = load.places.len();
         let outcome = calmly(self.commit(target, &mut load)).await;

@@ -22,7 +22,8 @@ impl Lanes {
             Arc::clone(&lane.hurried).notified_owned()
         };
         let leisure = self.partitions.leisure(&route.topic, route.id);
-        if !leisure.is_zero() {
+        // An open is slow. If it began later, the first reader would have to wait for it.
+        if !leisure.is_zero() && self.is_open(route).await {
             _ = timeout(leisure, hurried).await;
         }
     }

@@ -109,6 +109,7 @@ async fn it_stops_after_a_silence_and_begins_again_later() {
 async fn a_topic_that_is_not_read_keeps_its_leisure() {
     let rig = Rig::new(5, 3).await;
     rig.until_it_stops_gathering().await;
+    rig.fake.answers_at_once();
     *rig.fake.next_leisure.lock() = Duration::from_secs(3600);
 
     rig.produce_log.produce(vec![message(0, "x"); 8]).await.unwrap();
@@ -129,6 +130,7 @@ async fn two_producers_that_share_a_commit_are_enough_for_leisure() {
     gate.open();
     alone.await.unwrap().unwrap();
     until("the first copy", || rig.produce_log.backlog() == 0).await;
+    rig.fake.answers_at_once();
     *rig.fake.next_leisure.lock() = Duration::from_secs(3600);
 
     next_gate.open();

@@ -35,7 +35,9 @@ impl SyncPolicy for Gathers {
 /// Returns a produce log where the lane of partition 0 has one message, and was given `leisure`.
 async fn at_leisure(leisure: Duration, mut options: ProduceLogOptions) -> (ProduceLog, Arc<Fake>) {
     options.sync = Some(Arc::new(Gathers));
+    options.direct = false;
     let (produce_log, fake) = open(&SimDisk::new(seed()), options).await;
+    fake.answers_at_once();
     *fake.next_leisure.lock() = leisure;
     produce_log.produce(vec![message(0, "first")]).await.unwrap();
     until("the leisure", || fake.next_leisure.lock().is_zero()).await;
@@ -81,6 +83,17 @@ async fn a_reader_waits_for_every_commit_of_every_lane() {
     timeout(BOUND, produce_log.clear_of(ID)).await.unwrap();
 
     assert_eq!([0, 1, 2].map(|partition| fake.payloads("orders", ID, partition).len()), [101, 100, 100]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_does_not_put_off_opening_a_partition() {
+    let (produce_log, fake) = at_leisure(FOR_EVER, quick()).await;
+    fake.answers_later();
+    *fake.next_leisure.lock() = FOR_EVER;
+
+    produce_log.produce(vec![message(1, "opens")]).await.unwrap();
+
+    assert_eq!(fake.wait_for("orders", ID, 1, 1).await[0].payload, "opens");
 }
 
 #[tokio::test(flavor = "multi_thread")]
