@@ -3,7 +3,7 @@
 //! an answer. Answers are fixed texts, about as long as Narad's. It parses only the JSON of batches, and has
 //! no topics, rights, metrics or leases.
 //!
-//! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch-1`, `batch-quoted` and `waiting`.
+//! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch` and `waiting`.
 //! It knows no other client.
 //! With `ONE_THREAD=1`, a single thread serves, however many cores there are.
 //! With `INLINE=1`, the serving thread commits each message alone, and a disk that hangs blocks every connection.
@@ -16,6 +16,8 @@ mod string;
 mod time_slice;
 #[path = "../../../../narad-server/http/src/handlers/batch/unread.rs"]
 mod unread;
+#[path = "../../../../narad-server/produce_log/src/wake_pipe.rs"]
+mod wake_pipe;
 
 use std::{
     env,
@@ -43,9 +45,11 @@ use tokio::{
     sync::{Semaphore, oneshot},
 };
 use unread::Unread;
+use wake_pipe::WakePipe;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
-type Committer = mpsc::Sender<(Vec<u8>, oneshot::Sender<()>)>;
+/// Takes the bytes of a request, and answers how many of its messages consumers may have at once.
+type Committer = mpsc::Sender<(Vec<u8>, oneshot::Sender<usize>)>;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -69,6 +73,9 @@ struct Log {
     committed: AtomicUsize,
     is_read: AtomicBool,
     undelivered: Semaphore,
+    /// True if the last commit had a single request.
+    is_quiet: AtomicBool,
+    pipe: Option<Arc<WakePipe>>,
 }
 
 impl Log {
@@ -96,8 +103,14 @@ async fn listen() -> Result<()> {
     fs::create_dir(&dir)?;
     let (file, partition) =
         (BareLog::create(&dir.join("log")).into(), BareLog::create(&dir.join("partition")));
-    let log =
-        Arc::new(Log { file, committed: 0.into(), is_read: false.into(), undelivered: Semaphore::new(0) });
+    let log = Arc::new(Log {
+        file,
+        committed: 0.into(),
+        is_read: false.into(),
+        undelivered: Semaphore::new(0),
+        is_quiet: true.into(),
+        pipe: WakePipe::open(),
+    });
     let committer = env::var_os("INLINE").is_none().then(|| commit_thread(Arc::clone(&log), partition));
     let listener = TcpListener::bind(flag("--addr")?).await?;
     loop {
@@ -113,24 +126,21 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
         let (mut joined, mut gathered) = (Vec::new(), 0);
         for first in &waiting {
             let mut producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
-            // A lone request could have gone straight to its partition.
-            let direct = if let [(bytes, _)] = &mut *producers {
-                log.commit(bytes)
+            log.is_quiet.store(producers.len() == 1, Ordering::Relaxed);
+            if producers.len() == 1 {
+                // A lone request could have gone straight to its partition.
+                let (mut bytes, producer) = producers.remove(0);
+                _ = producer.send(log.commit(&mut bytes));
             } else {
                 joined.clear();
                 producers.iter().for_each(|(bytes, _)| joined.extend_from_slice(bytes));
                 gathered += log.commit(&mut joined);
-                0
-            };
+                // One task wakes them all: each wake from this thread would cost a system call.
+                serving.spawn(async { producers.into_iter().for_each(|(_, producer)| _ = producer.send(0)) });
+            }
             if gathered >= if log.is_read.load(Ordering::Relaxed) { 1 } else { GATHERED } {
                 copy.send(mem::take(&mut gathered)).expect("no copy panics");
             }
-            let log = Arc::clone(&log);
-            // One task wakes them all: each wake from this thread would cost a system call.
-            serving.spawn(async move {
-                log.undelivered.add_permits(direct);
-                producers.into_iter().for_each(|(_, producer)| _ = producer.send(()));
-            });
         }
     });
     committer
@@ -213,11 +223,21 @@ fn payloads_of_batch(request: &[u8]) -> Option<Vec<u8>> {
 }
 
 async fn produce(mut bytes: Vec<u8>, log: &Log, committer: Option<&Committer>) -> Result<()> {
-    let Some(committer) = committer else {
-        log.undelivered.add_permits(log.commit(&mut bytes));
-        return Ok(());
+    let visible = match committer {
+        None => log.commit(&mut bytes),
+        Some(committer) => {
+            let (done, committed) = oneshot::channel();
+            committer.send((bytes, done))?;
+            match &log.pipe {
+                Some(pipe) if log.is_quiet.load(Ordering::Relaxed) => pipe.wait(committed).await?,
+                _ => committed.await?,
+            }
+        }
     };
-    let (done, committed) = oneshot::channel();
-    committer.send((bytes, done))?;
-    Ok(committed.await?)
+    log.undelivered.add_permits(visible);
+    if visible > 0 && log.is_read.load(Ordering::Relaxed) {
+        // The consumer gets its answer first.
+        tokio::task::yield_now().await;
+    }
+    Ok(())
 }
