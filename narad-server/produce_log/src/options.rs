@@ -20,8 +20,8 @@ pub struct ProduceLogOptions {
     /// How long a direct commit may take before the message also goes to the produce log.
     pub direct_patience: Duration,
     /// How long direct commits of lone messages pause after one exceeds `direct_patience`. On a disk whose fsyncs are
-    /// all that slow, every message would otherwise wait in vain. If only one of the last N commits was slow, the pause is
-    /// an Nth of this.
+    /// all that slow, every message would otherwise wait in vain. If N commits were in time since the previous slow one,
+    /// the pause is divided by N + 1.
     pub direct_rest: Duration,
     /// True to record where each message is committed, so that a restart does not dispatch it again. Needs a disk that
     /// restores all files to the same moment after a crash, such as one with a replica. Other disks guarantee that only

@@ -86,7 +86,7 @@ impl Direct {
     /// Now and then waits for the copy of the last message. Without this, a steady producer could send each message
     /// during such a copy. It would never find the broker idle, and each message would cost two fsyncs.
     pub(crate) async fn let_copy_finish(&self) {
-        if !self.rest.lock().lasts() {
+        if !self.rest.lock().is_active() {
             self.copy_waits.wait(self.lanes.emptied()).await;
         }
     }
@@ -94,7 +94,7 @@ impl Direct {
     /// Commits one small message. Call it only on an idle broker: several producers should share the produce log's
     /// fsync.
     pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
-        if self.rest.lock().lasts() || size_without_key(message) > LARGE {
+        if self.rest.lock().is_active() || size_without_key(message) > LARGE {
             return Tried::No;
         }
         let (route, options) = (Route::of(message), &self.lanes.options);

@@ -22,7 +22,7 @@ impl Lanes {
             Arc::clone(&lane.hurried).notified_owned()
         };
         let leisure = self.partitions.leisure(&route.topic, route.id);
-        // An open is slow. If it began later, the first reader would have to wait for it.
+        // Open a closed partition now, so that the first reader need not wait for that.
         if !leisure.is_zero() && self.is_open(route).await {
             _ = timeout(leisure, hurried).await;
         }

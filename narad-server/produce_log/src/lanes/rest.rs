@@ -1,4 +1,4 @@
-//! Keeps lone messages in the produce log for a while after a direct commit was too slow.
+//! Sends lone messages through the produce log for a while after a direct commit was too slow.
 //!
 //! On a slow disk, each message would otherwise wait in vain. But a rest costs a second fsync for each message, and fast
 //! disks stall now and then too. So the rarer slow commits are, the shorter the rest.
@@ -15,7 +15,7 @@ pub(super) struct Rest {
 }
 
 impl Rest {
-    pub(super) fn lasts(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.until.is_some_and(|until| Instant::now() < until)
     }
 
@@ -39,16 +39,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_rest_follows_the_share_of_slow_commits() {
         let mut rest = Rest::default();
-        assert!(!rest.lasts());
+        assert!(!rest.is_active());
         for (in_time, ms) in [(0, 5000), (999, 5), (0, 5000), (4, 1000)] {
             (0..in_time).for_each(|_| rest.note_commit_in_time());
 
             rest.begin(Duration::from_secs(5));
 
             advance(Duration::from_millis(ms - 1)).await;
-            assert!(rest.lasts(), "{in_time}");
+            assert!(rest.is_active(), "{in_time}");
             advance(Duration::from_millis(1)).await;
-            assert!(!rest.lasts(), "{in_time}");
+            assert!(!rest.is_active(), "{in_time}");
         }
     }
 }

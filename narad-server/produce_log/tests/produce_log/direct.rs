@@ -179,7 +179,7 @@ async fn after_a_partition_was_slow_messages_go_through_the_produce_log_for_a_wh
 async fn one_stall_among_many_fast_commits_causes_only_a_short_rest() {
     let disk = SimDisk::new(seed());
     let mut options = quick();
-    (options.direct_patience, options.direct_rest) = (BOUND, 100 * BOUND);
+    (options.direct_patience, options.direct_rest) = (BOUND, 10 * BOUND);
     let (produce_log, fake) = open(&disk, options).await;
     fake.answers_at_once();
     _ = fake.log("orders", ID, 0);

@@ -228,6 +228,7 @@ async fn produce(mut bytes: Vec<u8>, log: &Log, committer: Option<&Committer>) -
         Some(committer) => {
             let (done, committed) = oneshot::channel();
             committer.send((bytes, done))?;
+            // With a waiting consumer the pipe is faster too, because this task wakes the consumer itself.
             match &log.pipe {
                 Some(pipe) if log.is_quiet.load(Ordering::Relaxed) => pipe.wait(committed).await?,
                 _ => committed.await?,
