@@ -153,6 +153,8 @@ def main() -> None:
                 rates[name].append(rate(target, options.seconds))
     report(rates)
     long_polls(options.narad)
+    if skipped := {"moto", "fauxqs"} - servers.keys():
+        sys.exit(f"not measured: {', '.join(sorted(skipped))}")
 
 
 if __name__ == "__main__":
