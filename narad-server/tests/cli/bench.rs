@@ -211,6 +211,24 @@ async fn an_interrupt_ends_with_the_figures_so_far() {
     assert!(phase["messages"].as_u64().unwrap() >= 5 && phase["seconds"].as_f64().unwrap() < 600.0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_figures_of_producing_are_printed_before_consuming_begins() {
+    let stub = broker(|| Answer::status(202)).await;
+    stub.script("/consume", vec![Answer::status(204); 10]);
+    let mut command = crate::clean_env::narad();
+    command.args(["bench", "t", "--messages", "1", "--connections", "1", "--consume"]);
+    let mut child = command.env("NARAD_ADDR", stub.address()).stdout(Stdio::piped()).spawn().unwrap();
+    while !stub.asked().iter().any(|asked| asked.request.contains("/consume")) {
+        assert!(child.try_wait().unwrap().is_none(), "it has ended without a consume");
+        tokio::task::yield_now().await;
+    }
+
+    child.kill().unwrap();
+
+    let printed = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+    assert!(printed.starts_with("produce: 1 message"), "{printed}");
+}
+
 /// Reads a request, writes `answer` byte by byte, and returns the head of the request.
 fn answer_slowly(connection: &mut TcpStream, answer: &str) -> String {
     let (mut reader, mut head) = (BufReader::new(&*connection), String::new());

@@ -10,7 +10,8 @@ use super::body::{Batch, MAX_BATCH_MESSAGES};
 /// The load to generate.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The messages stay in the topic unless --consume drains it: use a topic of its own.\n\
+    after_help = "Create a topic for the run with `narad topic add`, and delete it afterwards. A run can write gigabytes, \
+    and --consume frees no disk space.\n\
     \n\
     A latency runs from sending a request to its 202, which is when its messages are synced to disk. With --rate it runs \
     from when the request was due, so that the time spent waiting for a slow broker counts. With --consume the latency is \
@@ -48,7 +49,7 @@ pub struct BenchArgs {
     /// The key of every message; without one, the partitions take turns
     #[arg(long, value_name = "K")]
     pub(super) key: Option<String>,
-    /// Then consume and acknowledge everything that the topic holds
+    /// Then consume and acknowledge everything that the topic holds, in batches of up to 100
     #[arg(long)]
     pub(super) consume: bool,
 }

@@ -33,6 +33,7 @@ pub(crate) async fn run(args: BenchArgs, client: &Client, out: &mut Output) -> R
     if !args.consume || interrupted {
         return Ok(Outcome::of(clean));
     }
+    out.flush()?;
     let drained = drain_all(&args, client, out).await?;
     Ok(Outcome::of(clean && drained))
 }
