@@ -273,6 +273,7 @@ async fn each_request_of_a_bundle_keeps_its_room() {
 #[tokio::test]
 async fn a_small_bundle_gives_its_lane_leisure_like_any_shared_commit() {
     let rig = Rig::after(8).await;
+    rig.fake.answers_at_once();
     *rig.fake.next_leisure.lock() = BOUND;
 
     try_join_all([rig.begin(0, "a"), rig.begin(0, "b")]).await.unwrap();
