@@ -70,9 +70,9 @@ async fn ms_21_a_group_begins_at_a_time_and_in_new_partitions_with_the_first_mes
     let narad = Narad::start().await;
     narad.create("t").await;
     narad.put("t", "partition=0", "a").await.is(202);
+    // "a" may get its timestamp after its 202. Wait for it, so that "b" gets a later one.
     let route = "/v1/topics/t/offsets?partition=0&time=0";
     let first = narad.until(route, |answer| answer.json().get("timestamp_ms").is_some()).await.json();
-    // A message gets its time in the partition, which can be after its 202.
     tokio::time::sleep(Duration::from_millis(5)).await;
     narad.put("t", "partition=0", "b").await.is(202);
     let after = first["timestamp_ms"].as_i64().unwrap() + 1;

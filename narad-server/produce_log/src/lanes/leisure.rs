@@ -22,7 +22,7 @@ impl Lanes {
             Arc::clone(&lane.hurried).notified_owned()
         };
         let leisure = self.partitions.leisure(&route.topic, route.id);
-        // Open a closed partition now, so that the first reader need not wait for that.
+        // Waiting would delay opening a closed partition, and so its first reader.
         if !leisure.is_zero() && self.is_open(route).await {
             _ = timeout(leisure, hurried).await;
         }

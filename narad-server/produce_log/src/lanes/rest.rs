@@ -1,7 +1,7 @@
 //! Sends lone messages through the produce log for a while after a direct commit was too slow.
 //!
-//! On a slow disk, each message would otherwise wait in vain. But a rest costs a second fsync for each message, and fast
-//! disks stall now and then too. So the rarer slow commits are, the shorter the rest.
+//! On a slow disk, each message would otherwise wait in vain. But this pause, the rest, costs a second fsync for each
+//! message, and fast disks stall now and then too. So it is shorter if slow commits are rare.
 
 use std::{mem, time::Duration};
 

@@ -48,7 +48,7 @@ use unread::Unread;
 use wake_pipe::WakePipe;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
-/// Takes the bytes of a request, and answers how many of its messages consumers may have at once.
+/// Takes the bytes of a request, and answers how many of its messages are already in their partition.
 type Committer = mpsc::Sender<(Vec<u8>, oneshot::Sender<usize>)>;
 
 #[global_allocator]
