@@ -59,9 +59,13 @@ impl Cycle {
 
 impl Inner {
     /// Commits in the caller's thread.
-    pub(super) fn commit(self: &Arc<Self>, batch: Batch) -> Result<Range<Offset>> {
+    pub(super) fn commit(
+        self: &Arc<Self>,
+        batch: Batch,
+        observer: Option<Arc<dyn CommitObserver>>,
+    ) -> Result<Range<Offset>> {
         self.check_commit(&batch)?;
-        let (slot, turn) = self.group_commit.enter_blocking(batch);
+        let (slot, turn) = self.group_commit.enter_blocking(batch, observer);
         match turn {
             Turn::Done(outcome) => outcome,
             Turn::Lead => {

@@ -32,6 +32,16 @@ pub trait CommitObserver: Debug + Send + Sync {
 }
 
 impl Log {
+    /// Like [`commit`](Self::commit). Reports the batch's offsets to `observer` before the write.
+    #[doc(hidden)]
+    pub fn commit_observed(
+        &self,
+        batch: Batch,
+        observer: Option<Arc<dyn CommitObserver>>,
+    ) -> Result<Range<Offset>> {
+        self.0.commit(batch, observer)
+    }
+
     /// Like [`commit_async`](Self::commit_async). Reports the batch's offsets to `observer` before the write.
     pub fn commit_observed_async(
         &self,

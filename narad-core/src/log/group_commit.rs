@@ -216,12 +216,16 @@ impl CallerSlot {
 
 impl GroupCommit {
     /// Queues a thread's batch, and blocks until the batch is done or the thread must lead.
-    pub(super) fn enter_blocking(&self, batch: Batch) -> (Arc<CallerSlot>, Turn) {
+    pub(super) fn enter_blocking(
+        &self,
+        batch: Batch,
+        observer: Option<Arc<dyn CommitObserver>>,
+    ) -> (Arc<CallerSlot>, Turn) {
         let slot = Arc::new(CallerSlot::default());
         {
             let mut queue = self.queue.lock();
             let waiter = Waiter::Thread(BlockedCaller(Some(Arc::clone(&slot))));
-            self.push(&mut queue, QueuedCommit::new(batch, None, waiter));
+            self.push(&mut queue, QueuedCommit::new(batch, observer, waiter));
             if queue.lead != Lead::Taken {
                 queue.lead = Lead::Taken;
                 return (slot, Turn::Lead);
@@ -370,7 +374,7 @@ mod tests {
     #[test]
     fn cm_04_a_thread_that_leads_is_in_its_own_cycle() {
         let (commits, _outcomes) = queued(&[5, 6]);
-        assert!(matches!(commits.enter_blocking(mib(1)), (_, Turn::Lead)));
+        assert!(matches!(commits.enter_blocking(mib(1), None), (_, Turn::Lead)));
         assert_eq!(take(&commits), [5, 6, 1]);
     }
 

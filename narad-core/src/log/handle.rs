@@ -142,7 +142,7 @@ impl Log {
     /// append gets its offset: committing the batch again stores it once. After `Poisoned`, the log accepts no records
     /// until it is reopened, and the failed batch may then come back as a duplicate.
     pub fn commit(&self, batch: Batch) -> Result<Range<Offset>> {
-        self.0.commit(batch)
+        self.0.commit(batch, None)
     }
 
     /// Like [`commit`](Self::commit), on the runtime's workers. The call itself queues the batch. Dropping the future

@@ -44,7 +44,7 @@ impl Line {
     }
 
     fn commit(self: &Arc<Self>, id: u8) -> Answer {
-        let (slot, turn) = self.group_commit.enter_blocking(batch(id));
+        let (slot, turn) = self.group_commit.enter_blocking(batch(id), None);
         let outcome = match turn {
             Turn::Done(outcome) => Some(outcome),
             Turn::Lead => catch_unwind(AssertUnwindSafe(|| {
