@@ -9,6 +9,7 @@ use narad_core::{
     store::StoreOptions,
     units::secret::Secret,
 };
+use narad_produce_log::ServingThread;
 use narad_security::{Access, AccessKey, Caller};
 
 use crate::{
@@ -109,6 +110,15 @@ impl Broker {
     /// Returns the cluster as this node sees it. `None` for a single broker.
     pub fn cluster(&self) -> Option<Arc<View>> {
         self.0.shards.view()
+    }
+
+    /// Lets the thread that serves a lone producer commit its message. The disk and the plugins must not wait for tokio
+    /// then. While the disk hangs, dropping tokio's runtime hangs too.
+    #[doc(hidden)]
+    pub fn commit_in_serving_threads(&self) {
+        if let Some(thread) = ServingThread::start() {
+            _ = self.0.shards.common.serving_thread.set(thread);
+        }
     }
 
     /// Tells all members where clients reach a front end of this one. The server calls it for each that listens.

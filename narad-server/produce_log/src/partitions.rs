@@ -11,7 +11,7 @@ use narad_core::{
     store::TopicSpec,
 };
 
-use crate::WakePipe;
+use crate::ServingThread;
 
 /// The maximum number of lookups per use of a log. On a busy machine, an idle log can be closed between lookup and use.
 const LOOKUPS: usize = 8;
@@ -51,11 +51,17 @@ pub trait Partitions: Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns the pipe that wakes a lone producer of the topic, or `None` to wake it directly. Never waits.
+    /// Returns `None` unless the disk and the plugins of all logs may be called in a task of tokio.
     #[doc(hidden)]
-    fn wake_pipe(&self, topic: &str, id: Incarnation) -> Option<&Arc<WakePipe>> {
-        _ = (topic, id);
+    fn serving_thread(&self) -> Option<&Arc<ServingThread>> {
         None
+    }
+
+    /// Returns true if a consumer may be waiting for the topic. Never waits.
+    #[doc(hidden)]
+    fn is_read(&self, topic: &str, id: Incarnation) -> bool {
+        _ = (topic, id);
+        true
     }
 
     /// Commits copies of `records` to a partition that is in another store.

@@ -15,7 +15,7 @@ use crate::serve::{Builder, ServeError, run_built};
 
 /// Runs the `narad` command with the process's arguments.
 pub fn main() -> ExitCode {
-    main_with(Builder::new)
+    main_with(Builder::stock)
 }
 
 /// Like [`main`], for a custom broker: `serve` runs what `build` returns, and every command knows its plugins.

@@ -50,6 +50,8 @@ pub struct Builder {
     routes: Vec<MakeRoutes>,
     front_ends: Vec<AnyFrontEnd>,
     sections: Sections,
+    /// True in `narad` itself, which has no third-party code.
+    is_stock: bool,
 }
 
 impl fmt::Debug for Builder {
@@ -70,9 +72,20 @@ impl Builder {
         default_plugins().map(Self::with_plugins)
     }
 
+    /// Creates the builder of `narad` itself.
+    pub(crate) fn stock() -> Result<Self, RegistryError> {
+        Ok(Self { is_stock: true, ..Self::new()? })
+    }
+
     /// Creates a builder with only the plugins of `registry`.
     pub fn with_plugins(registry: Registry) -> Self {
-        Self { registry, routes: Vec::new(), front_ends: Vec::new(), sections: Sections::stock() }
+        Self {
+            registry,
+            routes: Vec::new(),
+            front_ends: Vec::new(),
+            sections: Sections::stock(),
+            is_stock: false,
+        }
     }
 
     /// Adds plugins by calling `register`, such as the `register` function of a plugin's crate.
@@ -119,6 +132,11 @@ impl Builder {
         Self { sections: self.sections.with::<S>(), ..self }
     }
 
+    /// Returns true if no commit can wait for tokio. A bucket's disk does, and third-party plugins may.
+    pub(super) fn may_commit_in_serving_threads(&self, config: &Config) -> bool {
+        self.is_stock && config.bucket.url.is_none()
+    }
+
     pub(crate) fn sections(&self) -> &Sections {
         &self.sections
     }
@@ -138,7 +156,7 @@ impl Builder {
     /// # Errors
     /// See [`Server::start`].
     pub async fn start(self, config: Config) -> Result<Server, ServeError> {
-        let Self { registry, routes, mut front_ends, sections } = self;
+        let Self { registry, routes, mut front_ends, sections, .. } = self;
         front_ends.extend(sections.front_ends(&config)?);
         let api = routes.into_iter().fold(Api::new(config.http.clone())?, Api::routes);
         Server::start_built(config, registry, api, front_ends).await
@@ -151,5 +169,20 @@ impl Builder {
     /// The server could not start.
     pub async fn run(self, overrides: Overrides) -> Result<(), ServeError> {
         run_built(overrides, &[], self).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_narad_itself_commits_in_serving_threads_and_only_without_a_bucket() {
+        let (stock, mut config) = (Builder::stock().unwrap(), Config::default());
+        assert!(stock.may_commit_in_serving_threads(&config));
+        assert!(!Builder::new().unwrap().may_commit_in_serving_threads(&config));
+
+        config.bucket.url = Some("s3://messages".into());
+        assert!(!stock.may_commit_in_serving_threads(&config));
     }
 }

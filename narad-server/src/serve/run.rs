@@ -92,6 +92,7 @@ pub(crate) async fn run_built(
     // Ask now: once an upgrade has replaced the file, Linux appends " (deleted)" to the answer.
     let program = env::current_exe();
     let has_bucket = config.bucket.url.is_some();
+    let may_commit_in_serving_threads = builder.may_commit_in_serving_threads(&config);
     let scheme = if config.http.tls_cert_file.is_some() { "https" } else { "http" };
     let server = tokio::select! {
         server = builder.start(config) => match server {
@@ -104,6 +105,9 @@ pub(crate) async fn run_built(
             return Ok(());
         }
     };
+    if may_commit_in_serving_threads {
+        server.broker().commit_in_serving_threads();
+    }
     telemetry.send_series(server.series());
     show_password(&server).await;
     // `eprintln` would panic if standard error cannot be written, for example to a file on a full disk.

@@ -9,10 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_server::broker::{
-    Offset, PartitionId, ReadRun,
-    front_end::{Socket, Stopper},
-};
+use narad_server::broker::{Offset, PartitionId, ReadRun};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -29,10 +26,11 @@ impl Wake for Witness {
 }
 
 /// Produces until 20 wakes in a row come from the expected side. On a busy machine, some messages take the produce log.
-async fn expect_wakes(simulated: &Simulated, by_engine: bool) {
+async fn expect_wakes(simulated: &Simulated, by_engine: bool, before_each: impl AsyncFn()) {
     let ((report, wakes), mut in_a_row) = (mpsc::channel(), 0);
     let produce = async {
         while in_a_row < 20 {
+            before_each().await;
             let producer = simulated.session.producer("orders").unwrap();
             let mut produce = pin!(producer.produce_batch(vec![message("x")]));
             let witnessed = poll_fn(|cx| {
@@ -49,28 +47,21 @@ async fn expect_wakes(simulated: &Simulated, by_engine: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_pipe_wakes_it_only_if_the_broker_listens_and_the_topic_is_not_read() {
-    let (simulated, stopper) = (Simulated::start().await, Stopper::default());
+async fn a_serving_thread_commits_only_if_that_is_allowed_and_no_reader_is_busy() {
+    let simulated = Simulated::start().await;
     simulated.create("orders", json!({})).await;
-    expect_wakes(&simulated, true).await;
+    expect_wakes(&simulated, true, async || {}).await;
 
-    let socket = Socket::bind(&"127.0.0.1:0".parse().unwrap(), true).await.unwrap();
-    let (listener, stop) = (socket.listen(&simulated.broker, 1).unwrap(), stopper.stop());
-    tokio::spawn(async move { listener.serve(&stop, |_, _| async {}).await });
-    expect_wakes(&simulated, false).await;
+    simulated.broker.commit_in_serving_threads();
+    expect_wakes(&simulated, false, async || {}).await;
 
     let consumer = simulated.consumer("orders", "");
-    let read = async {
-        let (from, wait) = (Offset::from(u32::MAX), Duration::from_secs(10));
-        loop {
-            consumer
-                .read_run(ReadRun { partition: PartitionId(0), from, max: 1, max_bytes: 1, wait })
-                .await
-                .unwrap();
-        }
+    let read = async || {
+        let (from, wait) = (Offset::ZERO, Duration::ZERO);
+        consumer
+            .read_run(ReadRun { partition: PartitionId(0), from, max: 1, max_bytes: 1, wait })
+            .await
+            .unwrap();
     };
-    tokio::select! {
-        () = expect_wakes(&simulated, true) => {}
-        () = read => {}
-    }
+    expect_wakes(&simulated, true, read).await;
 }

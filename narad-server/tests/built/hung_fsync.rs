@@ -147,10 +147,19 @@ async fn while_the_partitions_of_many_topics_hang_health_answers_and_messages_ar
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_whose_disk_hangs_ends_within_its_grace_and_loses_nothing() {
+    stop_while_the_disk_hangs(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_whose_disk_hangs_ends_although_a_serving_thread_commits() {
+    stop_while_the_disk_hangs(false).await;
+}
+
+async fn stop_while_the_disk_hangs(through_log: bool) {
     if !can_trace() {
         return;
     }
-    let (dir, broker, client) = written(true).await;
+    let (dir, broker, client) = written(through_log).await;
     let attached = Attached::to(&broker, &["fdatasync:delay_enter=60s"], &[]);
     let producer = client.clone();
     let produced = tokio::spawn(async move { producer.try_produce("?partition=0", "hanging").await });

@@ -28,6 +28,7 @@ mod fsync_budget;
 mod hung_fsync;
 #[cfg(feature = "bucket")]
 mod local_topics;
+mod lone_message;
 mod missing_directory;
 #[cfg(feature = "codec-aead")]
 mod releases;

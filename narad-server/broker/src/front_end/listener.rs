@@ -3,7 +3,6 @@
 use std::{io, net::SocketAddr, pin::pin, time::Duration};
 
 use narad_core::error::is_out_of_descriptors;
-use narad_produce_log::WakePipe;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -39,8 +38,6 @@ impl Listener {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        // The pipe needs tokio's I/O driver, which a listener always has.
-        self.broker.0.shards.common.wake_pipe.get_or_init(WakePipe::open);
         let (mut open, mut late) = (JoinSet::new(), JoinSet::new());
         let mut begun = pin!(stop.begun());
         let deadline = loop {

@@ -23,7 +23,7 @@ use narad_core::{
 };
 use narad_meta::{Topic, TopicChange};
 use narad_produce_log::{
-    WakePipe,
+    ServingThread,
     partitions::{Lookup, Partitions},
 };
 use tokio::sync::watch;
@@ -407,10 +407,12 @@ impl Partitions for Catalog {
         self.unless_always_read(topic, id).map_or(Duration::ZERO, |cached| cached.state.demand.give_leisure())
     }
 
-    fn wake_pipe(&self, topic: &str, id: Incarnation) -> Option<&Arc<WakePipe>> {
-        let pipe = self.common.wake_pipe.get()?.as_ref()?;
-        // A waiting consumer needs a second serving thread anyway, and the pipe would only delay it.
-        (!self.unless_always_read(topic, id)?.state.demand.is_read()).then_some(pipe)
+    fn serving_thread(&self) -> Option<&Arc<ServingThread>> {
+        self.common.serving_thread.get()
+    }
+
+    fn is_read(&self, topic: &str, id: Incarnation) -> bool {
+        self.cached(topic, id).is_some_and(|cached| cached.state.demand.is_read())
     }
 
     async fn copy_elsewhere(

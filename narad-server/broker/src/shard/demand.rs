@@ -29,7 +29,10 @@ struct State {
 }
 
 /// A running call that reads a topic.
-pub(super) struct Reading<'a>(&'a Demand);
+pub(super) struct Reading<'a> {
+    shard: &'a Shard,
+    demand: &'a Demand,
+}
 
 impl State {
     fn is_read(&self) -> bool {
@@ -54,12 +57,12 @@ impl Demand {
 }
 
 /// Begins to read a topic. First waits for the messages that have stayed in their lanes.
-pub(super) async fn reading<'a>(shard: &Shard, hosted: &'a Hosted) -> Reading<'a> {
+pub(super) async fn reading<'a>(shard: &'a Shard, hosted: &'a Hosted) -> Reading<'a> {
     let demand = &hosted.state.demand;
     let (reading, is_behind) = {
         let mut state = demand.0.lock();
         state.readers += 1;
-        (Reading(demand), state.is_behind)
+        (Reading { shard, demand }, state.is_behind)
     };
     if is_behind {
         let arrived = Box::pin(timeout(LEISURE, shard.produce_logs.clear_of(hosted.topic.id))).await;
@@ -74,7 +77,8 @@ pub(super) async fn reading<'a>(shard: &Shard, hosted: &'a Hosted) -> Reading<'a
 
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.0.lock();
+        self.shard.common.note_busy();
+        let mut state = self.demand.0.lock();
         state.readers -= 1;
         if state.readers == 0 {
             state.read_until = state.read_until.max(Some(Instant::now() + PAUSE));

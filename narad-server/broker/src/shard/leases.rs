@@ -111,6 +111,7 @@ pub(super) async fn settle(
     how: Settle,
 ) -> Result<(), BrokerError> {
     let (queue, _in_use) = queue_of(shard, hosted, group)?;
+    shard.common.note_busy();
     Ok(shard.queues.settle(&queue, receipt, how).await?)
 }
 

@@ -13,7 +13,7 @@ use narad_core::{
     store::{Store, StoreOptions},
 };
 use narad_meta::{MetaStore, RedbMetaStore, is_local_shard};
-use narad_produce_log::{WakePipe, partitions::Partitions};
+use narad_produce_log::{ServingThread, partitions::Partitions};
 use narad_queue::{
     fanout::{self, Fanout},
     leases::{DeadLetters, Queues},
@@ -47,8 +47,8 @@ use crate::{
 pub(crate) struct Common {
     pub(crate) settings: BrokerSettings,
     pub(crate) others: Others,
-    /// The first listener opens it, because a broker without one may lack tokio's I/O driver.
-    pub(crate) wake_pipe: OnceLock<Option<Arc<WakePipe>>>,
+    /// Set if a serving thread may commit lone messages.
+    pub(crate) serving_thread: OnceLock<Arc<ServingThread>>,
     registry: Arc<Registry>,
     options: StoreOptions,
 }
@@ -65,10 +65,17 @@ impl Common {
         Arc::new(Self {
             settings,
             others: Others::default(),
-            wake_pipe: OnceLock::new(),
+            serving_thread: OnceLock::new(),
             registry: Arc::new(registry),
             options,
         })
+    }
+
+    /// Notes that a consumer is about to get an answer, so its next request may follow soon.
+    pub(super) fn note_busy(&self) {
+        if let Some(thread) = self.serving_thread.get() {
+            thread.note_busy();
+        }
     }
 }
 

@@ -91,6 +91,9 @@ impl Bundles {
             return outcome;
         }
         self.send(&mut state);
+        if let Some(thread) = self.lanes.partitions.serving_thread() {
+            thread.note_busy();
+        }
         let bundle = state.open.insert(Bundle::new(request, batch));
         let outcome = bundle.outcome.clone();
         if may_join && crowd >= CROWD {

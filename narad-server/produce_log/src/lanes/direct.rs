@@ -4,9 +4,16 @@
 //! If the commit of a lone message or a large request fails, the produce log takes the messages, and the lane deals
 //! with the partition. A failed append returns its error.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    ops::Range,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use futures_util::future::Either;
 use narad_core::{
     Error,
     format::{Batch, Offset},
@@ -17,11 +24,11 @@ use tokio::{
     sync::{OwnedRwLockReadGuard, Semaphore},
     time::{Instant, timeout},
 };
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use super::{Lanes, rest::Rest, wait_budget::WaitBudget};
 use crate::{
-    ProduceLogError, Staged,
+    ProduceLogError, ServingThread, Staged,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
     partitions::{Lookup, on_log},
     spans::{self, Operation},
@@ -39,6 +46,8 @@ const BULK_SHARE: usize = 4;
 const PATIENCE: Duration = Duration::from_millis(50);
 /// Bytes per millisecond that a slow disk writes.
 const SLOW_DISK: u64 = 20_000;
+/// If a lone commit takes longer, the next runs on a worker. A blocked serving thread would cost more than it saves.
+const QUICK: Duration = Duration::from_millis(1);
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
@@ -47,6 +56,8 @@ type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 pub(crate) struct Direct {
     lanes: Arc<Lanes>,
     rest: Mutex<Rest>,
+    /// True if the last lone commit took longer than [`QUICK`].
+    was_slow: AtomicBool,
     copy_waits: WaitBudget,
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
@@ -77,6 +88,7 @@ impl Direct {
         Self {
             lanes,
             rest: Mutex::default(),
+            was_slow: AtomicBool::new(false),
             copy_waits: WaitBudget::new(),
             bulk_slots,
             late: Arc::default(),
@@ -103,12 +115,10 @@ impl Direct {
             return Tried::No;
         }
         let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
-        let mut commit = commit(&log, std::slice::from_ref(message), message.size(), noted.clone());
-        let committed = match self.lanes.partitions.wake_pipe(&route.topic, route.id) {
-            Some(pipe) => Either::Left(pipe.wait(&mut commit)),
-            None => Either::Right(&mut commit),
-        };
-        match timeout(options.direct_patience, committed).await {
+        let (began, mut commit) = (Instant::now(), self.begin_lone(log, message, noted.clone()));
+        let outcome = timeout(options.direct_patience, &mut commit).await;
+        self.was_slow.store(began.elapsed() > QUICK, Ordering::Relaxed);
+        match outcome {
             Ok(Ok(_)) => {
                 self.rest.lock().note_commit_in_time();
                 Tried::Done
@@ -119,6 +129,25 @@ impl Direct {
                 Tried::Slow(SlowCommit { commit, noted, route, turn })
             }
         }
+    }
+
+    /// Begins the commit of a lone message, if possible in this thread.
+    fn begin_lone(&self, log: Log, message: &Staged, noted: Option<Arc<NotedCommit>>) -> Commit {
+        let (messages, bytes) = (std::slice::from_ref(message), message.size());
+        let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
+        let thread =
+            self.lanes.partitions.serving_thread().filter(|_| !self.was_slow.load(Ordering::Relaxed));
+        let Some(loan) = thread.and_then(ServingThread::lend) else {
+            return commit_with(messages, bytes, |batch| log.commit_observed_async(batch, observer));
+        };
+        let readers_first = self.lanes.partitions.is_read(&message.topic, message.id);
+        commit_with(messages, bytes, |batch| {
+            let span = Span::current();
+            let committed =
+                loan.run(readers_first, move || span.in_scope(|| log.commit_observed(batch, observer)));
+            // If the commit was dropped, any error sends the message to the produce log.
+            async { committed.await.unwrap_or(Err(Error::Closed)) }
+        })
     }
 
     /// Notes that a slow commit's message is also in the produce log, at `offset`. It waits in its lane, and leaves it
@@ -155,7 +184,7 @@ impl Direct {
             return false;
         }
         let may_take = PATIENCE + Duration::from_millis(bytes as u64 / SLOW_DISK);
-        let (mut commit, late) = (commit(&log, messages, bytes, None), Arc::downgrade(&self.late));
+        let (mut commit, late) = (commit(&log, messages, bytes), Arc::downgrade(&self.late));
         // Runs to the end even if the producer disconnects: the commit keeps its slot while it occupies a worker.
         let see_through = async move {
             let _held = (slot, turn);
@@ -174,7 +203,7 @@ impl Direct {
             route_of(messages).ok_or_else(|| invalid("messages", "they must be for one partition"))?;
         let bytes = messages.iter().map(Staged::size).sum();
         if let Some((log, _turn)) = self.free_turn(&route) {
-            match commit(&log, messages, bytes, None).await {
+            match commit(&log, messages, bytes).await {
                 // The log was closed for being idle.
                 Err(Error::Closed) => {}
                 outcome => return outcome.map_err(refuse),
@@ -202,9 +231,7 @@ impl Direct {
         let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
         let Route { topic, id, partition } = &route;
-        match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, bytes, None))
-            .await
-        {
+        match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, bytes)).await {
             Lookup::Here(first) => Ok(first),
             Lookup::Gone => Err(invalid("topic", "it was deleted")),
             Lookup::Unavailable(Error::Closed) => Err(ProduceLogError::Failed(Error::Closed)),
@@ -239,13 +266,20 @@ fn route_of(messages: &[Staged]) -> Option<Route> {
 }
 
 /// Commits messages of at most `bytes` bytes to their common partition, all or none, in this order.
-fn commit(log: &Log, messages: &[Staged], bytes: usize, noted: Option<Arc<NotedCommit>>) -> Commit {
+fn commit(log: &Log, messages: &[Staged], bytes: usize) -> Commit {
+    commit_with(messages, bytes, |batch| log.commit_async(batch))
+}
+
+/// Like [`commit`], but `begin` gives the batch to the log.
+fn commit_with<C>(messages: &[Staged], bytes: usize, begin: impl FnOnce(Batch) -> C) -> Commit
+where
+    C: Future<Output = Result<Range<Offset>, Error>> + Send + 'static,
+{
     let span = spans::messaging(Operation::Commit, messages.first().map_or("", |message| &*message.topic));
     spans::messages(&span, messages.iter().map(|one| (one.partition.0, one.payload.len())));
     let mut batch = Batch::with_room(messages.len(), bytes);
     messages.iter().for_each(|message| batch.push_parts(message.parts()));
-    let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
-    let committed = span.in_scope(|| log.commit_observed_async(batch, observer));
+    let committed = span.in_scope(|| begin(batch));
     let of_commit = span.clone();
     let first =
         async move { committed.await.map(|all| all.start).inspect(|&at| spans::offset(&of_commit, at)) };

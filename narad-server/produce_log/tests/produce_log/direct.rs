@@ -96,11 +96,14 @@ async fn nothing_overtakes_what_was_acknowledged_before_it() {
     produce_log.close(BOUND).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_that_hangs_holds_up_no_producer_and_gets_the_message_once() {
-    for fails in [false, true] {
+    for (fails, lends) in [(false, false), (true, false), (false, true), (true, true)] {
         let disk = SimDisk::new(seed());
         let (produce_log, fake) = idle(&disk).await;
+        if lends {
+            fake.lends_threads();
+        }
         let gate = Gate::new();
         let held = disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
         produce_log.produce(vec![message(0, "slow")]).await.unwrap();
@@ -290,7 +293,7 @@ async fn a_producer_that_leaves_while_its_partition_hangs_leaves_nothing_in_doub
 
 /// Producers send messages, sometimes alone and sometimes together, each waiting for its ack, on a disk that is slow
 /// and sometimes fails. Every partition gets each acknowledged message once, and each producer's messages in order.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_way_messages_go_each_arrives_once_and_those_of_one_producer_in_order() {
     let seed = seed();
     for round in 0..12u64 {
@@ -298,6 +301,9 @@ async fn whatever_way_messages_go_each_arrives_once_and_those_of_one_producer_in
         let runtime = runtime(&disk);
         let fake = Fake::new(&runtime);
         fake.answers_at_once();
+        if round % 2 == 1 {
+            fake.lends_threads();
+        }
         let produce_log = open_with(&runtime, &fake, quick()).await;
         for partition in 0..2 {
             _ = fake.log("orders", ID, partition);

@@ -17,4 +17,5 @@ mod partitions;
 mod produce;
 mod reroute;
 mod support;
+mod threads;
 mod torn_checkpoint;

@@ -18,12 +18,13 @@ use narad_core::{
     format::{Headers, Offset, Record},
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{Log, LogOptions},
+    plugin::{WakeNotifier, WakeReason},
     runtime::{Runtime, RuntimeOptions},
     store::TopicSpec,
     testkit::{Call, CallKind, SimDisk},
 };
 use narad_produce_log::{
-    ProduceLog, ProduceLogError, ProduceLogOptions, Staged, WakePipe,
+    ProduceLog, ProduceLogError, ProduceLogOptions, ServingThread, Staged,
     partitions::{Lookup, Partitions},
 };
 use parking_lot::Mutex;
@@ -55,7 +56,28 @@ pub(crate) struct Fake {
     topic: Mutex<Option<Arc<TopicSpec>>>,
     /// The next lane that asks takes this leisure.
     pub(crate) next_leisure: Mutex<Duration>,
-    wake_pipe: OnceLock<Option<Arc<WakePipe>>>,
+    serving_thread: OnceLock<Arc<ServingThread>>,
+    pub(crate) in_tasks: Arc<InTasks>,
+}
+
+/// Counts the commits that ran in a task of tokio.
+#[derive(Debug, Default)]
+pub(crate) struct InTasks(pub(crate) AtomicU32);
+
+impl WakeNotifier for InTasks {
+    fn name(&self) -> &str {
+        "in-tasks"
+    }
+
+    fn wake(&self, _: &LogIdentity, reason: WakeReason) {
+        if reason == WakeReason::Committed && tokio::task::try_id().is_some() {
+            self.0.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    fn is_prompt(&self) -> bool {
+        true
+    }
 }
 
 impl Fake {
@@ -74,7 +96,8 @@ impl Fake {
             too_large: Mutex::default(),
             topic: Mutex::default(),
             next_leisure: Mutex::default(),
-            wake_pipe: OnceLock::new(),
+            serving_thread: OnceLock::new(),
+            in_tasks: Arc::default(),
         })
     }
 
@@ -89,7 +112,8 @@ impl Fake {
         logs.entry(dir.clone())
             .or_insert_with(|| {
                 let identity = LogIdentity::partition(topic, id, PartitionId(partition));
-                let options = LogOptions::for_log(identity, Arc::new(narad_codecs::None));
+                let mut options = LogOptions::for_log(identity, Arc::new(narad_codecs::None));
+                options.wake = Arc::<InTasks>::clone(&self.in_tasks);
                 Log::open(&self.runtime, &dir, options).unwrap()
             })
             .clone()
@@ -98,6 +122,11 @@ impl Fake {
     /// Allows direct and bulk commits from now on.
     pub(crate) fn answers_at_once(&self) {
         self.at_once.store(true, Ordering::SeqCst);
+    }
+
+    /// Lets tokio's threads commit lone messages from now on.
+    pub(crate) fn lends_threads(&self) {
+        self.serving_thread.set(ServingThread::start().unwrap()).unwrap();
     }
 
     /// Allows no direct or bulk commits from now on.
@@ -231,8 +260,8 @@ impl Partitions for Fake {
         std::mem::take(&mut self.next_leisure.lock())
     }
 
-    fn wake_pipe(&self, _: &str, _: Incarnation) -> Option<&Arc<WakePipe>> {
-        self.wake_pipe.get_or_init(WakePipe::open).as_ref()
+    fn serving_thread(&self) -> Option<&Arc<ServingThread>> {
+        self.serving_thread.get()
     }
 
     fn count(&self, _: &str, _: Incarnation) -> u32 {

@@ -1,7 +1,7 @@
 //! The least that a broker of Narad's design must do: a thread on each core serves, and another writes, syncs, reads back
 //! and checks all messages that have arrived. One more commits as many bytes to a partition, and only then do consumers get
 //! an answer. Answers are fixed texts, about as long as Narad's. It parses only the JSON of batches, and has
-//! no topics, rights, metrics or leases.
+//! no topics, rights, metrics or leases. As in Narad, a serving thread commits a lone message.
 //!
 //! Give it to `broker-bench` in place of `narad`, for the jobs `produce`, `flow`, `batch` and `waiting`.
 //! It knows no other client.
@@ -10,14 +10,15 @@
 
 #[path = "../../src/bare_log.rs"]
 mod bare_log;
+#[path = "../../../../narad-server/produce_log/src/serving_thread.rs"]
+#[expect(dead_code, reason = "this server never notes that it is busy")]
+mod serving_thread;
 #[path = "../../../../narad-server/http/src/handlers/batch/string.rs"]
 mod string;
 #[path = "../../../../narad-server/src/serve/time_slice.rs"]
 mod time_slice;
 #[path = "../../../../narad-server/http/src/handlers/batch/unread.rs"]
 mod unread;
-#[path = "../../../../narad-server/produce_log/src/wake_pipe.rs"]
-mod wake_pipe;
 
 use std::{
     env,
@@ -38,6 +39,7 @@ use std::{
 use bare_log::BareLog;
 use crc32c::crc32c;
 use memchr::{memchr_iter, memmem};
+use serving_thread::ServingThread;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -45,7 +47,6 @@ use tokio::{
     sync::{Semaphore, oneshot},
 };
 use unread::Unread;
-use wake_pipe::WakePipe;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 /// Takes the bytes of a request, and answers how many of its messages are already in their partition.
@@ -73,9 +74,9 @@ struct Log {
     committed: AtomicUsize,
     is_read: AtomicBool,
     undelivered: Semaphore,
-    /// True if the last commit had a single request.
-    is_quiet: AtomicBool,
-    pipe: Option<Arc<WakePipe>>,
+    /// Each running produce holds a clone.
+    producers: Arc<()>,
+    serving_thread: Option<Arc<ServingThread>>,
 }
 
 impl Log {
@@ -108,8 +109,8 @@ async fn listen() -> Result<()> {
         committed: 0.into(),
         is_read: false.into(),
         undelivered: Semaphore::new(0),
-        is_quiet: true.into(),
-        pipe: WakePipe::open(),
+        producers: Arc::default(),
+        serving_thread: ServingThread::start(),
     });
     let committer = env::var_os("INLINE").is_none().then(|| commit_thread(Arc::clone(&log), partition));
     let listener = TcpListener::bind(flag("--addr")?).await?;
@@ -126,7 +127,6 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
         let (mut joined, mut gathered) = (Vec::new(), 0);
         for first in &waiting {
             let mut producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
-            log.is_quiet.store(producers.len() == 1, Ordering::Relaxed);
             if producers.len() == 1 {
                 // A lone request could have gone straight to its partition.
                 let (mut bytes, producer) = producers.remove(0);
@@ -222,17 +222,21 @@ fn payloads_of_batch(request: &[u8]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-async fn produce(mut bytes: Vec<u8>, log: &Log, committer: Option<&Committer>) -> Result<()> {
+async fn produce(mut bytes: Vec<u8>, log: &Arc<Log>, committer: Option<&Committer>) -> Result<()> {
+    let running = Arc::clone(&log.producers);
+    let is_lone = bytes.len() == MESSAGE_BYTES && Arc::strong_count(&running) == 2;
     let visible = match committer {
         None => log.commit(&mut bytes),
+        Some(_) if is_lone && let Some(loan) = log.serving_thread.as_ref().and_then(ServingThread::lend) => {
+            let (is_read, log) = (log.is_read.load(Ordering::Relaxed), Arc::clone(log));
+            return Ok(loan
+                .run(is_read, move || log.undelivered.add_permits(log.commit(&mut bytes)))
+                .await?);
+        }
         Some(committer) => {
             let (done, committed) = oneshot::channel();
             committer.send((bytes, done))?;
-            // With a waiting consumer the pipe is faster too, because this task wakes the consumer itself.
-            match &log.pipe {
-                Some(pipe) if log.is_quiet.load(Ordering::Relaxed) => pipe.wait(committed).await?,
-                _ => committed.await?,
-            }
+            committed.await?
         }
     };
     log.undelivered.add_permits(visible);
