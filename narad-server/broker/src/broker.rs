@@ -9,7 +9,7 @@ use narad_core::{
     store::StoreOptions,
     units::secret::Secret,
 };
-use narad_produce_log::ServingThread;
+use narad_produce_log::ThreadLender;
 use narad_security::{Access, AccessKey, Caller};
 
 use crate::{
@@ -116,8 +116,8 @@ impl Broker {
     /// then. While the disk hangs, dropping tokio's runtime hangs too.
     #[doc(hidden)]
     pub fn commit_in_serving_threads(&self) {
-        if let Some(thread) = ServingThread::start() {
-            _ = self.0.shards.common.serving_thread.set(thread);
+        if let Some(lender) = ThreadLender::start() {
+            _ = self.0.shards.common.thread_lender.set(lender);
         }
     }
 

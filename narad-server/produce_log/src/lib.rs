@@ -26,9 +26,9 @@ mod log;
 mod options;
 pub mod partitioner;
 pub mod partitions;
-mod serving_thread;
 pub mod spans;
 mod staged;
+mod thread_lender;
 
 pub use error::ProduceLogError;
 pub use handle::ProduceLog;
@@ -36,6 +36,6 @@ pub use lanes::FailingPartition;
 #[doc(hidden)]
 pub use log::dispatched::Dispatched;
 pub use options::ProduceLogOptions;
-#[doc(hidden)]
-pub use serving_thread::ServingThread;
 pub use staged::Staged;
+#[doc(hidden)]
+pub use thread_lender::ThreadLender;

@@ -11,7 +11,7 @@ use narad_core::{
     store::TopicSpec,
 };
 
-use crate::ServingThread;
+use crate::ThreadLender;
 
 /// The maximum number of lookups per use of a log. On a busy machine, an idle log can be closed between lookup and use.
 const LOOKUPS: usize = 8;
@@ -53,7 +53,7 @@ pub trait Partitions: Send + Sync + 'static {
 
     /// Returns `None` unless the disk and the plugins of all logs may be called in a task of tokio.
     #[doc(hidden)]
-    fn serving_thread(&self) -> Option<&Arc<ServingThread>> {
+    fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
         None
     }
 

@@ -23,7 +23,7 @@ use narad_core::{
 };
 use narad_meta::{Topic, TopicChange};
 use narad_produce_log::{
-    ServingThread,
+    ThreadLender,
     partitions::{Lookup, Partitions},
 };
 use tokio::sync::watch;
@@ -407,8 +407,8 @@ impl Partitions for Catalog {
         self.unless_always_read(topic, id).map_or(Duration::ZERO, |cached| cached.state.demand.give_leisure())
     }
 
-    fn serving_thread(&self) -> Option<&Arc<ServingThread>> {
-        self.common.serving_thread.get()
+    fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
+        self.common.thread_lender.get()
     }
 
     fn is_read(&self, topic: &str, id: Incarnation) -> bool {

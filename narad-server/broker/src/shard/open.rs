@@ -13,7 +13,7 @@ use narad_core::{
     store::{Store, StoreOptions},
 };
 use narad_meta::{MetaStore, RedbMetaStore, is_local_shard};
-use narad_produce_log::{ServingThread, partitions::Partitions};
+use narad_produce_log::{ThreadLender, partitions::Partitions};
 use narad_queue::{
     fanout::{self, Fanout},
     leases::{DeadLetters, Queues},
@@ -48,7 +48,7 @@ pub(crate) struct Common {
     pub(crate) settings: BrokerSettings,
     pub(crate) others: Others,
     /// Set if a serving thread may commit lone messages.
-    pub(crate) serving_thread: OnceLock<Arc<ServingThread>>,
+    pub(crate) thread_lender: OnceLock<Arc<ThreadLender>>,
     registry: Arc<Registry>,
     options: StoreOptions,
 }
@@ -65,7 +65,7 @@ impl Common {
         Arc::new(Self {
             settings,
             others: Others::default(),
-            serving_thread: OnceLock::new(),
+            thread_lender: OnceLock::new(),
             registry: Arc::new(registry),
             options,
         })
@@ -73,8 +73,8 @@ impl Common {
 
     /// Notes that a consumer is about to get an answer, so its next request may follow soon.
     pub(super) fn note_busy(&self) {
-        if let Some(thread) = self.serving_thread.get() {
-            thread.note_busy();
+        if let Some(lender) = self.thread_lender.get() {
+            lender.note_busy();
         }
     }
 }

@@ -91,8 +91,8 @@ impl Bundles {
             return outcome;
         }
         self.send(&mut state);
-        if let Some(thread) = self.lanes.partitions.serving_thread() {
-            thread.note_busy();
+        if let Some(lender) = self.lanes.partitions.thread_lender() {
+            lender.note_busy();
         }
         let bundle = state.open.insert(Bundle::new(request, batch));
         let outcome = bundle.outcome.clone();

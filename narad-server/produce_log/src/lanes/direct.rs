@@ -28,7 +28,7 @@ use tracing::{Instrument, Span};
 
 use super::{Lanes, rest::Rest, wait_budget::WaitBudget};
 use crate::{
-    ProduceLogError, ServingThread, Staged,
+    ProduceLogError, Staged, ThreadLender,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
     partitions::{Lookup, on_log},
     spans::{self, Operation},
@@ -135,9 +135,8 @@ impl Direct {
     fn begin_lone(&self, log: Log, message: &Staged, noted: Option<Arc<NotedCommit>>) -> Commit {
         let (messages, bytes) = (std::slice::from_ref(message), message.size());
         let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
-        let thread =
-            self.lanes.partitions.serving_thread().filter(|_| !self.was_slow.load(Ordering::Relaxed));
-        let Some(loan) = thread.and_then(ServingThread::lend) else {
+        let lender = self.lanes.partitions.thread_lender().filter(|_| !self.was_slow.load(Ordering::Relaxed));
+        let Some(loan) = lender.and_then(ThreadLender::lend) else {
             return commit_with(messages, bytes, |batch| log.commit_observed_async(batch, observer));
         };
         let readers_first = self.lanes.partitions.is_read(&message.topic, message.id);

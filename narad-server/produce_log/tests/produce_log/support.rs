@@ -24,7 +24,7 @@ use narad_core::{
     testkit::{Call, CallKind, SimDisk},
 };
 use narad_produce_log::{
-    ProduceLog, ProduceLogError, ProduceLogOptions, ServingThread, Staged,
+    ProduceLog, ProduceLogError, ProduceLogOptions, Staged, ThreadLender,
     partitions::{Lookup, Partitions},
 };
 use parking_lot::Mutex;
@@ -56,7 +56,7 @@ pub(crate) struct Fake {
     topic: Mutex<Option<Arc<TopicSpec>>>,
     /// The next lane that asks takes this leisure.
     pub(crate) next_leisure: Mutex<Duration>,
-    serving_thread: OnceLock<Arc<ServingThread>>,
+    thread_lender: OnceLock<Arc<ThreadLender>>,
     pub(crate) in_tasks: Arc<InTasks>,
 }
 
@@ -96,7 +96,7 @@ impl Fake {
             too_large: Mutex::default(),
             topic: Mutex::default(),
             next_leisure: Mutex::default(),
-            serving_thread: OnceLock::new(),
+            thread_lender: OnceLock::new(),
             in_tasks: Arc::default(),
         })
     }
@@ -126,7 +126,7 @@ impl Fake {
 
     /// Lets tokio's threads commit lone messages from now on.
     pub(crate) fn lends_threads(&self) {
-        self.serving_thread.set(ServingThread::start().unwrap()).unwrap();
+        self.thread_lender.set(ThreadLender::start().unwrap()).unwrap();
     }
 
     /// Allows no direct or bulk commits from now on.
@@ -260,8 +260,8 @@ impl Partitions for Fake {
         std::mem::take(&mut self.next_leisure.lock())
     }
 
-    fn serving_thread(&self) -> Option<&Arc<ServingThread>> {
-        self.serving_thread.get()
+    fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
+        self.thread_lender.get()
     }
 
     fn count(&self, _: &str, _: Incarnation) -> u32 {

@@ -10,11 +10,11 @@
 
 #[path = "../../src/bare_log.rs"]
 mod bare_log;
-#[path = "../../../../narad-server/produce_log/src/serving_thread.rs"]
-#[expect(dead_code, reason = "this server never notes that it is busy")]
-mod serving_thread;
 #[path = "../../../../narad-server/http/src/handlers/batch/string.rs"]
 mod string;
+#[path = "../../../../narad-server/produce_log/src/thread_lender.rs"]
+#[expect(dead_code, reason = "this server never notes that it is busy")]
+mod thread_lender;
 #[path = "../../../../narad-server/src/serve/time_slice.rs"]
 mod time_slice;
 #[path = "../../../../narad-server/http/src/handlers/batch/unread.rs"]
@@ -39,7 +39,7 @@ use std::{
 use bare_log::BareLog;
 use crc32c::crc32c;
 use memchr::{memchr_iter, memmem};
-use serving_thread::ServingThread;
+use thread_lender::ThreadLender;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -76,7 +76,7 @@ struct Log {
     undelivered: Semaphore,
     /// Each running produce holds a clone.
     producers: Arc<()>,
-    serving_thread: Option<Arc<ServingThread>>,
+    thread_lender: Option<Arc<ThreadLender>>,
 }
 
 impl Log {
@@ -110,7 +110,7 @@ async fn listen() -> Result<()> {
         is_read: false.into(),
         undelivered: Semaphore::new(0),
         producers: Arc::default(),
-        serving_thread: ServingThread::start(),
+        thread_lender: ThreadLender::start(),
     });
     let committer = env::var_os("INLINE").is_none().then(|| commit_thread(Arc::clone(&log), partition));
     let listener = TcpListener::bind(flag("--addr")?).await?;
@@ -227,7 +227,7 @@ async fn produce(mut bytes: Vec<u8>, log: &Arc<Log>, committer: Option<&Committe
     let is_lone = bytes.len() == MESSAGE_BYTES && Arc::strong_count(&running) == 2;
     let visible = match committer {
         None => log.commit(&mut bytes),
-        Some(_) if is_lone && let Some(loan) = log.serving_thread.as_ref().and_then(ServingThread::lend) => {
+        Some(_) if is_lone && let Some(loan) = log.thread_lender.as_ref().and_then(ThreadLender::lend) => {
             let (is_read, log) = (log.is_read.load(Ordering::Relaxed), Arc::clone(log));
             return Ok(loan
                 .run(is_read, move || log.undelivered.add_permits(log.commit(&mut bytes)))

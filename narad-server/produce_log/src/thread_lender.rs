@@ -29,7 +29,7 @@ const TICKS: usize = 3;
 
 /// Lends one thread of tokio at a time.
 #[derive(Debug)]
-pub struct ServingThread {
+pub struct ThreadLender {
     free: Arc<Semaphore>,
     watchdog: SyncSender<()>,
     started: Instant,
@@ -38,9 +38,9 @@ pub struct ServingThread {
 }
 
 /// The right to block a thread once.
-pub(crate) struct Loan(Arc<ServingThread>, OwnedSemaphorePermit);
+pub(crate) struct Loan(Arc<ThreadLender>, OwnedSemaphorePermit);
 
-impl ServingThread {
+impl ThreadLender {
     /// Returns `None` if tokio has no second thread, or the watchdog cannot start.
     pub fn start() -> Option<Arc<Self>> {
         let tokio = Handle::try_current().ok().filter(|tokio| tokio.metrics().num_workers() > 1)?;
@@ -125,16 +125,16 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn work_that_hangs_stops_neither_its_caller_nor_the_timers() {
         let caller = async {
-            let thread = ServingThread::start().unwrap();
+            let lender = ThreadLender::start().unwrap();
             for ticks in 0..12 {
                 // After this, the other thread sleeps and watches nothing. In later rounds, so does the watchdog.
                 sleep(TICK * ticks).await;
                 let (release, held) = mpsc::channel();
-                let mut work = thread.lend().unwrap().run(false, move || held.recv_timeout(BOUND));
+                let mut work = lender.lend().unwrap().run(false, move || held.recv_timeout(BOUND));
 
                 timeout(TICK, &mut work).await.expect_err("the timer waited for the work");
 
-                assert!(thread.lend().is_none(), "the last thread must stay free");
+                assert!(lender.lend().is_none(), "the last thread must stay free");
                 release.send(()).unwrap();
                 work.await.unwrap().unwrap();
             }
@@ -144,16 +144,16 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_panic_ends_the_wait_and_the_loan() {
-        let thread = ServingThread::start().unwrap();
+        let lender = ThreadLender::start().unwrap();
 
-        thread.lend().unwrap().run::<()>(false, || panic!("on purpose")).await.unwrap_err();
+        lender.lend().unwrap().run::<()>(false, || panic!("on purpose")).await.unwrap_err();
 
-        drop(timeout(BOUND, thread.free.acquire()).await.unwrap());
+        drop(timeout(BOUND, lender.free.acquire()).await.unwrap());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn work_is_dropped_if_its_caller_has_gone() {
-        let (loan, (ran, has_run)) = (ServingThread::start().unwrap().lend().unwrap(), oneshot::channel());
+        let (loan, (ran, has_run)) = (ThreadLender::start().unwrap().lend().unwrap(), oneshot::channel());
 
         spawn(async { drop(loan.run(false, || ran.send(()))) });
 
@@ -162,18 +162,18 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_busy_broker_lends_no_thread_and_takes_back_an_unused_loan() {
-        let thread = ServingThread::start().unwrap();
-        let loan = thread.lend().unwrap();
+        let lender = ThreadLender::start().unwrap();
+        let loan = lender.lend().unwrap();
 
-        thread.busy_until.store(u64::MAX, Ordering::Relaxed);
+        lender.busy_until.store(u64::MAX, Ordering::Relaxed);
 
         loan.run(false, || ()).await.unwrap_err();
-        drop(thread.free.acquire().await);
-        assert!(thread.lend().is_none());
+        drop(lender.free.acquire().await);
+        assert!(lender.lend().is_none());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn the_only_thread_is_not_lent() {
-        assert!(ServingThread::start().is_none());
+        assert!(ThreadLender::start().is_none());
     }
 }
