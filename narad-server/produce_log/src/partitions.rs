@@ -51,7 +51,7 @@ pub trait Partitions: Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns `None` unless the disk and the plugins of all logs may be called in a task of tokio.
+    /// Returns the lender of serving threads, or `None` if only workers may commit.
     #[doc(hidden)]
     fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
         None

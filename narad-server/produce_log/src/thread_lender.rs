@@ -20,7 +20,7 @@ use tokio::{
     task::yield_now,
 };
 
-/// For how many microseconds after another request no thread is lent.
+/// How long the broker counts as busy after [`ThreadLender::note_busy`], in microseconds.
 const BUSY_US: u64 = 2000;
 /// How long work can run before the watchdog wakes another thread.
 const TICK: Duration = Duration::from_millis(5);

@@ -50,7 +50,7 @@ pub struct Builder {
     routes: Vec<MakeRoutes>,
     front_ends: Vec<AnyFrontEnd>,
     sections: Sections,
-    /// True in `narad` itself, which has no third-party code.
+    /// True in `narad` itself, which has only the stock plugins.
     is_stock: bool,
 }
 

@@ -1,6 +1,7 @@
 //! Tells whether a topic is being read. If it is not, its accepted messages may stay in their lanes for a while.
 //!
 //! Every call that looks at the end of a partition runs inside [`reading`], which waits for such messages.
+//! The end of such a call also marks the broker as busy, so that no serving thread is lent to a commit.
 
 use std::time::Duration;
 

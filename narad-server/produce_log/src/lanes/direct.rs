@@ -144,7 +144,7 @@ impl Direct {
             let span = Span::current();
             let committed =
                 loan.run(readers_first, move || span.in_scope(|| log.commit_observed(batch, observer)));
-            // If the commit was dropped, any error sends the message to the produce log.
+            // If the commit did not finish, this error makes the produce log take the message.
             async { committed.await.unwrap_or(Err(Error::Closed)) }
         })
     }
