@@ -82,10 +82,12 @@ impl FrameCache {
         if offset >= entry.frame.end() {
             return None;
         }
-        state.order.remove(&entry.used);
-        state.clock += 1;
-        entry.used = state.clock;
-        state.order.insert(state.clock, *key);
+        if entry.used < state.clock {
+            state.order.remove(&entry.used);
+            state.clock += 1;
+            entry.used = state.clock;
+            state.order.insert(state.clock, *key);
+        }
         state.hits += 1;
         Some(Arc::clone(&entry.frame))
     }

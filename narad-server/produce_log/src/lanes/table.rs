@@ -34,6 +34,9 @@ use crate::{
     partitions::Partitions,
 };
 
+/// Below this number, unused lanes stay until the next checkpoint. Otherwise each lone message would create its lane.
+const FEW_LANES: usize = 16;
+
 /// The lanes of one produce log.
 pub(crate) struct Lanes {
     pub(super) runtime: Runtime,
@@ -89,7 +92,7 @@ impl State {
         let lane = match self.lanes.get_mut(route) {
             Some(lane) => lane,
             None => {
-                if self.lanes.len() == self.lanes.capacity() {
+                if self.lanes.len() >= self.lanes.capacity().max(FEW_LANES) {
                     self.lanes.retain(|_, lane| !lane.is_unused());
                     self.lanes.reserve(self.lanes.len());
                 }

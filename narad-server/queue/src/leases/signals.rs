@@ -1,10 +1,8 @@
 //! Wakes the pump on commits and when a queue's alarm is due.
 
-use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
+use foldhash::{HashMap, HashSet};
 use narad_core::{
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{WakeNotifier, WakeReason},
@@ -68,7 +66,7 @@ impl Signals {
 
     /// Returns the queues whose alarms are due.
     pub(super) fn take_due(&self, now: Duration) -> HashSet<QueueId> {
-        let (mut due, mut alarms) = (HashSet::new(), self.alarms.lock());
+        let (mut due, mut alarms) = (HashSet::default(), self.alarms.lock());
         while let Some(&(at, id)) = alarms.first().filter(|(at, _)| *at <= now) {
             alarms.remove(&(at, id));
             due.insert(id);

@@ -62,6 +62,7 @@ impl Waiter {
                 return;
             }
             tokio::select! {
+                biased;
                 () = self.signal.notified() => {}
                 () = sleep_until(until) => return,
             }

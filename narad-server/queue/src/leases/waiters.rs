@@ -2,10 +2,11 @@
 //! goes to the consumer that came first in either line.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
+use foldhash::HashMap;
 use narad_core::identity::PartitionId;
 use tokio::sync::Notify;
 
