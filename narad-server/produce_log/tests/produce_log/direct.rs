@@ -106,7 +106,7 @@ async fn a_partition_that_hangs_holds_up_no_producer_and_gets_the_message_once()
         }
         let gate = Gate::new();
         let held = disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
-        produce_log.produce(vec![message(0, "slow")]).await.unwrap();
+        tokio::time::timeout(BOUND, produce_log.produce(vec![message(0, "slow")])).await.unwrap().unwrap();
         assert_eq!(gate.arrived(), 1, "its commit hangs");
         assert_eq!(produce_log_writes(&disk), 1, "the produce log has it");
         produce_log.produce(vec![message(1, "other")]).await.unwrap();
