@@ -1,7 +1,6 @@
 """Gives a broker the usual kinds of work: `python3 tools/pgo/train.py NARAD DIRECTORY`.
 
-A broker that was built with `-Cprofile-generate` leaves its counts in DIRECTORY. Those of a broker that gets one message
-at a time are in DIRECTORY/quiet. The run fails if a request is refused.
+A broker that was built with `-Cprofile-generate` leaves its counts in DIRECTORY. The run fails if a request is refused.
 """
 
 import argparse
@@ -57,19 +56,9 @@ class Client:
 Step = Callable[[Client, int], Awaitable[object]]
 
 
-async def create_topic(client: Client, _: int) -> None:
-    await client.ask("POST", "/v1/topics", {"name": "training", "partitions": 4})
-
-
 async def produce(client: Client, number: int) -> None:
     key = f"?key=user-{number}" if number % 7 == 6 else ""
     await client.ask("POST", f"{TOPIC}/produce{key}", PAYLOADS[number % len(PAYLOADS)])
-
-
-async def produce_after_pause(client: Client, number: int) -> None:
-    """The broker is idle when the message arrives."""
-    await asyncio.sleep(0.006)
-    await produce(client, number)
 
 
 async def produce_with_header(client: Client, number: int) -> None:
@@ -118,7 +107,7 @@ def run(endpoint: Endpoint, steps: list[Step], times: int = 1) -> None:
 
 
 def train_topics(endpoint: Endpoint, scale: int) -> None:
-    run(endpoint, [create_topic])
+    run(endpoint, [lambda client, _: client.ask("POST", "/v1/topics", {"name": "training", "partitions": 4})])
     run(endpoint, [produce, consume], 50 * scale)
     run(endpoint, [produce, consume] * 32, 5 * scale)
     run(endpoint, [produce], 50 * scale)
@@ -174,10 +163,6 @@ def main() -> None:
         train_topics(Endpoint(port), args.scale)
         run(sqs, [lambda client, _: client.sqs("CreateQueue", QueueName="queue")])
         run(sqs, [sqs_cycle] * 32, 8 * args.scale)
-
-    with broker(args.narad, env, args.directory / "quiet", "--dev") as port:
-        run(Endpoint(port), [create_topic])
-        run(Endpoint(port), [produce_after_pause, consume], 40 * args.scale)
 
 
 if __name__ == "__main__":
