@@ -16,7 +16,7 @@ use std::{
 
 use tokio::{
     runtime::Handle,
-    sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot},
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::yield_now,
 };
 
@@ -32,7 +32,6 @@ const TICKS: usize = 3;
 pub struct ThreadLender {
     free: Arc<Semaphore>,
     watchdog: SyncSender<()>,
-    alarm: Arc<Notify>,
     started: Instant,
     /// In microseconds since `started`.
     busy_until: AtomicU64,
@@ -46,13 +45,12 @@ impl ThreadLender {
     pub fn start() -> Option<Arc<Self>> {
         let tokio = Handle::try_current().ok().filter(|tokio| tokio.metrics().num_workers() > 1)?;
         let (free, (watchdog, begun)) = (Arc::new(Semaphore::new(1)), sync_channel(1));
-        let alarm = Arc::default();
-        let (watched, to_raise) = (Arc::clone(&free), Arc::clone(&alarm));
+        let watched = Arc::clone(&free);
         thread::Builder::new()
             .name("narad-watchdog".into())
-            .spawn(move || watch(&begun, &watched, &to_raise, &tokio))
+            .spawn(move || watch(&begun, &watched, &tokio))
             .ok()?;
-        Some(Arc::new(Self { free, watchdog, alarm, started: Instant::now(), busy_until: AtomicU64::new(0) }))
+        Some(Arc::new(Self { free, watchdog, started: Instant::now(), busy_until: AtomicU64::new(0) }))
     }
 
     /// Notes that another client is active. Its next request must not wait for a lent thread.
@@ -64,11 +62,6 @@ impl ThreadLender {
     pub(crate) fn lend(self: &Arc<Self>) -> Option<Loan> {
         let free = self.is_idle().then(|| Arc::clone(&self.free))?;
         Some(Loan(Arc::clone(self), free.try_acquire_owned().ok()?))
-    }
-
-    /// Waits until the watchdog finds a thread lent. It can also end early, because of an earlier loan.
-    pub(crate) async fn alarm(&self) {
-        self.alarm.notified().await;
     }
 
     fn is_idle(&self) -> bool {
@@ -106,14 +99,12 @@ impl Loan {
     }
 }
 
-fn watch(begun: &Receiver<()>, free: &Semaphore, alarm: &Notify, tokio: &Handle) {
+fn watch(begun: &Receiver<()>, free: &Semaphore, tokio: &Handle) {
     for _ in begun.iter().flat_map(|()| 0..TICKS) {
         thread::sleep(TICK);
         if free.available_permits() == 0 {
-            // The thread that wakes for this task watches the sockets and timers afterwards. The alarm alone would wake
-            // no thread if the caller has gone.
+            // The thread that wakes for this task watches the sockets and timers afterwards.
             tokio.spawn(async {});
-            alarm.notify_one();
         }
     }
 }
@@ -143,7 +134,6 @@ mod tests {
 
                 timeout(TICK, &mut work).await.expect_err("the timer waited for the work");
 
-                timeout(BOUND / 2, lender.alarm()).await.expect("the watchdog raised no alarm");
                 assert!(lender.lend().is_none(), "the last thread must stay free");
                 release.send(()).unwrap();
                 work.await.unwrap().unwrap();

@@ -62,7 +62,6 @@ impl Waiter {
                 return;
             }
             tokio::select! {
-                biased;
                 () = self.signal.notified() => {}
                 () = sleep_until(until) => return,
             }
