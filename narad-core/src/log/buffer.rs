@@ -2,6 +2,8 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use smallvec::SmallVec;
+
 use crate::{
     error::{Error, Result},
     format::{Batch, Offset},
@@ -16,6 +18,9 @@ pub(super) const DRAIN_RECORDS: usize = 1000;
 pub(super) const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 /// Appends are refused while this many bytes wait for the disk.
 const LIMIT_BYTES: u64 = 64 << 20;
+
+/// The offsets of each batch of a commit.
+pub(super) type Offsets = SmallVec<[Range<Offset>; 1]>;
 
 /// The buffer, and whether the log accepts records.
 #[derive(Debug)]
@@ -132,7 +137,7 @@ impl Buffer {
     }
 
     /// Takes everything out, followed by the batches of a commit, and returns the offsets of each batch.
-    pub(super) fn drain(&mut self, batches: &mut [Batch]) -> Result<(Drained, Vec<Range<Offset>>)> {
+    pub(super) fn drain(&mut self, batches: &mut [Batch]) -> Result<(Drained, Offsets)> {
         let count = batches.iter().map(|batch| batch.len() as u64).sum::<u64>();
         let base = self.drained_base();
         self.next.checked_add(count).ok_or_else(past_the_end)?;

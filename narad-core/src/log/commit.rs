@@ -8,9 +8,11 @@ use std::{
     time::Duration,
 };
 
+use smallvec::SmallVec;
+
 use super::{
     Inner,
-    buffer::{Drained, Gate},
+    buffer::{Drained, Gate, Offsets},
     commit_observer::CommitObserver,
     group_commit::{Leading, Next, Outcome, QueuedCommit, Turn, callers},
     group_delay::{GroupDelay, TOO_LONG},
@@ -34,8 +36,7 @@ const STAMPED_EARLY: usize = 256;
 
 /// The result of a successful cycle.
 struct Committed {
-    /// The offsets of each batch.
-    offsets: Vec<Range<Offset>>,
+    offsets: Offsets,
     /// True if the high watermark moved.
     advanced: bool,
 }
@@ -43,7 +44,7 @@ struct Committed {
 /// A finished cycle whose members have not received their outcome yet.
 #[derive(Default)]
 struct Cycle {
-    outcomes: Vec<(QueuedCommit, Outcome)>,
+    outcomes: SmallVec<[(QueuedCommit, Outcome); 1]>,
     /// True if the high watermark moved.
     advanced: bool,
 }
@@ -166,7 +167,7 @@ impl Inner {
             return Cycle::default();
         }
         let _span = self.commit_span(&members).entered();
-        let mut batches: Vec<Batch> =
+        let mut batches: SmallVec<[Batch; 1]> =
             members.iter_mut().map(|member| std::mem::take(&mut member.batch)).collect();
         let bytes = batches.iter().map(Batch::size).sum();
         *self.cycle_since.lock() = Some(began);

@@ -8,11 +8,12 @@
 mod partition;
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     fmt::Debug,
     sync::{Arc, Weak},
 };
 
+use foldhash::HashMap;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 pub(super) use self::partition::PartitionGuard;

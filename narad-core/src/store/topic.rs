@@ -3,7 +3,7 @@
 //! Lock order: a guard of the directory, then any of the maps. The maps are never locked across file I/O.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::BTreeSet,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use foldhash::HashMap;
 use parking_lot::{Mutex, RwLock};
 
 use super::{

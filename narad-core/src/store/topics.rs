@@ -5,6 +5,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use dashmap::DashMap;
+use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 use super::{layout::check_topic_name, topic::Topic};
@@ -12,7 +13,7 @@ use crate::{Result, identity::Incarnation};
 
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    used: DashMap<Arc<str>, Arc<Topic>>,
+    used: DashMap<Arc<str>, Arc<Topic>, RandomState>,
     /// The retired incarnations of the names that are no longer in `used`. A late caller must not bring one back.
     /// Changed only while the name's part of `used` is locked.
     deleted: Mutex<HashMap<Arc<str>, Box<[Incarnation]>>>,

@@ -14,6 +14,7 @@ use narad_broker::{
 };
 use narad_core::units::duration::{self, DurationError, WithUnits};
 use narad_queue::leases::{Consume, Delivery, Settle};
+use smallvec::SmallVec;
 
 use super::{
     groups,
@@ -108,6 +109,7 @@ pub(crate) async fn consume(
         visibility: query.duration("visibility", SHORTEST_LEASE, LONGEST_LEASE)?,
     };
     let deliveries = tokio::select! {
+        biased;
         deliveries = consumer.consume(request) => deliveries?,
         // The client has closed its side, but may still wait for the response. Return what is available now.
         () = link.left(), if !wait.is_zero() => consumer.consume(Consume { wait: Duration::ZERO, ..request }).await?,
@@ -142,7 +144,7 @@ fn give_back_if_it_breaks(
     if deliveries.is_empty() {
         return;
     }
-    let receipts: Vec<_> = deliveries.iter().map(|delivery| delivery.receipt).collect();
+    let receipts: SmallVec<[_; 1]> = deliveries.iter().map(|delivery| delivery.receipt).collect();
     let (session, topic) = (session.clone(), topic.to_owned());
     let group = group.map(|(name, start)| (name.to_owned(), start));
     link.hand_over(move || {

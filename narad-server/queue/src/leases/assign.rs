@@ -13,6 +13,7 @@ use narad_core::identity::PartitionId;
 use super::{
     Receipt,
     partition::Caps,
+    receipt::Grants,
     shared::Shared,
     topic::State,
     waiters::{Head, Ticket},
@@ -52,21 +53,16 @@ impl State {
         (ticket, max): (Ticket, usize),
         shared: &Shared,
         now: Duration,
-    ) -> Vec<Receipt> {
+    ) -> Grants {
         std::iter::from_fn(|| self.take(partition, ticket, shared, now)).take(max).collect()
     }
 
     /// Takes a run of records from each partition in turn, so that a busy partition does not starve the others.
-    fn collect_any(
-        &mut self,
-        (ticket, max): (Ticket, usize),
-        shared: &Shared,
-        now: Duration,
-    ) -> Vec<Receipt> {
+    fn collect_any(&mut self, (ticket, max): (Ticket, usize), shared: &Shared, now: Duration) -> Grants {
         let after = |partition: PartitionId| PartitionId(partition.0.saturating_add(1));
         // On an ordered topic, consecutive records often have to wait for each other.
         let run = if self.topic.ordered { 1 } else { (max / RUNS).max(1) };
-        let (mut grants, mut again) = (Vec::new(), VecDeque::new());
+        let (mut grants, mut again) = (Grants::new(), VecDeque::new());
         let (mut unasked, mut next) = (self.active.len(), self.turn);
         while let Some(partition) = if unasked > 0 { self.next_active(next) } else { again.pop_front() } {
             (unasked, next) = (unasked.saturating_sub(1), after(partition));

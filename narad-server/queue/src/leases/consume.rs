@@ -10,11 +10,13 @@ use narad_core::{
     log::{Log, ReadBatch},
 };
 use narad_produce_log::partitions::with_open_log;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::{
     Consume, Delivery, QueueError, Receipt,
     opening::Opening,
+    receipt::Grants,
     shared::Shared,
     topic::{State, TopicQueue},
     waiter::Waiter,
@@ -62,7 +64,7 @@ pub(super) async fn consume(
         visibility: request.visibility,
         max_bytes: request.max_bytes,
         bytes: 0,
-        read: Vec::new(),
+        read: SmallVec::new(),
     };
     loop {
         shared.assign(queue);
@@ -163,7 +165,7 @@ struct Reader<'a> {
     max_bytes: usize,
     /// Bytes of keys and payloads in `read`.
     bytes: usize,
-    read: Vec<(Receipt, Record)>,
+    read: SmallVec<[(Receipt, Record); 1]>,
 }
 
 impl Reader<'_> {
@@ -277,10 +279,9 @@ impl Reader<'_> {
     /// Skips a range that cannot be read.
     fn pass_over(&mut self, partition: PartitionId, range: Range<Offset>) {
         let inside = |grant: &Receipt| grant.partition == partition && range.contains(&grant.offset);
-        let (lost, held) = self.waiter.held.iter().partition(|grant| inside(grant));
+        let (lost, held) = self.waiter.held.iter().copied().partition(inside);
         self.waiter.held = held;
         let (now, store) = (self.shared.now(), &self.shared.store);
-        let lost: Vec<Receipt> = lost;
         if self.queue.with(|state| state.skip(partition, range, &lost, store, now)) > 0 {
             self.shared.runtime.metrics().error("queue", "damage");
         }
@@ -290,7 +291,7 @@ impl Reader<'_> {
     fn lease(&mut self) -> Vec<Delivery> {
         let read = std::mem::take(&mut self.read);
         self.bytes = 0;
-        let mut grants: Vec<Receipt> = read.iter().map(|(grant, _)| *grant).collect();
+        let mut grants: Grants = read.iter().map(|(grant, _)| *grant).collect();
         grants.sort_by_key(place);
         self.waiter.held.retain(|held| grants.binary_search_by_key(&place(held), place).is_err());
         let deliveries = self.queue.with(|state| {
@@ -325,8 +326,8 @@ pub(super) fn detach(record: &mut Record) {
 }
 
 /// Rotates sorted leases so that a random partition comes first. Otherwise a limit would always cut off the same ones.
-fn from_any_partition(sorted: &[Receipt]) -> Vec<Receipt> {
-    let mut grants = sorted.to_vec();
+fn from_any_partition(sorted: &[Receipt]) -> Grants {
+    let mut grants = Grants::from_slice(sorted);
     let firsts = sorted.chunk_by(|one, next| one.partition == next.partition).filter_map(<[_]>::first);
     // Nonces are random.
     if let Some(first) = firsts.min_by_key(|grant| grant.nonce) {

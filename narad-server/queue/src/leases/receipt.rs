@@ -3,6 +3,10 @@
 use std::{fmt, str::FromStr};
 
 use narad_core::{format::Offset, identity::PartitionId};
+use smallvec::SmallVec;
+
+/// The leases assigned to one consumer. Most consumers take one, which then needs no allocation.
+pub(super) type Grants = SmallVec<[Receipt; 1]>;
 
 /// Identifies one lease: `partition:offset:nonce`, three decimal numbers.
 ///

@@ -16,6 +16,7 @@ use narad_core::{
     store::Store,
 };
 use parking_lot::{Mutex, RwLock};
+use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use super::{
@@ -98,11 +99,16 @@ impl Shared {
         }
     }
 
-    /// Called by the pump for a topic that may have new records.
-    pub(super) fn look_at_topic(self: &Arc<Self>, topic: Incarnation, ready: &Ready) {
-        for queue in self.queues_of(topic) {
-            queue.with(|state| ready.iter().for_each(|&partition| state.refresh_active(partition)));
-            self.look_at(&queue);
+    /// Called by the pump for the partitions that may have new records, sorted by topic.
+    pub(super) fn look_at_ready(self: &Arc<Self>, ready: &[Ready]) {
+        for of_topic in ready.chunk_by(|(one, _), (next, _)| one == next) {
+            let Some(&(topic, _)) = of_topic.first() else { continue };
+            for queue in self.queues_of(topic) {
+                queue.with(|state| {
+                    of_topic.iter().for_each(|&(_, partition)| state.refresh_active(partition))
+                });
+                self.look_at(&queue);
+            }
         }
     }
 
@@ -114,7 +120,7 @@ impl Shared {
     }
 
     /// Returns the queues of all groups of a topic.
-    pub(super) fn queues_of(&self, topic: Incarnation) -> Vec<Arc<TopicQueue>> {
+    pub(super) fn queues_of(&self, topic: Incarnation) -> SmallVec<[Arc<TopicQueue>; 2]> {
         self.topics.read().of(topic).cloned().collect()
     }
 

@@ -1,27 +1,27 @@
 //! Wakes the pump on commits and when a queue's alarm is due.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, iter, time::Duration};
 
-use foldhash::{HashMap, HashSet};
+use foldhash::HashSet;
 use narad_core::{
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{WakeNotifier, WakeReason},
 };
 use parking_lot::{Mutex, RwLock};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::group::QueueId;
 
-/// The partitions of a topic that may have new records. `None` stands for all.
-pub(super) type Ready = BTreeSet<Option<PartitionId>>;
+/// A partition that may have new records. `None` stands for all partitions of the topic.
+pub(super) type Ready = (Incarnation, Option<PartitionId>);
 
 /// Collects the events that wake the pump. The logs hold it as their notifier, so it must not refer to them.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     /// The topics that have a queue. Commits to other topics are ignored.
     watched: RwLock<HashSet<Incarnation>>,
-    /// Topics that may have records.
-    ready: Mutex<HashMap<Incarnation, Ready>>,
+    ready: Mutex<BTreeSet<Ready>>,
     /// When to look at a queue again: a lease ends, a message is due, or a partition is opened again.
     alarms: Mutex<BTreeSet<(Duration, QueueId)>>,
     wake: Notify,
@@ -39,7 +39,7 @@ impl Signals {
 
     /// Notes that a topic may have records in `partition`, or in any if it is `None`.
     pub(super) fn ready(&self, id: Incarnation, partition: Option<PartitionId>) {
-        self.ready.lock().entry(id).or_default().insert(partition);
+        self.ready.lock().insert((id, partition));
         self.wake.notify_one();
     }
 
@@ -59,9 +59,11 @@ impl Signals {
         self.wake.notify_one();
     }
 
-    /// Returns the topics that may have records.
-    pub(super) fn take_ready(&self) -> HashMap<Incarnation, Ready> {
-        std::mem::take(&mut *self.ready.lock())
+    /// Returns the partitions that may have records, sorted by topic.
+    pub(super) fn take_ready(&self) -> SmallVec<[Ready; 4]> {
+        let mut ready = self.ready.lock();
+        // Unlike `mem::take`, this leaves the set a node for the next commit.
+        iter::from_fn(|| ready.pop_first()).collect()
     }
 
     /// Returns the queues whose alarms are due.
@@ -118,5 +120,18 @@ mod tests {
         assert_eq!([one, other].map(wakes), [true, false]);
         signals.unwatch(one);
         assert!(!wakes(one));
+    }
+
+    #[test]
+    fn each_ready_partition_is_taken_once_beside_the_others_of_its_topic() {
+        let (signals, [one, other]) = (Signals::default(), [1, 2].map(Incarnation::new));
+        let third = Some(PartitionId(3));
+
+        for (topic, partition) in [(one, third), (other, third), (one, None), (one, third)] {
+            signals.ready(topic, partition);
+        }
+
+        assert_eq!(*signals.take_ready(), [(one, None), (one, third), (other, third)]);
+        assert!(signals.take_ready().is_empty());
     }
 }

@@ -10,8 +10,8 @@ use tokio::{
 };
 
 use super::{
-    Receipt,
     opening::Opening,
+    receipt::Grants,
     shared::Shared,
     topic::TopicQueue,
     waiters::{Ticket, Waiting},
@@ -29,7 +29,7 @@ pub(super) struct Waiter {
     /// True on an ordered topic: see [`State::readers`](super::topic::State::readers).
     is_reader: bool,
     /// Leases picked up and not yet delivered.
-    pub(super) held: Vec<Receipt>,
+    pub(super) held: Grants,
 }
 
 impl Waiter {
@@ -42,7 +42,7 @@ impl Waiter {
     ) -> Self {
         let (ticket, is_reader) = queue.with(|state| (state.waiters.ticket(), state.topic.ordered));
         let (shared, queue) = (Arc::clone(shared), Arc::clone(queue));
-        let (signal, held) = (Arc::default(), Vec::new());
+        let (signal, held) = (Arc::default(), Grants::new());
         let waiter = Self { shared, queue, partition, max, ticket, signal, is_reader, held };
         waiter.join();
         waiter
@@ -62,6 +62,7 @@ impl Waiter {
                 return;
             }
             tokio::select! {
+                biased;
                 () = self.signal.notified() => {}
                 () = sleep_until(until) => return,
             }

@@ -10,7 +10,7 @@ use foldhash::HashMap;
 use narad_core::identity::PartitionId;
 use tokio::sync::Notify;
 
-use super::Receipt;
+use super::receipt::Grants;
 
 /// A place in line; lower numbers came first.
 pub(super) type Ticket = u64;
@@ -39,7 +39,7 @@ pub(super) struct Waiters {
     next_ticket: Ticket,
     /// One line for each partition; `None` is the line of consumers that accept any partition.
     lines: BTreeMap<Option<PartitionId>, BTreeMap<Ticket, Waiting>>,
-    served: HashMap<Ticket, Vec<Receipt>>,
+    served: HashMap<Ticket, Grants>,
 }
 
 impl Waiters {
@@ -76,7 +76,7 @@ impl Waiters {
     }
 
     /// Assigns `grants` to the first consumer of a line, removes it from the line and wakes it.
-    pub(super) fn serve(&mut self, partition: Option<PartitionId>, ticket: Ticket, grants: Vec<Receipt>) {
+    pub(super) fn serve(&mut self, partition: Option<PartitionId>, ticket: Ticket, grants: Grants) {
         if let Some(waiter) = self.remove(partition, ticket) {
             self.served.insert(ticket, grants);
             waiter.signal.notify_one();
@@ -89,7 +89,7 @@ impl Waiters {
     }
 
     /// Leaves the line and returns the assigned records.
-    pub(super) fn leave(&mut self, partition: Option<PartitionId>, ticket: Ticket) -> Vec<Receipt> {
+    pub(super) fn leave(&mut self, partition: Option<PartitionId>, ticket: Ticket) -> Grants {
         self.remove(partition, ticket);
         self.served.remove(&ticket).unwrap_or_default()
     }
