@@ -1,8 +1,9 @@
 //! Lends an idle broker's serving thread to blocking work. For a lone message, this saves two thread switches.
 //!
 //! Meanwhile, it can happen that no thread of tokio watches the sockets and timers. So a watchdog wakes one if the work
-//! takes long. The work has a task of its own, so that its caller can time out. But tokio cannot move a task that has
-//! just yielded in the lent thread, or that the work has woken. Such a task waits until the work ends.
+//! takes long, and raises an alarm. The work has a task of its own, so that its caller can then time out. But tokio
+//! cannot move a task that has just yielded in the lent thread, or that the work has woken. Such a task waits until the
+//! work ends.
 
 use std::{
     sync::{
@@ -16,7 +17,7 @@ use std::{
 
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, futures::OwnedNotified, oneshot},
     task::yield_now,
 };
 
@@ -32,6 +33,7 @@ const TICKS: usize = 3;
 pub struct ThreadLender {
     free: Arc<Semaphore>,
     watchdog: SyncSender<()>,
+    alarm: Arc<Notify>,
     started: Instant,
     /// In microseconds since `started`.
     busy_until: AtomicU64,
@@ -45,12 +47,13 @@ impl ThreadLender {
     pub fn start() -> Option<Arc<Self>> {
         let tokio = Handle::try_current().ok().filter(|tokio| tokio.metrics().num_workers() > 1)?;
         let (free, (watchdog, begun)) = (Arc::new(Semaphore::new(1)), sync_channel(1));
-        let watched = Arc::clone(&free);
+        let alarm = Arc::default();
+        let (watched, to_raise) = (Arc::clone(&free), Arc::clone(&alarm));
         thread::Builder::new()
             .name("narad-watchdog".into())
-            .spawn(move || watch(&begun, &watched, &tokio))
+            .spawn(move || watch(&begun, &watched, &to_raise, &tokio))
             .ok()?;
-        Some(Arc::new(Self { free, watchdog, started: Instant::now(), busy_until: AtomicU64::new(0) }))
+        Some(Arc::new(Self { free, watchdog, alarm, started: Instant::now(), busy_until: AtomicU64::new(0) }))
     }
 
     /// Notes that another client is active. Its next request must not wait for a lent thread.
@@ -74,6 +77,11 @@ impl ThreadLender {
 }
 
 impl Loan {
+    /// Ends when the watchdog finds the thread still lent. It can also end early, because of an earlier loan.
+    pub(crate) fn alarm(&self) -> OwnedNotified {
+        Arc::clone(&self.0.alarm).notified_owned()
+    }
+
     /// Runs `work` when the calling task next waits. Drops it instead if by then the broker is busy, or the receiver is
     /// gone. With `others_first`, the tasks that `work` wakes run before the caller.
     pub(crate) fn run<T: Send + 'static>(
@@ -99,12 +107,14 @@ impl Loan {
     }
 }
 
-fn watch(begun: &Receiver<()>, free: &Semaphore, tokio: &Handle) {
+fn watch(begun: &Receiver<()>, free: &Semaphore, alarm: &Notify, tokio: &Handle) {
     for _ in begun.iter().flat_map(|()| 0..TICKS) {
         thread::sleep(TICK);
         if free.available_permits() == 0 {
-            // The thread that wakes for this task watches the sockets and timers afterwards.
+            // The thread that wakes for this task watches the sockets and timers afterwards. The alarm alone would wake
+            // no thread if the caller has gone.
             tokio.spawn(async {});
+            alarm.notify_one();
         }
     }
 }
@@ -129,11 +139,12 @@ mod tests {
             for ticks in 0..12 {
                 // After this, the other thread sleeps and watches nothing. In later rounds, so does the watchdog.
                 sleep(TICK * ticks).await;
-                let (release, held) = mpsc::channel();
-                let mut work = lender.lend().unwrap().run(false, move || held.recv_timeout(BOUND));
+                let ((release, held), loan) = (mpsc::channel(), lender.lend().unwrap());
+                let (alarm, mut work) = (loan.alarm(), loan.run(false, move || held.recv_timeout(BOUND)));
 
                 timeout(TICK, &mut work).await.expect_err("the timer waited for the work");
 
+                timeout(BOUND / 2, alarm).await.expect("the watchdog raised no alarm");
                 assert!(lender.lend().is_none(), "the last thread must stay free");
                 release.send(()).unwrap();
                 work.await.unwrap().unwrap();
