@@ -295,3 +295,19 @@ async fn answers_of_a_proxy_are_read_in_each_framing_and_a_closed_connection_is_
         assert!(head.contains("\r\nauthorization: Basic YW5uOnNlY3JldA==\r\n"), "{head}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_are_opened_before_a_message_needs_them() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let described = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{}", topic().len(), topic());
+    let (counted, count) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        answer_slowly(&mut listener.accept().unwrap().0, &described);
+        counted.send(listener.incoming().take(3).flatten().count())
+    });
+
+    crate::stub::narad(&address, &["bench", "t", "--messages", "1", "--connections", "3"], b"").await;
+
+    assert_eq!(count.recv_timeout(std::time::Duration::from_secs(20)), Ok(3));
+}

@@ -17,14 +17,9 @@ const NO_CONTENT: u16 = 204;
 /// The number of consecutive failures after which a connection gives up.
 const PATIENCE: u32 = 10;
 
-/// Consumes until the topic is empty. Returns the time of the last ack.
-pub(super) async fn connection(
-    client: &Client,
-    topic: &str,
-    figures: &Mutex<Figures>,
-    stop: &AtomicBool,
-) -> Option<Instant> {
-    let (mut last, mut failures) = (None, 0);
+/// Consumes until the topic is empty.
+pub(super) async fn connection(client: &Client, topic: &str, figures: &Mutex<Figures>, stop: &AtomicBool) {
+    let mut failures = 0;
     while !stop.load(Ordering::Relaxed) && failures < PATIENCE {
         let began = Instant::now();
         let poll = Poll { wait: QUIET, partition: None, max: LARGEST_BATCH };
@@ -59,12 +54,11 @@ pub(super) async fn connection(
                 for gone in results.into_iter().filter(|settled| settled.status != NO_CONTENT) {
                     figures.note(format!("ack status {}", gone.status), gone.error.unwrap_or_default());
                 }
-                last = Some(Instant::now());
+                figures.last_ack = Some(Instant::now());
             }
             Err(error) => figures.lock().failed(&error),
         }
     }
-    last
 }
 
 fn size(message: &Message) -> u64 {

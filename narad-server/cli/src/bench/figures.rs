@@ -1,6 +1,9 @@
 //! The measurements of a benchmark run, and how they are printed.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
@@ -22,6 +25,8 @@ pub(super) struct Figures {
     latencies: Histogram<u64>,
     pub(super) messages: u64,
     pub(super) bytes: u64,
+    /// The consumers' rate counts until this time, so it leaves out the last wait, which finds no message.
+    pub(super) last_ack: Option<Instant>,
     /// The number of failures of each kind, with the message of the first one.
     errors: BTreeMap<String, (u64, String)>,
 }
@@ -92,7 +97,7 @@ impl Figures {
     pub(super) fn new() -> Result<Self, CliError> {
         let latencies = Histogram::new_with_bounds(1, micros(LONGEST), 3)
             .map_err(|error| CliError::Start(std::io::Error::other(error)))?;
-        Ok(Self { latencies, messages: 0, bytes: 0, errors: BTreeMap::new() })
+        Ok(Self { latencies, messages: 0, bytes: 0, last_ack: None, errors: BTreeMap::new() })
     }
 
     /// Records a successful request.
@@ -115,17 +120,17 @@ impl Figures {
         self.errors.values().map(|(count, _)| count).sum()
     }
 
-    /// Returns one line about the progress.
-    pub(super) fn so_far(&self, elapsed: Duration) -> String {
+    /// Returns one line about the progress at the time `now`.
+    pub(super) fn so_far(&self, started: Instant, now: Instant) -> String {
         let errors = match self.errors() {
             0 => String::new(),
             errors => format!(", {errors} errors"),
         };
         format!(
             "{:.0} s: {} messages, {:.0}/s, p50 {}, p99 {}{errors}",
-            elapsed.as_secs_f64(),
+            (now - started).as_secs_f64(),
             self.messages,
-            per_second(self.messages, elapsed),
+            per_second(self.messages, self.last_ack.unwrap_or(now) - started),
             shown(self.latencies.value_at_quantile(0.5)),
             shown(self.latencies.value_at_quantile(0.99)),
         )
@@ -266,6 +271,18 @@ mod tests {
         assert_eq!(buckets.first(), Some(&Bucket { up_to_us: 64, count: 1 }));
         assert_eq!(buckets.get(1), Some(&Bucket { up_to_us: 128, count: 3 }));
         assert!(Figures::new().unwrap().buckets().is_empty());
+    }
+
+    #[test]
+    fn the_progress_of_consumers_leaves_out_their_last_wait() {
+        let (mut figures, started) = (Figures::new().unwrap(), Instant::now());
+        let now = started + Duration::from_secs(2);
+        figures.messages = 300;
+        assert!(figures.so_far(started, now).starts_with("2 s: 300 messages, 150/s,"));
+
+        figures.last_ack = Some(started + Duration::from_secs(1));
+
+        assert!(figures.so_far(started, now).starts_with("2 s: 300 messages, 300/s,"));
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub(super) async fn show(
     let _clear = Clear(&bar);
     loop {
         tokio::time::sleep(pause).await;
-        let line = format!("{phase}, {}", figures.lock().so_far(started.elapsed()));
+        let line = format!("{phase}, {}", figures.lock().so_far(started, Instant::now()));
         if terminal && !out.is_json() {
             bar.set_message(line);
             bar.tick();

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
 
@@ -18,7 +18,7 @@ use super::{
     produce::{self, Load},
 };
 use crate::{
-    client::Client,
+    client::{Client, Repeater},
     error::{CliError, Outcome},
     output::Output,
     terminal::interrupted,
@@ -46,6 +46,7 @@ async fn produce_all(
     out: &mut Output,
 ) -> Result<(bool, bool), CliError> {
     let requests = produce::requests(client, args, batch.as_ref())?;
+    let repeaters = join_all((0..args.connections).map(|_| Repeater::open(client))).await;
     let (figures, stop, started) = (Mutex::new(Figures::new()?), AtomicBool::new(false), Instant::now());
     // The limit prevents an overflow; no run lasts a year.
     let end = started + args.duration.min(Duration::from_secs(365 * 24 * 3600));
@@ -59,11 +60,12 @@ async fn produce_all(
     };
     let connections: FuturesUnordered<_> = (0..args.connections)
         .zip(requests)
-        .map(|(index, request)| produce::connection(&load, args, index, request))
+        .zip(repeaters)
+        .map(|((index, request), repeater)| produce::connection(&load, args, index, request, repeater))
         .collect();
     let interrupted = tokio::select! {
         never = live::show("produce", &figures, started, out) => match never {},
-        (_, interrupted) = all(connections, &stop) => interrupted,
+        interrupted = all(connections, &stop) => interrupted,
     };
     let figures = figures.into_inner();
     // At a fixed rate, the pause after the last request counts too.
@@ -87,34 +89,27 @@ async fn drain_all(args: &BenchArgs, client: &Client, out: &mut Output) -> Resul
     let (figures, stop, started) = (Mutex::new(Figures::new()?), AtomicBool::new(false), Instant::now());
     let connections: FuturesUnordered<_> =
         (0..args.connections).map(|_| drain::connection(client, &args.topic, &figures, &stop)).collect();
-    let (last, interrupted) = tokio::select! {
+    let interrupted = tokio::select! {
         never = live::show("consume", &figures, started, out) => match never {},
-        ended = all(connections, &stop) => ended,
+        interrupted = all(connections, &stop) => interrupted,
     };
-    // Do not count the last wait, which found no more messages.
-    let last = last.into_iter().flatten().max().unwrap_or(started);
+    let figures = figures.into_inner();
     let phase = Phase {
         name: "consume",
         request: "batch ack",
         batch: None,
         topic: &args.topic,
         connections: args.connections,
-        took: last.duration_since(started),
+        took: figures.last_ack.unwrap_or(started).duration_since(started),
         interrupted,
     };
-    let figures = figures.into_inner();
     figures.report(phase, out)?;
     Ok(figures.errors() == 0)
 }
 
-/// Runs the connections to their end. An interrupt stops them early. Returns their results, and whether there was an
-/// interrupt.
-async fn all<T>(
-    mut connections: FuturesUnordered<impl Future<Output = T>>,
-    stop: &AtomicBool,
-) -> (Vec<T>, bool) {
-    let mut interrupted = std::pin::pin!(interrupted());
-    let (mut ended, mut was_interrupted) = (Vec::new(), false);
+/// Runs the connections to their end. Returns true if an interrupt stopped them early.
+async fn all(mut connections: FuturesUnordered<impl Future<Output = ()>>, stop: &AtomicBool) -> bool {
+    let (mut interrupted, mut was_interrupted) = (std::pin::pin!(interrupted()), false);
     loop {
         tokio::select! {
             () = &mut interrupted, if !was_interrupted => {
@@ -122,9 +117,8 @@ async fn all<T>(
                 stop.store(true, Ordering::Relaxed);
             }
             // All connections are one task. With tokio's budget for a task, most of their polls would be in vain.
-            next = unconstrained(connections.next()) => match next {
-                Some(end) => ended.push(end),
-                None => return (ended, was_interrupted),
+            next = unconstrained(connections.next()) => if next.is_none() {
+                return was_interrupted;
             },
         }
     }

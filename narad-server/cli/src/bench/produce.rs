@@ -46,8 +46,13 @@ pub(super) fn requests(
 
 /// Runs the connection number `index`. With a fixed rate, the latency of a delayed request counts from the time when it
 /// was due. Otherwise, a slow broker would get fewer requests and look better than it is.
-pub(super) async fn connection(load: &Load<'_>, args: &BenchArgs, index: u16, request: Prepared) {
-    let mut repeater = Repeater::new(load.client);
+pub(super) async fn connection(
+    load: &Load<'_>,
+    args: &BenchArgs,
+    index: u16,
+    request: Prepared,
+    mut repeater: Repeater<'_>,
+) {
     let connections = f64::from(args.connections);
     let at_once = connections * f64::from(args.batch);
     let period = args.rate.map(|rate| Duration::from_secs_f64(at_once / rate.get() as f64));

@@ -28,7 +28,7 @@ use url::{Position, Url};
 
 use super::ClientError;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Connector = HttpsConnector<HttpConnector>;
 pub(super) type Connections = legacy::Client<Connector, Full<Bytes>>;

@@ -20,7 +20,7 @@ use super::{
     Client, Result, Target,
     answer::{self, Answer},
     api::refusal,
-    http::{Failure, Request, failure},
+    http::{CONNECT_TIMEOUT, Failure, Request, failure},
 };
 
 type Stream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
@@ -49,7 +49,7 @@ impl Client {
     }
 }
 
-/// One connection to the server of a client. It is opened when a request needs it.
+/// One connection to the server of a client. It is opened again when a request needs it.
 pub(crate) struct Repeater<'a> {
     client: &'a Client,
     /// The connection, if it can take another request.
@@ -58,8 +58,10 @@ pub(crate) struct Repeater<'a> {
 }
 
 impl<'a> Repeater<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, idle: None, received: Vec::new() }
+    /// Opens the connection. If that fails, the first request tries again and reports the error.
+    pub(crate) async fn open(client: &'a Client) -> Self {
+        let idle = timeout(CONNECT_TIMEOUT, connect(client)).await.ok().and_then(|connected| connected.ok());
+        Self { client, idle, received: Vec::new() }
     }
 
     /// Sends `request` once. When this returns, its messages are synced to disk.
