@@ -9,7 +9,10 @@ use std::{
 /// Up to this size, zeros ahead make a commit faster.
 const SMALL: usize = 32 << 10;
 const O_NOATIME: i32 = if cfg!(target_os = "linux") { 0o100_0000 } else { 0 };
-static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
+/// The most zeros ahead of the records.
+const AHEAD: usize = 1 << 20;
+/// Linux may cache a write as one unit, and each small commit to a larger unit costs more.
+static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
 
 pub struct BareLog {
     file: File,
@@ -30,10 +33,14 @@ impl BareLog {
         let start = std::mem::replace(end, *end + len as u64);
         file.write_all_at(bytes, start).expect("the bare log writes");
         if len <= SMALL && end > zeroed {
-            let step = (256 * len).next_power_of_two().min(ZEROS.len());
-            let zeros = &ZEROS[*end as usize % step..step];
-            file.write_all_at(zeros, *end).expect("the bare log writes zeros");
-            *zeroed = *end + zeros.len() as u64;
+            let step = (256 * len).next_power_of_two().min(AHEAD);
+            let (piece, to) = (step.min(ZEROS.len()), end.next_multiple_of(step as u64));
+            *zeroed = *end;
+            while *zeroed < to {
+                let zeros = &ZEROS[*zeroed as usize % piece..piece];
+                file.write_all_at(zeros, *zeroed).expect("the bare log writes zeros");
+                *zeroed += zeros.len() as u64;
+            }
         }
         file.sync_data().expect("the bare log syncs");
         file.read_exact_at(bytes, start).expect("the bare log reads back");
