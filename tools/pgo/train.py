@@ -61,6 +61,12 @@ async def produce(client: Client, number: int) -> None:
     await client.ask("POST", f"{TOPIC}/produce{key}", PAYLOADS[number % len(PAYLOADS)])
 
 
+async def produce_after_pause(client: Client, number: int) -> None:
+    """The broker is idle when the message arrives."""
+    await asyncio.sleep(0.005)
+    await produce(client, number)
+
+
 async def produce_with_header(client: Client, number: int) -> None:
     """Its headers never repeat, so the broker parses each request."""
     await client.ask("POST", f"{TOPIC}/produce", PAYLOADS[number % len(PAYLOADS)], f"narad-header-order: {number}\r\n")
@@ -106,8 +112,9 @@ def run(endpoint: Endpoint, steps: list[Step], times: int = 1) -> None:
     asyncio.run(together())
 
 
-def train_topics(endpoint: Endpoint, scale: int) -> None:
+def train_topics(endpoint: Endpoint, scale: int, lone: int) -> None:
     run(endpoint, [lambda client, _: client.ask("POST", "/v1/topics", {"name": "training", "partitions": 4})])
+    run(endpoint, [produce_after_pause, consume], lone)
     run(endpoint, [produce, consume], 50 * scale)
     run(endpoint, [produce, consume] * 32, 5 * scale)
     run(endpoint, [produce], 50 * scale)
@@ -149,18 +156,20 @@ def main() -> None:
     parser.add_argument("narad", type=os.path.abspath)
     parser.add_argument("directory", type=pathlib.Path)
     parser.add_argument("--scale", type=int, default=100, help="the amount of work (default: 100)")
+    parser.add_argument("--lone", type=int, help="how many messages find each broker idle (default: 40 times the scale)")
     args = parser.parse_args()
+    lone = 40 * args.scale if args.lone is None else args.lone
     # None of the caller's settings may reach the broker: they could name a bucket that is in use.
     env = {"LLVM_PROFILE_FILE": os.devnull, "NARAD_LOG_LEVEL": "error"}
 
     password = secrets.token_hex()
     login = f"authorization: Basic {base64.b64encode(f'admin:{password}'.encode()).decode()}\r\n"
     with broker(args.narad, env | {"NARAD_ADMIN_PASSWORD": password}, args.directory) as port:
-        train_topics(Endpoint(port, login), args.scale)
+        train_topics(Endpoint(port, login), args.scale, lone)
 
     sqs = Endpoint(free_port(), "content-type: application/x-amz-json-1.0\r\n")
     with broker(args.narad, env, args.directory, "--dev", "--sqs-addr", f"127.0.0.1:{sqs.port}") as port:
-        train_topics(Endpoint(port), args.scale)
+        train_topics(Endpoint(port), args.scale, lone)
         run(sqs, [lambda client, _: client.sqs("CreateQueue", QueueName="queue")])
         run(sqs, [sqs_cycle] * 32, 8 * args.scale)
 
