@@ -17,8 +17,7 @@ pub struct ProduceLogOptions {
     /// True if a lone message on an idle broker, and a request with 64 KiB to 2 MiB of payload for one partition, are
     /// committed to the partition without the produce log.
     pub direct: bool,
-    /// How long a direct commit may take before the message also goes to the produce log. If a serving thread
-    /// commits, the producer can wait about 5 ms even with a lower value.
+    /// How long a direct commit may take before the message also goes to the produce log.
     pub direct_patience: Duration,
     /// How long direct commits of lone messages pause after one exceeds `direct_patience`. On a disk whose fsyncs are
     /// all that slow, every message would otherwise wait in vain. If N commits were in time since the previous slow one,

@@ -1,9 +1,8 @@
 //! Lends an idle broker's serving thread to blocking work. For a lone message, this saves two thread switches.
 //!
 //! Meanwhile, it can happen that no thread of tokio watches the sockets and timers. So a watchdog wakes one if the work
-//! takes long, and raises an alarm. The work has a task of its own, so that its caller can then time out. But tokio
-//! cannot move a task that has just yielded in the lent thread, or that the work has woken. Such a task waits until the
-//! work ends.
+//! takes long. The work has a task of its own, so that its caller can time out. But tokio cannot move a task that has
+//! just yielded in the lent thread, or that the work has woken. Such a task waits until the work ends.
 
 use std::{
     sync::{
@@ -17,7 +16,7 @@ use std::{
 
 use tokio::{
     runtime::Handle,
-    sync::{Notify, OwnedSemaphorePermit, Semaphore, futures::OwnedNotified, oneshot},
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::yield_now,
 };
 
@@ -33,7 +32,6 @@ const TICKS: usize = 3;
 pub struct ThreadLender {
     free: Arc<Semaphore>,
     watchdog: SyncSender<()>,
-    alarm: Arc<Notify>,
     started: Instant,
     /// In microseconds since `started`.
     busy_until: AtomicU64,
@@ -47,13 +45,12 @@ impl ThreadLender {
     pub fn start() -> Option<Arc<Self>> {
         let tokio = Handle::try_current().ok().filter(|tokio| tokio.metrics().num_workers() > 1)?;
         let (free, (watchdog, begun)) = (Arc::new(Semaphore::new(1)), sync_channel(1));
-        let alarm = Arc::default();
-        let (watched, to_raise) = (Arc::clone(&free), Arc::clone(&alarm));
+        let watched = Arc::clone(&free);
         thread::Builder::new()
             .name("narad-watchdog".into())
-            .spawn(move || watch(&begun, &watched, &to_raise, &tokio))
+            .spawn(move || watch(&begun, &watched, &tokio))
             .ok()?;
-        Some(Arc::new(Self { free, watchdog, alarm, started: Instant::now(), busy_until: AtomicU64::new(0) }))
+        Some(Arc::new(Self { free, watchdog, started: Instant::now(), busy_until: AtomicU64::new(0) }))
     }
 
     /// Notes that another client is active. Its next request must not wait for a lent thread.
@@ -77,11 +74,6 @@ impl ThreadLender {
 }
 
 impl Loan {
-    /// Ends when the watchdog finds the thread still lent. It can also end early, because of an earlier loan.
-    pub(crate) fn alarm(&self) -> OwnedNotified {
-        Arc::clone(&self.0.alarm).notified_owned()
-    }
-
     /// Runs `work` when the calling task next waits. Drops it instead if by then the broker is busy, or the receiver is
     /// gone. With `others_first`, the tasks that `work` wakes run before the caller.
     pub(crate) fn run<T: Send + 'static>(
@@ -107,14 +99,12 @@ impl Loan {
     }
 }
 
-fn watch(begun: &Receiver<()>, free: &Semaphore, alarm: &Notify, tokio: &Handle) {
+fn watch(begun: &Receiver<()>, free: &Semaphore, tokio: &Handle) {
     for _ in begun.iter().flat_map(|()| 0..TICKS) {
         thread::sleep(TICK);
         if free.available_permits() == 0 {
-            // The thread that wakes for this task watches the sockets and timers afterwards. The alarm alone would wake
-            // no thread if the caller has gone.
+            // The thread that wakes for this task watches the sockets and timers afterwards.
             tokio.spawn(async {});
-            alarm.notify_one();
         }
     }
 }
@@ -139,12 +129,11 @@ mod tests {
             for ticks in 0..12 {
                 // After this, the other thread sleeps and watches nothing. In later rounds, so does the watchdog.
                 sleep(TICK * ticks).await;
-                let ((release, held), loan) = (mpsc::channel(), lender.lend().unwrap());
-                let (alarm, mut work) = (loan.alarm(), loan.run(false, move || held.recv_timeout(BOUND)));
+                let (release, held) = mpsc::channel();
+                let mut work = lender.lend().unwrap().run(false, move || held.recv_timeout(BOUND));
 
                 timeout(TICK, &mut work).await.expect_err("the timer waited for the work");
 
-                timeout(BOUND / 2, alarm).await.expect("the watchdog raised no alarm");
                 assert!(lender.lend().is_none(), "the last thread must stay free");
                 release.send(()).unwrap();
                 work.await.unwrap().unwrap();

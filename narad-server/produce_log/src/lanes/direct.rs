@@ -9,7 +9,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -22,7 +22,7 @@ use narad_core::{
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedRwLockReadGuard, Semaphore},
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tracing::{Instrument, Span};
 
@@ -32,7 +32,6 @@ use crate::{
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
     partitions::{Lookup, on_log},
     spans::{self, Operation},
-    thread_lender::Loan,
 };
 
 /// A lone message has at most this size, and a bulk commit at least. Below it, sharing an fsync saves more.
@@ -47,10 +46,8 @@ const BULK_SHARE: usize = 4;
 const PATIENCE: Duration = Duration::from_millis(50);
 /// Bytes per millisecond that a slow disk writes.
 const SLOW_DISK: u64 = 20_000;
-/// A lone commit that takes longer is slow. Blocking a serving thread for it costs more than it saves.
+/// If a lone commit takes longer, the next runs on a worker. A blocked serving thread would cost more than it saves.
 const QUICK: Duration = Duration::from_millis(1);
-/// After so many slow lone commits in a row, the next runs on a worker. Even a fast disk has single slow ones.
-const SLOW_IN_A_ROW: u8 = 2;
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
@@ -59,8 +56,8 @@ type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 pub(crate) struct Direct {
     lanes: Arc<Lanes>,
     rest: Mutex<Rest>,
-    /// How many lone commits in a row took longer than [`QUICK`].
-    slow_in_a_row: AtomicU8,
+    /// True if the last lone commit took longer than [`QUICK`].
+    was_slow: AtomicBool,
     copy_waits: WaitBudget,
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
@@ -91,7 +88,7 @@ impl Direct {
         Self {
             lanes,
             rest: Mutex::default(),
-            slow_in_a_row: AtomicU8::new(0),
+            was_slow: AtomicBool::new(false),
             copy_waits: WaitBudget::new(),
             bulk_slots,
             late: Arc::default(),
@@ -118,49 +115,28 @@ impl Direct {
             return Tried::No;
         }
         let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
-        let slow_in_a_row = self.slow_in_a_row.load(Ordering::Relaxed);
-        let lender = self.lanes.partitions.thread_lender().filter(|_| slow_in_a_row < SLOW_IN_A_ROW);
-        let loan = lender.and_then(ThreadLender::lend);
-        let alarm = loan.as_ref().map(Loan::alarm);
-        let (began, mut commit) = (Instant::now(), self.begin_lone(log, message, noted.clone(), loan));
-        let out_of_patience = async {
-            if let Some(alarm) = alarm {
-                // Starting a timer can cost a system call, and most commits end before the alarm.
-                alarm.await;
-            }
-            sleep(options.direct_patience.saturating_sub(began.elapsed())).await;
-        };
-        let outcome = tokio::select! {
-            biased;
-            outcome = &mut commit => Some(outcome),
-            () = out_of_patience => None,
-        };
-        let slow_in_a_row = if began.elapsed() > QUICK { slow_in_a_row.saturating_add(1) } else { 0 };
-        self.slow_in_a_row.store(slow_in_a_row, Ordering::Relaxed);
+        let (began, mut commit) = (Instant::now(), self.begin_lone(log, message, noted.clone()));
+        let outcome = timeout(options.direct_patience, &mut commit).await;
+        self.was_slow.store(began.elapsed() > QUICK, Ordering::Relaxed);
         match outcome {
-            Some(Ok(_)) => {
+            Ok(Ok(_)) => {
                 self.rest.lock().note_commit_in_time();
                 Tried::Done
             }
-            Some(Err(_)) => Tried::No,
-            None => {
+            Ok(Err(_)) => Tried::No,
+            Err(_) => {
                 self.rest.lock().begin(options.direct_rest);
                 Tried::Slow(SlowCommit { commit, noted, route, turn })
             }
         }
     }
 
-    /// Begins the commit of a lone message: with a `loan` in this thread, and otherwise on a worker.
-    fn begin_lone(
-        &self,
-        log: Log,
-        message: &Staged,
-        noted: Option<Arc<NotedCommit>>,
-        loan: Option<Loan>,
-    ) -> Commit {
+    /// Begins the commit of a lone message, if possible in this thread.
+    fn begin_lone(&self, log: Log, message: &Staged, noted: Option<Arc<NotedCommit>>) -> Commit {
         let (messages, bytes) = (std::slice::from_ref(message), message.size());
         let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
-        let Some(loan) = loan else {
+        let lender = self.lanes.partitions.thread_lender().filter(|_| !self.was_slow.load(Ordering::Relaxed));
+        let Some(loan) = lender.and_then(ThreadLender::lend) else {
             return commit_with(messages, bytes, |batch| log.commit_observed_async(batch, observer));
         };
         let readers_first = self.lanes.partitions.is_read(&message.topic, message.id);

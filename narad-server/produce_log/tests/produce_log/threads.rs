@@ -27,24 +27,21 @@ fn commits_in_tasks(fake: &Fake) -> u32 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_serving_thread_commits_only_while_the_disk_is_quick() {
-    let disk = SimDisk::new(seed());
+    let (disk, gate) = (SimDisk::new(seed()), Gate::new());
     let (produce_log, fake) = patient(&disk).await;
-    for commits in 1..=2 {
-        let gate = Gate::new();
-        disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
-        let slow = spawn(&produce_log, vec![message(0, "slow")]);
-        until("the fsync", || gate.arrived() == 1).await;
-        tokio::time::sleep(Duration::from_millis(2)).await;
-        gate.open();
-        slow.await.unwrap().unwrap();
-        assert_eq!(commits_in_tasks(&fake), commits);
-    }
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT).at(1));
+    let slow = spawn(&produce_log, vec![message(0, "slow")]);
+    until("the fsync", || gate.arrived() == 1).await;
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    gate.open();
+    slow.await.unwrap().unwrap();
+    assert_eq!(commits_in_tasks(&fake), 1);
 
     produce_log.produce(vec![message(0, "on a worker")]).await.unwrap();
 
-    assert_eq!((commits_in_tasks(&fake), produce_log_writes(&disk)), (2, 0));
+    assert_eq!((commits_in_tasks(&fake), produce_log_writes(&disk)), (1, 0));
     let back_in_a_task = async {
-        while commits_in_tasks(&fake) == 2 {
+        while commits_in_tasks(&fake) == 1 {
             produce_log.produce(vec![message(0, "quick")]).await.unwrap();
         }
     };

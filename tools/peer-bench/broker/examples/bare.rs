@@ -13,7 +13,7 @@ mod bare_log;
 #[path = "../../../../narad-server/http/src/handlers/batch/string.rs"]
 mod string;
 #[path = "../../../../narad-server/produce_log/src/thread_lender.rs"]
-#[expect(dead_code, reason = "this server is never busy, and times no commit out")]
+#[expect(dead_code, reason = "this server never notes that it is busy")]
 mod thread_lender;
 #[path = "../../../../narad-server/src/serve/time_slice.rs"]
 mod time_slice;
