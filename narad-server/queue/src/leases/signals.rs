@@ -62,7 +62,7 @@ impl Signals {
     /// Returns the partitions that may have records, sorted by topic.
     pub(super) fn take_ready(&self) -> SmallVec<[Ready; 4]> {
         let mut ready = self.ready.lock();
-        // Unlike `mem::take`, this leaves the set a node for the next commit.
+        // Unlike `mem::take`, this keeps the set's memory, so the next commit need not allocate.
         iter::from_fn(|| ready.pop_first()).collect()
     }
 
