@@ -30,7 +30,7 @@ mod hung_fsync;
 mod local_topics;
 mod lone_message;
 mod missing_directory;
-#[cfg(feature = "codec-aead")]
+#[cfg(all(feature = "codec-aead", feature = "cluster", feature = "sqs"))]
 mod releases;
 mod repeated_requests;
 mod serve_secured;

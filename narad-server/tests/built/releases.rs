@@ -1,5 +1,10 @@
 //! What each release has stored opens whole. `tests/releases/write.py` wrote the archives with the programs of the releases.
 
+mod buckets;
+mod queues;
+#[path = "../../../examples/survive/src/store.rs"]
+mod store;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -13,9 +18,8 @@ use serde_json::Value;
 
 use crate::{clean_env, real_broker::Broker};
 
-#[cfg(feature = "bucket")]
-#[path = "../../../examples/survive/src/store.rs"]
-mod store;
+/// The releases, oldest first. The first one has no backups and no buckets, and the second one no clusters.
+const RELEASES: [&str; 3] = ["4db3d01", "c0c0e65", "6e924cd7"];
 
 /// What the release was sent, and what it answered.
 #[derive(Deserialize)]
@@ -28,6 +32,7 @@ struct Manifest {
     logins: Vec<String>,
     answers: BTreeMap<String, Value>,
     variables: BTreeMap<String, String>,
+    sqs: Option<queues::Queues>,
 }
 
 /// One folder of an archive.
@@ -62,8 +67,15 @@ impl Stored {
     }
 
     async fn serve(&self, data_dir: &Path) -> Served<'_> {
+        self.serve_with(data_dir, &[]).await
+    }
+
+    async fn serve_with(&self, data_dir: &Path, flags: &[&str]) -> Served<'_> {
         let mut serve = clean_env::narad();
-        serve.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(data_dir);
+        serve
+            .args(["serve", "--addr", "127.0.0.1:0", "--sqs-addr", "127.0.0.1:0", "--data-dir"])
+            .arg(data_dir)
+            .args(flags);
         // The archives get older, and their group must not expire.
         serve.envs(&self.manifest.variables).env("NARAD_TOPIC_GROUP_EXPIRY_MS", "0");
         serve.env_remove("NARAD_ADMIN_PASSWORD").env("NARAD_NODE_ID", "release");
@@ -143,6 +155,9 @@ impl Served<'_> {
             let now = self.get(path).await;
             assert!(has_all_of(&now, then), "{path}\nthen: {then}\nnow: {now}");
         }
+        if let Some(queues) = &self.manifest.sqs {
+            queues.assert_whole(&self.broker).await;
+        }
         for (topic, sent) in &self.manifest.sent {
             self.assert_delivers(&format!("{topic}/consume?"), sent, may_repeat).await;
         }
@@ -173,7 +188,7 @@ fn has_all_of(now: &Value, then: &Value) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_data_directories_of_each_release_open_whole() {
-    for release in ["4db3d01", "c0c0e65"] {
+    for release in RELEASES {
         for folder in ["clean", "crashed"] {
             println!("{release} {folder}");
             let stored = Stored::unpack(release, folder);
@@ -187,37 +202,18 @@ async fn the_data_directories_of_each_release_open_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_a_release_is_restored_whole() {
-    let stored = Stored::unpack("c0c0e65", "backup");
-    let data_dir = stored.scratch.path().join("restored");
+    for release in &RELEASES[1..] {
+        println!("{release}");
+        let stored = Stored::unpack(release, "backup");
+        let data_dir = stored.scratch.path().join("restored");
 
-    let mut restore = clean_env::narad();
-    let restored = restore.arg("restore").arg(&stored.dir).arg("--data-dir").arg(&data_dir).output().unwrap();
+        let mut restore = clean_env::narad();
+        let restored =
+            restore.arg("restore").arg(&stored.dir).arg("--data-dir").arg(&data_dir).output().unwrap();
 
-    assert!(restored.status.success(), "{restored:?}");
-    stored.serve(&data_dir).await.assert_whole(true).await;
-}
-
-#[cfg(feature = "bucket")]
-#[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_of_a_release_is_served_whole_on_a_new_machine() {
-    let mut stored = Stored::unpack("c0c0e65", "bucket");
-    let variables = store::start().await.unwrap();
-    let (client, mut entries) = (clean_env::client(), vec![stored.dir.clone()]);
-    while let Some(entry) = entries.pop() {
-        if entry.is_dir() {
-            entries.extend(fs::read_dir(entry).unwrap().map(|entry| entry.unwrap().path()));
-            continue;
-        }
-        let name = entry.strip_prefix(&stored.dir).unwrap().display();
-        let put = client.put(format!("{}/bucket/{name}", variables["AWS_ENDPOINT_URL"]));
-        put.body(fs::read(&entry).unwrap()).send().await.unwrap().error_for_status().unwrap();
+        assert!(restored.status.success(), "{restored:?}");
+        stored.serve(&data_dir).await.assert_whole(true).await;
     }
-    stored.manifest.variables.extend(variables);
-    stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
-
-    let served = stored.serve(&stored.scratch.path().join("empty")).await;
-
-    served.assert_whole(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

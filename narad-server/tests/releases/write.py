@@ -2,11 +2,13 @@
 
 The result is RELEASE.tar.gz beside this file. Each folder in it is one way to leave data behind. FOLDER.json says what was sent,
 and what the release answered. An archive is never written again: a new release gets one of its own.
+This needs `curl`, and `etcd` for the folder `cluster`.
 
 With the further argument `quiet`, the result is RELEASE-quiet.tar.gz: a topic before and after a message that skips the produce log.
 """
 
 import base64
+import contextlib
 import http.client
 import http.server
 import json
@@ -19,14 +21,34 @@ import tempfile
 import threading
 import time
 import urllib.parse
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 NARAD, RELEASE = Path(sys.argv[1]).resolve(), sys.argv[2]
 # The first release has no groups, tokens, headers, backups or buckets.
 IS_FIRST = RELEASE == "4db3d01"
-SECRETS = {"NARAD_ADMIN_PASSWORD": "admin-password", "NARAD_AEAD_KEYS": "1:" + base64.b64encode(bytes(range(32))).decode()}
+# The first two have no SQS and no clusters.
+HAS_SQS = HAS_CLUSTERS = RELEASE not in ["4db3d01", "c0c0e65"]
+SECRETS = {
+    "NARAD_ADMIN_PASSWORD": "admin-password",
+    "NARAD_AEAD_KEYS": "1:" + base64.b64encode(bytes(range(32))).decode(),
+    "NARAD_ACCESS_KEY_SECRET": "the secret of access keys",
+}
 ADMIN = "Basic " + base64.b64encode(b"admin:admin-password").decode()
+
+
+def free_address() -> str:
+    """Returns an address on loopback that nothing listens on."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return f"127.0.0.1:{free.getsockname()[1]}"
+
+
+def wait_for(process: subprocess.Popen[bytes], url: str) -> None:
+    """Waits until the process answers at `url` with success."""
+    while subprocess.run(["curl", "-sf", "--noproxy", "*", url], capture_output=True, check=False).returncode:
+        assert process.poll() is None
+        time.sleep(0.1)
 
 
 class Broker:
@@ -37,16 +59,18 @@ class Broker:
         self.sent: dict[str, list[str]] = {}
         self.acked: dict[str, list[str]] = {}
         self.logins = [ADMIN]
+        self.access_key: list[str] = []
         self.start()
 
     def start(self) -> None:
         """Starts the process, and waits until it is ready."""
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.address = f"127.0.0.1:{free.getsockname()[1]}"
+        self.address, self.sqs_address = free_address(), free_address()
+        if HAS_SQS:
+            self.variables["NARAD_SQS_ADDR"] = self.sqs_address
+        if "NARAD_CLUSTER_ETCD" in self.variables:
+            self.variables |= {"NARAD_CLUSTER_ADDR": free_address(), "NARAD_CLUSTER_ADVERTISE": f"http://{self.address}"}
         self.process = subprocess.Popen([NARAD, "serve", "--addr", self.address, "--data-dir", self.data], env=self.variables)
-        while subprocess.run(["curl", "-sf", "--noproxy", "*", f"{self.address}/readyz"], capture_output=True, check=False).returncode:
-            assert self.process.poll() is None
-            time.sleep(0.1)
+        wait_for(self.process, f"{self.address}/readyz")
 
     def stop(self, crash: bool = False) -> None:
         """Ends the process with SIGTERM, or with SIGKILL."""
@@ -79,6 +103,62 @@ class Broker:
         message = self.call("GET", f"/v1/topics/{topic}/consume?wait=5s&{query}")
         self.call("POST", f"/v1/topics/{topic}/ack?receipt_handle={message['receipt_handle']}&{query}")
         self.acked.setdefault(f"{topic}/consume?{query}", []).append(message["payload"])
+
+    def sqs(self, action: str, queue: str, **fields: Any) -> Any:
+        """Returns the answer to a signed request of SQS that must succeed."""
+        fields |= {"QueueName": queue} if action == "CreateQueue" else {"QueueUrl": f"http://localhost/000000000000/{queue}"}
+        command = ["curl", "-s", "--fail-with-body", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:sqs", "--user", ":".join(self.access_key)]
+        command += ["-H", f"X-Amz-Target: AmazonSQS.{action}", "-H", "Content-Type: application/x-amz-json-1.0"]
+        done = subprocess.run([*command, "-d", json.dumps(fields), f"http://{self.sqs_address}/"], capture_output=True, check=False)
+        assert not done.returncode, (action, done.stdout)
+        return json.loads(done.stdout)
+
+    def fill_queues(self) -> dict[str, Any]:
+        """Uses each feature of SQS that stores something. Returns the attributes, tags and messages of each queue."""
+        grants = [{"action": action, "patterns": ["*"]} for action in ["create", "produce", "consume"]]
+        self.call("POST", "/v1/users", {"username": "worker", "password": "worker-password", "grants": grants})
+        key = self.call("POST", "/v1/users/worker/keys", {"description": "for the queues"})
+        self.access_key = [key["access_key_id"], key["secret_access_key"]]
+        redrive = json.dumps({"deadLetterTargetArn": "arn:aws:sqs:us-east-1:000000000000:failed", "maxReceiveCount": 3})
+        queues = {
+            "empty": {"MessageRetentionPeriod": "600", "DelaySeconds": "5"},
+            "failed": {"RedriveAllowPolicy": json.dumps({"redrivePermission": "allowAll"})},
+            "tasks": {"RedrivePolicy": redrive, "VisibilityTimeout": "120", "MaximumMessageSize": "2048"},
+            "steps.fifo": {"FifoQueue": "true", "ContentBasedDeduplication": "true", "DeduplicationScope": "messageGroup"},
+        }
+        for queue, attributes in queues.items():
+            self.sqs("CreateQueue", queue, Attributes=attributes, tags={"team": "shop", "queue": queue})
+            # A queue keeps a message for at most 14 days, and the archive gets older.
+            if queue != "empty":
+                self.call("PATCH", f"/v1/topics/{queue}", {"retention": "forever"})
+        self.sqs("SendMessage", "tasks", MessageBody="dies")
+        for _ in range(3):
+            self.sqs("ReceiveMessage", "tasks", VisibilityTimeout=0, WaitTimeSeconds=5)
+        typed = {"count": {"DataType": "Number.int", "StringValue": "7"}, "bytes": {"DataType": "Binary", "BinaryValue": "AP8="}}
+        for number in range(4):
+            self.sqs("SendMessage", "tasks", MessageBody=f"task-{number}", MessageAttributes=typed)
+            self.sqs("SendMessage", "steps.fifo", MessageBody=f"step-{number}", MessageGroupId="ab"[number % 2])
+        for queue in ["tasks", "steps.fifo"]:
+            self.sqs("DeleteMessage", queue, ReceiptHandle=self.sqs("ReceiveMessage", queue)["Messages"][0]["ReceiptHandle"])
+        time.sleep(1)
+        return {queue: self.look_at(queue) for queue in queues}
+
+    def look_at(self, queue: str) -> dict[str, Any]:
+        """Returns what a queue has. Its messages are as the next receive must return them."""
+        everything = {"AttributeNames": ["All"], "MessageAttributeNames": ["All"], "MaxNumberOfMessages": 10}
+        messages = self.sqs("ReceiveMessage", queue, VisibilityTimeout=0, **everything).get("Messages", [])
+        for message in messages:
+            attributes = message["Attributes"]
+            del message["ReceiptHandle"], attributes["ApproximateFirstReceiveTimestamp"]
+            attributes["ApproximateReceiveCount"] = str(int(attributes["ApproximateReceiveCount"]) + 1)
+        return {"Messages": messages, **self.sqs("GetQueueAttributes", queue, AttributeNames=["All"]), **self.sqs("ListQueueTags", queue)}
+
+    def move_partition(self) -> None:
+        """Moves a partition with messages and acks to the shard of another one."""
+        shard = self.call("GET", "/v1/topics/orders")["partition_stats"][1]["shard"]
+        self.call("POST", "/v1/cluster/moves", {"topic": "orders", "partition": 0, "shard": shard})
+        while self.call("GET", "/v1/cluster/moves")["moves"]:
+            time.sleep(0.1)
 
     def fill(self) -> dict[str, Any]:
         """Uses each feature that stores something. Returns what a later release must find."""
@@ -115,7 +195,10 @@ class Broker:
             self.create("jobs", ordered=True, dead_letter="unused", max_deliveries=5, max_bytes=1 << 30)
             self.send("jobs", 2, headers={"language": "en"})
             self.send("jobs", 1, deliver_after_ms=60000)
-        paths = ["/v1/users", "/v1/topics", "/v1/topics/checked/schema"]
+        if "NARAD_CLUSTER_ETCD" in self.variables:
+            self.move_partition()
+        queues = self.fill_queues() if HAS_SQS else {}
+        paths = ["/v1/users", "/v1/topics", "/v1/topics/checked/schema", *["/v1/users/worker/keys"] * HAS_SQS]
         answers = {path: self.call("GET", path) for path in paths}
         if not IS_FIRST:
             replays = [f"/v1/topics/jobs/consume?partition={partition}&offset=0&max=10" for partition in range(3)]
@@ -124,7 +207,8 @@ class Broker:
         # Positions are synced within a second. The last messages can still be in the produce log.
         time.sleep(2.5)
         self.send("orders", 40)
-        return {"sent": self.sent, "acked": self.acked, "logins": self.logins, "answers": answers, "variables": SECRETS}
+        expected = {"sent": self.sent, "acked": self.acked, "logins": self.logins, "answers": answers, "variables": SECRETS}
+        return expected | ({"sqs": {"access_key": self.access_key, "queues": queues}} if HAS_SQS else {})
 
 
 class Store(http.server.BaseHTTPRequestHandler):
@@ -170,25 +254,43 @@ class Store(http.server.BaseHTTPRequestHandler):
     do_HEAD = do_PUT = do_DELETE = do_GET
 
 
+def start_store() -> dict[str, str]:
+    """Starts an empty store. Returns the variables that give it to a broker."""
+    Store.objects.clear()
+    store = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Store)
+    threading.Thread(target=store.serve_forever, daemon=True).start()
+    variables = {"AWS_ACCESS_KEY_ID": "any", "AWS_SECRET_ACCESS_KEY": "any", "AWS_DISABLE_BULK_DELETE": "true"}
+    return variables | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{store.server_port}", "NARAD_BUCKET_URL": "s3://bucket/narad"}
+
+
+@contextlib.contextmanager
+def cluster(scratch: Path, bucket: dict[str, str]) -> Iterator[dict[str, str]]:
+    """Runs etcd and one node, and kills both in the end. Gives the variables with which another node joins."""
+    client, peer = f"http://{free_address()}", f"http://{free_address()}"
+    command = ["etcd", f"--data-dir={scratch}/etcd", f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+    command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]
+    variables = bucket | {"NARAD_CLUSTER_ETCD": client, "NARAD_CLUSTER_SHARDS": "3", "NARAD_CLUSTER_SECRET": "the secret of the cluster"}
+    with contextlib.ExitStack() as running:
+        etcd = running.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+        running.callback(etcd.kill)
+        wait_for(etcd, f"{client}/health")
+        running.callback(Broker(scratch / "other", variables | {"NARAD_NODE_ID": "other"}).stop, crash=True)
+        yield variables
+
+
 def write(root: Path, way: str) -> None:
     """Fills the folder `way` and its manifest."""
-    variables = {}
-    if way == "bucket":
-        store = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Store)
-        threading.Thread(target=store.serve_forever, daemon=True).start()
-        variables = {"AWS_ACCESS_KEY_ID": "any", "AWS_SECRET_ACCESS_KEY": "any", "AWS_DISABLE_BULK_DELETE": "true"}
-        variables |= {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{store.server_port}", "NARAD_BUCKET_URL": "s3://bucket/narad"}
-    broker = Broker(root.parent / way, variables)
-    try:
+    variables = start_store() if way in ["bucket", "cluster"] else {}
+    with contextlib.ExitStack() as running:
+        broker = Broker(root.parent / way, running.enter_context(cluster(root.parent, variables)) if way == "cluster" else variables)
+        running.callback(broker.stop, crash=way != "clean")
         expected = broker.fill()
         if way == "backup":
             backup = broker.call("POST", "/v1/backups", {"to": str(root / way)})
             while (state := broker.call("GET", f"/v1/backups/{backup['id']}")["state"]) != "done":
                 assert state == "running"
                 time.sleep(0.1)
-    finally:
-        broker.stop(crash=way != "clean")
-    if way == "bucket":
+    if way in ["bucket", "cluster"]:
         for name, content in Store.objects.items():
             (root / way / name).parent.mkdir(parents=True, exist_ok=True)
             (root / way / name).write_bytes(content)
@@ -228,7 +330,7 @@ def main() -> None:
         if sys.argv[3:] == ["quiet"]:
             write_quiet(root)
         else:
-            for way in ["clean", "crashed"] if IS_FIRST else ["clean", "crashed", "backup", "bucket"]:
+            for way in ["clean", "crashed"] if IS_FIRST else ["clean", "crashed", "backup", "bucket", *["cluster"] * HAS_CLUSTERS]:
                 write(root, way)
         with tarfile.open(Path(__file__).with_name(f"{root.name}.tar.gz"), "x:gz") as archive:
             for entry in sorted(root.iterdir()):

@@ -1,0 +1,115 @@
+//! The buckets of releases, served on a new machine.
+
+use std::{
+    fs,
+    process::{Child, Stdio},
+    time::{Duration, Instant},
+};
+
+use super::{RELEASES, Stored, store};
+use crate::{clean_env, real_broker::free_port};
+
+impl Stored {
+    /// Unpacks a folder into a new store, which brokers get as their bucket.
+    async fn upload(release: &str, folder: &str) -> Self {
+        println!("{release} {folder}");
+        let mut stored = Self::unpack(release, folder);
+        let variables = store::start().await.unwrap();
+        let (client, mut entries) = (clean_env::client(), vec![stored.dir.clone()]);
+        while let Some(entry) = entries.pop() {
+            if entry.is_dir() {
+                entries.extend(fs::read_dir(entry).unwrap().map(|entry| entry.unwrap().path()));
+                continue;
+            }
+            let name = entry.strip_prefix(&stored.dir).unwrap().display();
+            let put = client.put(format!("{}/bucket/{name}", variables["AWS_ENDPOINT_URL"]));
+            put.body(fs::read(&entry).unwrap()).send().await.unwrap().error_for_status().unwrap();
+        }
+        stored.manifest.variables.extend(variables);
+        stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
+        stored
+    }
+}
+
+/// An empty etcd. Killed when dropped.
+struct Etcd {
+    child: Child,
+    url: String,
+    _dir: tempfile::TempDir,
+}
+
+impl Etcd {
+    /// Returns `None` if etcd is not installed.
+    async fn start() -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("http://127.0.0.1:{}", free_port());
+        let mut command = clean_env::command("etcd");
+        command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
+        command.args(["--listen-peer-urls", "http://127.0.0.1:0"]);
+        let child = command.current_dir(dir.path()).stderr(Stdio::null()).spawn().ok()?;
+        let etcd = Self { child, url, _dir: dir };
+        let began = Instant::now();
+        let health = || clean_env::client().get(format!("{}/health", etcd.url)).send();
+        while !health().await.is_ok_and(|answer| answer.status() == 200) {
+            assert!(began.elapsed() < Duration::from_secs(60), "etcd does not start");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Some(etcd)
+    }
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        _ = self.child.kill();
+        _ = self.child.wait();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_of_a_release_is_served_whole_on_a_new_machine() {
+    for release in &RELEASES[1..] {
+        let stored = Stored::upload(release, "bucket").await;
+
+        let served = stored.serve(&stored.scratch.path().join("empty")).await;
+
+        served.assert_whole(false).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_broker_serves_the_cluster_of_a_release_whole() {
+    for release in &RELEASES[2..] {
+        let stored = Stored::upload(release, "cluster").await;
+
+        let served = stored.serve_with(&stored.scratch.path().join("empty"), &["--take-over"]).await;
+
+        served.assert_whole(false).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_serves_the_cluster_of_a_release_whole() {
+    for release in &RELEASES[2..] {
+        let Some(etcd) = Etcd::start().await else {
+            return eprintln!("notice: etcd is not here; no node reads the bucket of a release");
+        };
+        let mut stored = Stored::upload(release, "cluster").await;
+        let variables = [
+            ("NARAD_CLUSTER_ETCD", etcd.url.clone()),
+            ("NARAD_CLUSTER_ADDR", format!("127.0.0.1:{}", free_port())),
+            ("NARAD_CLUSTER_ADVERTISE", "http://127.0.0.1".to_owned()),
+            ("NARAD_CLUSTER_SECRET", "the secret of a new cluster".to_owned()),
+            ("NARAD_CLUSTER_SHARDS", "3".to_owned()),
+        ];
+        stored.manifest.variables.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+
+        let served = stored.serve(&stored.scratch.path().join("empty")).await;
+
+        // A node is ready before it has opened all shards.
+        let began = Instant::now();
+        while !served.degraded().await.is_empty() && began.elapsed() < Duration::from_secs(60) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        served.assert_whole(false).await;
+    }
+}

@@ -1,0 +1,68 @@
+//! The SQS queues of a release, read with one of its access keys.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::has_all_of;
+use crate::{clean_env, real_broker::Broker};
+
+#[derive(Deserialize)]
+pub(super) struct Queues {
+    /// The id and the secret.
+    access_key: [String; 2],
+    /// The `Attributes`, `Tags` and `Messages` of each queue.
+    queues: BTreeMap<String, Value>,
+}
+
+impl Queues {
+    pub(super) async fn assert_whole(&self, broker: &Broker) {
+        let addr = sqs_addr(broker).await;
+        for (queue, then) in &self.queues {
+            let call = async |action, mut fields: Value| {
+                fields["QueueUrl"] = format!("http://{addr}/000000000000/{queue}").into();
+                self.call(&addr, action, &fields).await
+            };
+            let mut now = call("GetQueueAttributes", json!({"AttributeNames": ["All"]})).await;
+            now["Tags"] = call("ListQueueTags", json!({})).await["Tags"].take();
+            let all = json!({"AttributeNames": ["All"], "MessageAttributeNames": ["All"], "MaxNumberOfMessages": 10});
+            now["Messages"] = call("ReceiveMessage", all).await.get("Messages").cloned().unwrap_or(json!([]));
+            assert!(has_all_of(&now, then), "{queue}\nthen: {then}\nnow: {now}");
+
+            for message in now["Messages"].as_array().unwrap() {
+                call("DeleteMessage", json!({"ReceiptHandle": message["ReceiptHandle"]})).await;
+            }
+            call("SendMessage", json!({"MessageBody": "new", "MessageGroupId": "a"})).await;
+        }
+    }
+
+    /// Returns the answer to a signed request that must succeed.
+    async fn call(&self, addr: &str, action: &str, fields: &Value) -> Value {
+        let url = format!("http://{addr}/");
+        let request = axum::http::Request::post(&url).header("x-amz-target", format!("AmazonSQS.{action}"));
+        let mut request = request.body(fields.to_string().into()).unwrap();
+        let [key_id, secret_key] = self.access_key.clone();
+        let credential = AwsCredential { key_id, secret_key, token: None };
+        AwsAuthorizer::new(&credential, "sqs", "us-east-1").try_authorize(&mut request, None).unwrap();
+        let signed = clean_env::client().post(url).headers(request.headers().clone());
+        let answer = signed.body(fields.to_string()).send().await.unwrap();
+        assert_eq!(answer.status(), 200, "{action} {fields}: {:?}", answer.text().await);
+        answer.json().await.unwrap()
+    }
+}
+
+async fn sqs_addr(broker: &Broker) -> String {
+    let began = Instant::now();
+    loop {
+        if let Some(addr) = broker.said().lines().find_map(|line| line.strip_prefix("sqs: listening on ")) {
+            return addr.to_owned();
+        }
+        assert!(began.elapsed() < Duration::from_secs(30), "{}", broker.said());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
