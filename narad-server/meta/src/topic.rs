@@ -63,7 +63,8 @@ pub struct Topic {
     /// The local shards among its places and the targets of its moves. They change without a new `version`.
     #[doc(hidden)]
     pub nodes: BTreeMap<u32, LocalPlace>,
-    /// True if the topic is spread over shards, and its default group has consumed from one of them.
+    /// True if its default group is known to be in use: it has consumed from one of several shards, or the topic has got
+    /// messages as a queue.
     pub has_default_group: bool,
     /// What front ends keep of their own about this topic.
     pub table: Table,
@@ -104,6 +105,13 @@ impl Topic {
     pub fn shard_of(&self, partition: PartitionId) -> u32 {
         let index = (partition.0 as usize).checked_rem(self.places.len());
         self.moved.get(&partition).or_else(|| self.places.get(index?)).copied().unwrap_or(0)
+    }
+
+    /// Returns true if the default group is owed all messages, also in a shard from which it has never consumed.
+    #[doc(hidden)]
+    pub fn expects_default_group(&self) -> bool {
+        // SQS clients read in that group. The record must say so alone, because the broker may run without that front end.
+        self.has_default_group || self.table.keys().any(|key| key.starts_with("sqs."))
     }
 
     /// Returns the partitions that `shard` keeps.

@@ -1,9 +1,9 @@
 //! Creating, changing and listing queues.
 
-use narad_server::broker::NewTopic;
+use narad_server::broker::{Consume, GroupStart, Message, NewTopic, Settle};
 use serde_json::{Value, json};
 
-use crate::support::{Bed, arn, redrive};
+use crate::support::{Bed, PATIENCE, arn, bodies, redrive, until};
 
 #[tokio::test]
 async fn sq_15_attributes_and_tags_survive_a_power_loss_and_end_with_their_queue() {
@@ -151,4 +151,39 @@ async fn a_reuse_period_is_answered_back_also_without_a_key() {
     bed.create("q", json!({ "KmsDataKeyReusePeriodSeconds": "600" })).await;
 
     assert_eq!(bed.attributes("q").await["KmsDataKeyReusePeriodSeconds"], "600");
+}
+
+#[tokio::test]
+async fn a_queue_keeps_its_messages_for_a_first_receive_that_comes_after_its_other_readers() {
+    let bed = Bed::start_sweeping().await;
+    let create = async |name: &str, settings: Value| {
+        let settings = serde_json::from_value(settings).unwrap();
+        let new = NewTopic { name: name.to_owned(), settings, ..NewTopic::default() };
+        bed.session.create_topic(new).await.unwrap()
+    };
+    bed.create("made", json!({})).await;
+    create("sent-to", json!({ "retention": "consumed", "partitions": 1 })).await;
+    create("no-queue", json!({ "retention": "consumed", "partitions": 1 })).await;
+    bed.send("sent-to", "job").await;
+    for name in ["made", "no-queue"] {
+        let message = Message { payload: "job".into(), ..Message::default() };
+        bed.session.producer(name).unwrap().produce(message).await.unwrap();
+    }
+
+    for name in ["made", "sent-to", "no-queue"] {
+        let group = bed.session.consumer(name).unwrap().in_group("audit", GroupStart::Earliest);
+        let taken = group.consume(Consume { wait: PATIENCE, ..Consume::default() }).await.unwrap();
+        group.settle(taken[0].receipt, Settle::Ack).await.unwrap();
+    }
+    bed.pass(100);
+    // Retention has emptied the topic that is no queue. It has noted the readers of the others, or emptied them too.
+    until(async || bed.counts("no-queue").await == [0, 0, 0]).await;
+    for name in ["made", "sent-to"] {
+        let is_noted = || bed.disk_has(&format!("/data/topics/{name}/p00000/consumer.offset"));
+        until(async || is_noted() || bed.counts(name).await == [0, 0, 0]).await;
+    }
+
+    for name in ["made", "sent-to"] {
+        assert_eq!(bodies(&bed.receive(name).await), ["job"], "{name}");
+    }
 }

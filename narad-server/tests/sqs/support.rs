@@ -6,6 +6,7 @@ use narad_core::{
     disk::Disk,
     metrics::{series::Families, text},
     runtime::{Runtime, RuntimeOptions},
+    store::StoreOptions,
     testkit::{ManualClock, SimDisk, seed},
 };
 use narad_server::{
@@ -212,11 +213,22 @@ impl Bed {
         Self::start_on(SimDisk::with_clock(seed(), Arc::new(clock.clone())), clock, access).await
     }
 
+    /// Like [`start`](Self::start), and retention looks at the logs all the time.
+    pub(crate) async fn start_sweeping() -> Self {
+        let clock = ManualClock::new();
+        let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
+        Self::open(disk, clock, Access::Loopback, |options| options.sweep_interval = Duration::from_millis(5)).await
+    }
+
     async fn start_on(disk: SimDisk, clock: ManualClock, access: Access) -> Self {
+        Self::open(disk, clock, access, |_| ()).await
+    }
+
+    async fn open(disk: SimDisk, clock: ManualClock, access: Access, adjust: fn(&mut StoreOptions)) -> Self {
         let (mut options, mut settings) = (RuntimeOptions::default(), BrokerSettings::from(&config()));
         (options.disk, options.clock, settings.access) =
             (Arc::new(disk.process()), Arc::new(clock.clone()), access);
-        let broker = Broker::open(Runtime::new(options), default_plugins().unwrap(), settings).await.unwrap();
+        let broker = Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, adjust).await.unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
         Self { sqs: Sqs::on(&broker).await, session: broker.session(Caller::anybody()), broker, clock, disk }
     }

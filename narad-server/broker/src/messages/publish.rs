@@ -80,6 +80,9 @@ impl Messages {
             }
             admitted => admitted.inspect_err(|refusal| count_refusal(&entry, &staged, refusal))?,
         }
+        if !entry.hosted.topic.expects_default_group() {
+            Box::pin(self.shards.note_default_group(&entry.hosted.topic)).await;
+        }
         let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());
         staged.iter_mut().for_each(|one| one.pinned = true);
         if staged.is_sorted_by(|one, next| one.partition == next.partition) {

@@ -101,7 +101,7 @@ impl Shards {
                 return Err(BrokerError::ShuttingDown);
             }
             let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
-            if queue.group.is_none() && is_spread && !hosted.topic.has_default_group {
+            if queue.group.is_none() && is_spread && !hosted.topic.expects_default_group() {
                 self.note_default_group(&hosted.topic).await;
             }
             let mut shards = match request.partition {
@@ -250,10 +250,10 @@ impl Shards {
     }
 
     /// Stores that the default group is in use, so that retention waits for it in every shard, also in later ones.
-    async fn note_default_group(self: &Arc<Self>, topic: &Topic) {
+    pub(crate) async fn note_default_group(self: &Arc<Self>, topic: &Topic) {
         let (meta, TopicRef { name, id }) = (self.meta.clone(), TopicRef::of(topic));
         let note = self.change(async move { Ok(meta.note_default_group(&name, id).await?) });
-        // Consumers go on without a leader. The next consume tries again.
+        // Requests go on without a leader. The next one tries again.
         _ = timeout(SPREAD, note).await;
     }
 

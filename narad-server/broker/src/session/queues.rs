@@ -54,7 +54,7 @@ impl Session {
 impl Producer<'_> {
     /// Stores 1 to 1000 messages, with the front end's own headers and without repeats. Returns one entry for each: the
     /// mark of the first message if this one repeats it, and otherwise `None`. A [`receive`](Consumer::receive) that
-    /// begins afterwards finds them.
+    /// begins afterwards finds them. From then on, retention by consumption waits for the topic's default group.
     ///
     /// The messages of one partition are stored in order, all or none. They never go to another partition.
     ///

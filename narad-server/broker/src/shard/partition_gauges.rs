@@ -240,7 +240,7 @@ impl Look<'_> {
         let (lag, oldest_age) = behind(frontier);
         let uses_default_group = groups.is_empty()
             || queue.is_some()
-            || entry.topic.has_default_group
+            || entry.topic.expects_default_group()
             || frontier.flatten().is_some()
             || self.store.has_consumers(spec) == Some(true);
         let is_loaded = !groups.is_empty() && self.queues.load(spec, partition).is_ok();

@@ -33,11 +33,11 @@ impl Needs {
     }
 }
 
-/// Tells the store if the default group has so far consumed only from other shards. Returns true if the store has decided
-/// without knowing that.
+/// Tells the store if the topic expects a default group that has not consumed from this shard yet. Returns true if the
+/// store has decided without knowing that.
 fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: PartitionId) -> bool {
     let is_news = |spec: &&Arc<TopicSpec>| {
-        entry.topic.has_default_group && catalog.store().has_consumers(spec) != Some(true)
+        entry.topic.expects_default_group() && catalog.store().has_consumers(spec) != Some(true)
     };
     let Some(spec) = entry.spec().ok().filter(is_news).cloned() else { return false };
     let store = catalog.store().clone();
@@ -96,7 +96,7 @@ impl Followers for Needs {
         followed
     }
 
-    /// A default group that was never used holds nothing back.
+    /// A default group that was never used holds nothing back, unless the topic expects it.
     fn decide_without_consumers(&self) -> bool {
         true
     }
