@@ -119,6 +119,8 @@ pub(super) struct WatchCreateRequest {
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WatchResponse {
-    #[prost(bool, tag = "3")]
-    pub(super) created: bool,
+    #[prost(message, optional, tag = "1")]
+    pub(super) header: Option<ResponseHeader>,
+    #[prost(bool, tag = "4")]
+    pub(super) canceled: bool,
 }

@@ -1,4 +1,7 @@
 //! A client for etcd. It stays with one server until a call fails.
+//!
+//! etcd pays for each open stream, and counts a cancelled one as failed. So each call ends its stream in order, and one
+//! watch stays open for all waits.
 
 mod messages;
 
@@ -11,9 +14,12 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use http::uri::PathAndQuery;
 use prost::Message;
-use tokio::time::timeout;
+use tokio::{
+    sync::{Mutex, oneshot},
+    time::timeout,
+};
 use tonic::{
-    Request, Status, Streaming,
+    Request, Response, Status, Streaming,
     client::Grpc,
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
 };
@@ -35,6 +41,17 @@ pub struct Etcd {
     current: AtomicUsize,
     /// All keys of the cluster begin with this. It ends with a slash.
     prefix: String,
+    watch: Mutex<Option<Watch>>,
+}
+
+/// The stream of all changes of the cluster's keys.
+#[derive(Debug)]
+struct Watch {
+    /// The value of [`Etcd::current`] when it was opened.
+    server: usize,
+    changes: Streaming<WatchResponse>,
+    /// The stream's requests end when this is dropped. Until they end, hyper keeps the stream.
+    _open: oneshot::Sender<()>,
 }
 
 impl Etcd {
@@ -57,7 +74,7 @@ impl Etcd {
         };
         let servers: Result<_, String> = urls.split(',').map(str::trim).map(server).collect();
         let servers = servers.map_err(|reason| Error::Setting { key: "cluster.etcd", reason })?;
-        Ok(Self { servers, current: 0.into(), prefix: format!("/{name}/") })
+        Ok(Self { servers, current: 0.into(), prefix: format!("/{name}/"), watch: Mutex::default() })
     }
 
     fn all_keys(&self) -> Range {
@@ -65,16 +82,10 @@ impl Etcd {
         Range { key: self.prefix.clone(), range_end: format!("{}0", self.prefix.trim_end_matches('/')) }
     }
 
-    /// Sends one request, and returns the first response and the stream of later ones.
-    async fn open<Q, A>(
-        &self,
-        path: &'static str,
-        request: Q,
-        is_stream: bool,
-    ) -> Result<(A, Streaming<A>), String>
+    /// Runs `call` at the current server. After a failure, the next server is the current one.
+    async fn call<A, F>(&self, call: impl FnOnce(Grpc<Channel>) -> F) -> Result<A, String>
     where
-        Q: Message + 'static,
-        A: Message + Default + 'static,
+        F: Future<Output = Result<Response<A>, Status>>,
     {
         let index = self.current.load(Relaxed);
         let (url, channel) =
@@ -82,22 +93,10 @@ impl Etcd {
         let call = async {
             let mut grpc = Grpc::new(channel.clone());
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            // etcd ends a stream when its requests end.
-            let requests =
-                stream::iter([request]).chain(stream::pending()).take(if is_stream { usize::MAX } else { 1 });
-            let mut request = Request::new(requests);
-            // A server that is cut off from the others must say so.
-            request.metadata_mut().insert("hasleader", tonic::metadata::MetadataValue::from_static("true"));
-            let response =
-                grpc.streaming(request, PathAndQuery::from_static(path), ProstCodec::default()).await?;
-            let mut responses = response.into_inner();
-            Ok::<_, Status>((
-                responses.message().await?.ok_or_else(|| Status::unknown("no response"))?,
-                responses,
-            ))
+            call(grpc).await
         };
         let reason = match timeout(PATIENCE, call).await {
-            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) => match std::error::Error::source(&status) {
                 Some(source) => narad_tls::innermost(source).to_string(),
                 None => status.message().to_owned(),
@@ -108,13 +107,37 @@ impl Etcd {
         Err(format!("{url}: {reason}"))
     }
 
+    /// Sends one request, and reads its response and the end of the stream.
     async fn unary<A: Message + Default + 'static>(
         &self,
         path: &'static str,
         request: impl Message + 'static,
     ) -> Result<A, String> {
-        Ok(self.open(path, request, false).await?.0)
+        let path = PathAndQuery::from_static(path);
+        self.call(|mut grpc| async move { grpc.unary(with_leader(request), path, ProstCodec::default()).await })
+            .await
     }
+
+    /// Opens a watch for the changes after `revision`.
+    async fn watch_after(&self, revision: i64) -> Result<Watch, String> {
+        let server = self.current.load(Relaxed);
+        let Range { key, range_end } = self.all_keys();
+        let create = Some(WatchCreateRequest { key, range_end, start_revision: revision.saturating_add(1) });
+        let (open, dropped) = oneshot::channel();
+        let requests = stream::iter([WatchRequest { create }]).chain(stream::pending()).take_until(dropped);
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        let changes = self.call(|mut grpc| async move {
+            grpc.streaming(with_leader(requests), path, ProstCodec::default()).await
+        });
+        Ok(Watch { server, changes: changes.await?, _open: open })
+    }
+}
+
+/// Returns a request that a server refuses while it is cut off from the others.
+fn with_leader<T>(content: T) -> Request<T> {
+    let mut request = Request::new(content);
+    request.metadata_mut().insert("hasleader", tonic::metadata::MetadataValue::from_static("true"));
+    request
 }
 
 fn tls_config(files: Option<&TlsFiles>) -> Result<ClientTlsConfig, String> {
@@ -134,9 +157,9 @@ impl Coordinator for Etcd {
     }
 
     async fn keep_alive(&self, lease: i64) -> Result<bool, String> {
-        let opened =
-            self.open("/etcdserverpb.Lease/LeaseKeepAlive", LeaseRequest { number: lease }, true).await;
-        opened.map(|(LeaseResponse { ttl, .. }, _)| ttl > 0)
+        // This is a stream in both directions. etcd answers its one request, and then ends it too.
+        let answer = self.unary("/etcdserverpb.Lease/LeaseKeepAlive", LeaseRequest { number: lease }).await;
+        answer.map(|LeaseResponse { ttl, .. }| ttl > 0)
     }
 
     async fn revoke(&self, lease: i64) -> Result<(), String> {
@@ -155,14 +178,24 @@ impl Coordinator for Etcd {
     }
 
     async fn changed(&self, revision: i64) -> Result<(), String> {
-        let Range { key, range_end } = self.all_keys();
-        let create = Some(WatchCreateRequest { key, range_end, start_revision: revision.saturating_add(1) });
-        let (WatchResponse { created }, mut events) =
-            self.open("/etcdserverpb.Watch/Watch", WatchRequest { create }, true).await?;
-        if created {
-            events.message().await.map_err(|status| status.message().to_owned())?;
-        }
-        Ok(())
+        let mut kept = self.watch.lock().await;
+        let watch = match kept.take().filter(|watch| watch.server == self.current.load(Relaxed)) {
+            Some(watch) => kept.insert(watch),
+            None => kept.insert(self.watch_after(revision).await?),
+        };
+        let reason = loop {
+            match watch.changes.message().await {
+                Ok(Some(WatchResponse { header, canceled: false })) => {
+                    if header.unwrap_or_default().revision > revision {
+                        return Ok(());
+                    }
+                }
+                Ok(_) => break "etcd has ended the watch".to_owned(),
+                Err(status) => break status.message().to_owned(),
+            }
+        };
+        *kept = None;
+        Err(reason)
     }
 
     async fn write(&self, unchanged: Vec<(String, i64)>, writes: Vec<Write>) -> Result<bool, String> {
