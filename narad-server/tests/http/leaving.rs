@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, Interest},
+    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 
@@ -29,6 +29,15 @@ async fn half_closed(narad: &Narad, request: &str) -> String {
     let mut answer = String::new();
     tokio::time::timeout(SOON, stream.read_to_string(&mut answer)).await.expect("an answer").unwrap();
     answer
+}
+
+/// Reads the whole answer to a consume, and returns its receipt handle.
+async fn read_handle(stream: &mut TcpStream) -> String {
+    let mut answer = String::new();
+    while !answer.ends_with('}') {
+        answer.push(stream.read_u8().await.unwrap().into());
+    }
+    answer.split("\"receipt_handle\":\"").nth(1).unwrap().split('"').next().unwrap().to_owned()
 }
 
 async fn parked(narad: &Narad, count: u32) {
@@ -86,33 +95,55 @@ async fn a_client_that_leaves_while_it_waits_takes_no_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_leaves_before_it_reads_its_answer_gives_the_messages_back() {
+async fn a_reset_after_a_whole_answer_keeps_the_lease() {
     let narad = Narad::start().await;
     narad.create("t").await;
-    for close in ["keep-alive", "close"] {
-        for payload in ["one", "two"] {
-            narad.post("/v1/topics/t/produce?partition=0", payload).await.is(202);
-        }
+    for (connection, closes_first) in [("keep-alive", false), ("close", false), ("keep-alive", true)] {
+        narad.post("/v1/topics/t/produce", "x").await.is(202);
         narad
             .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
             .await;
         let request = format!(
-            "GET /v1/topics/t/consume?wait=10s&max=2 HTTP/1.1\r\nhost: localhost\r\nconnection: {close}\r\n\r\n"
+            "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\nconnection: {connection}\r\n\r\n"
         );
-        let stream = send(&narad, &request).await;
-        stream.ready(Interest::READABLE).await.unwrap();
-        // The answer has arrived, but the client does not read it.
+        let mut stream = send(&narad, &request).await;
+        if closes_first {
+            stream.shutdown().await.unwrap();
+        }
+        let handle = read_handle(&mut stream).await;
+
+        stream.set_zero_linger().unwrap();
         drop(stream);
-        let again = Instant::now();
-        let mut handles = Vec::new();
-        while handles.len() < 2 {
-            let message = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
-            handles.push(message["receipt_handle"].as_str().unwrap().to_owned());
-        }
-        assert!(again.elapsed() < SOON, "they came back when their leases ended");
-        for handle in handles {
-            narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.is(204);
-        }
+
+        narad.get("/v1/topics/t/consume?wait=300ms").await.is(204);
+        narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.is(204);
+    }
+    narad.stop().await;
+}
+
+#[tokio::test]
+async fn a_client_that_has_gone_before_its_answer_gives_the_message_back() {
+    let narad = Narad::start().await;
+    narad.create("t").await;
+    for connection in ["keep-alive", "close"] {
+        narad.post("/v1/topics/t/produce", "x").await.is(202);
+        let given_out = "narad_messages_consumed_total";
+        let consumed = |text: &str| text.lines().filter(|line| line.starts_with(given_out)).collect::<String>();
+        let metrics = narad
+            .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
+            .await;
+        let request = format!(
+            "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\nconnection: {connection}\r\n\r\n"
+        );
+
+        // The broker runs on this thread, so it sees the request only after the client has gone.
+        let mut stream = std::net::TcpStream::connect(narad.server.addr()).unwrap();
+        std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
+        drop(stream);
+        narad.until("/metrics", |later| consumed(&later.text) != consumed(&metrics.text)).await;
+
+        let again = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
+        assert_eq!(again["deliveries"], 1, "{connection}");
     }
     narad.stop().await;
 }
@@ -124,7 +155,7 @@ async fn a_slow_download_that_breaks_off_is_no_delivery() {
     let narad = Narad::start().await;
     narad.create("t").await;
     // With `connection: close`, hyper writes the answer.
-    for (connection, read) in [("keep-alive", 0), ("close", 0), ("close", SIZE - 10_000)] {
+    for (connection, read) in [("keep-alive", 0), ("close", 0), ("close", SIZE / 6)] {
         narad.post("/v1/topics/t/produce", "x".repeat(SIZE)).await.is(202);
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(16 << 10).unwrap();
@@ -151,14 +182,9 @@ async fn a_client_that_reads_its_answer_and_leaves_keeps_its_message() {
     narad.create("t").await;
     narad.post("/v1/topics/t/produce", "x").await.is(202);
     let mut stream = send(&narad, &get("/v1/topics/t/consume?wait=10s")).await;
-    let (mut answer, mut bytes) = (String::new(), [0; 1024]);
-    while !answer.ends_with('}') {
-        let read = stream.read(&mut bytes).await.unwrap();
-        answer.push_str(std::str::from_utf8(&bytes[..read]).unwrap());
-    }
+    let handle = read_handle(&mut stream).await;
     drop(stream);
     narad.get("/v1/topics/t/consume?wait=300ms").await.is(204);
-    let handle = answer.split("\"receipt_handle\":\"").nth(1).unwrap().split('"').next().unwrap();
     narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.is(204);
     narad.stop().await;
 }

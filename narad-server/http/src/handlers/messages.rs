@@ -133,7 +133,7 @@ pub(super) fn say_clamped(response: &mut Response, clamped: Option<Duration>) {
     }
 }
 
-/// Releases the messages for the next consumer if the client turns out to have left before the response arrived.
+/// Releases the messages for the next consumer if the response cannot be written whole.
 fn give_back_if_it_breaks(
     link: &Link,
     session: &Session,

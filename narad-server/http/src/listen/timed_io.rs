@@ -24,6 +24,7 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
+use self::closing::Probe;
 pub(crate) use self::socket::Socket;
 use crate::Link;
 
@@ -91,7 +92,6 @@ impl Activity {
 
     pub(super) fn request_ended(&self) {
         *self.phase.lock() = Phase::Idle(Instant::now() + self.times.idle);
-        self.link.request_ended();
     }
 
     fn bytes_arrived(&self) {
@@ -134,8 +134,7 @@ pub(super) struct TimedIo<S> {
     at_end: bool,
     /// Runs while the end of the connection waits for the client.
     linger: Option<Pin<Box<Sleep>>>,
-    /// True once the stream may be shut down.
-    may_shut_down: bool,
+    probe: Probe,
 }
 
 impl<S> TimedIo<S> {
@@ -155,7 +154,7 @@ impl<S> TimedIo<S> {
             ahead: BytesMut::new(),
             at_end: false,
             linger: None,
-            may_shut_down: false,
+            probe: Probe::Unsent,
         };
         (io, activity)
     }
@@ -179,22 +178,15 @@ impl<S> TimedIo<S> {
         Poll::Pending
     }
 
-    /// Adds the time limit to a write that returned `poll`, and returns the result. If the write fails, the answer was
-    /// cut off.
+    /// Adds the time limit to a write that returned `poll`, and returns the result.
     fn timed_write<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         let poll = if poll.is_ready() {
-            if self.write.take().is_some() {
-                // hyper ends a request once it has the response, which can be long before this write.
-                self.activity.link.request_ended();
-            }
+            self.write = None;
             poll
         } else {
             self.poll_stalled(cx).map(Err)
         };
-        if let Poll::Ready(Err(_)) = poll {
-            self.activity.link.cut_off();
-        }
-        poll
+        self.noted(poll)
     }
 
     /// Ready once a write has waited too long for the client.
@@ -204,12 +196,10 @@ impl<S> TimedIo<S> {
         stalled.as_mut().poll(cx).map(|()| io::ErrorKind::TimedOut.into())
     }
 
-    /// Tells the link if the connection broke, because the client may then have missed the last response.
+    /// Tells the link if the connection broke.
     fn noted<T>(&self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        match poll {
-            Poll::Ready(Err(_)) if self.write.is_some() => self.activity.link.cut_off(),
-            Poll::Ready(Err(_)) => self.activity.link.broke(),
-            _ => {}
+        if let Poll::Ready(Err(_)) = poll {
+            self.activity.link.broke();
         }
         poll
     }
@@ -260,6 +250,10 @@ impl<S: AsyncWrite + Unpin> TimedIo<S> {
     /// Flushes, and leaves the idle timeout to the next read.
     pub(super) fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_flush(cx);
+        // hyper ends a request once it has the response, which can be long before this flush.
+        if matches!(poll, Poll::Ready(Ok(()))) && self.activity.deadline().is_some() {
+            self.activity.link.request_ended();
+        }
         self.timed_write(cx, poll)
     }
 }
@@ -309,6 +303,9 @@ impl<S: AsyncRead + Socket + Unpin> AsyncRead for TimedIo<S> {
 
 impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        if std::task::ready!(self.poll_needs_probe(cx)) {
+            return self.poll_probe(cx, buf);
+        }
         let poll = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.timed_write(cx, poll)
     }
@@ -318,6 +315,9 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if std::task::ready!(self.poll_needs_probe(cx)) {
+            return self.poll_probe(cx, bufs.iter().find(|buf| !buf.is_empty()).map_or(&[], |buf| &**buf));
+        }
         let poll = match bufs {
             // The plain call takes a shorter way through the kernel.
             [only] => Pin::new(&mut self.stream).poll_write(cx, only),
@@ -358,22 +358,9 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        // Checked first, because a broken connection cannot be shut down.
-        if this.activity.link.is_in_doubt() && this.stream.is_broken() {
-            this.activity.link.broke();
-        }
-        if S::SENDS_AT_SHUTDOWN {
-            if !this.may_shut_down {
-                std::task::ready!(this.poll_taken(cx));
-                this.may_shut_down = true;
-            }
-            if Pin::new(&mut this.stream).poll_shutdown(cx)?.is_pending() {
-                return this.poll_stalled(cx).map(Err);
-            }
-        } else {
-            let shut = Pin::new(&mut this.stream).poll_shutdown(cx);
-            std::task::ready!(this.noted(shut))?;
-            std::task::ready!(this.poll_taken(cx));
+        // TLS sends something at a shutdown.
+        if Pin::new(&mut this.stream).poll_shutdown(cx)?.is_pending() {
+            return this.poll_stalled(cx).map(Err);
         }
         this.poll_drained(cx).map(Ok)
     }

@@ -1,17 +1,16 @@
 //! Signals between a connection and its current request. The connection reports that the client has stopped sending.
-//! The handler registers what to undo if the client turns out to have left before it got the response.
+//! The handler registers what to undo if its response cannot be written whole.
+//!
+//! Nothing is undone after that. A proxy that has read a whole response may end its connection with a reset, just as a
+//! client does that has read nothing.
 //!
 //! This module knows nothing about sockets or leases.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc};
 
 use axum::{extract::FromRequestParts, http::request::Parts};
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::Instant};
-
-/// If a connection breaks within this time after a response, the response counts as lost. After that, the client may
-/// already be processing it.
-const DOUBT: Duration = Duration::from_secs(1);
+use tokio::sync::watch;
 
 /// A connection, as its requests see it. Cheap to clone. The code that accepts the connection puts this into the
 /// extensions of each request.
@@ -24,16 +23,12 @@ struct Shared {
     handed: Mutex<Option<Handed>>,
 }
 
-/// What the current or the last answer hands over to the client.
-struct Handed {
-    undo: Box<dyn FnOnce() + Send>,
-    /// Until when delivery of the response is in doubt; `None` while it is being written.
-    until: Option<Instant>,
-}
+/// Takes back what a response hands over to the client.
+struct Handed(Box<dyn FnOnce() + Send>);
 
 impl std::fmt::Debug for Handed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handed").field("until", &self.until).finish_non_exhaustive()
+        f.debug_struct("Handed").finish_non_exhaustive()
     }
 }
 
@@ -50,51 +45,38 @@ impl Link {
         let _ = self.0.left.subscribe().wait_for(|&left| left).await;
     }
 
-    /// Registers `undo`, which takes back what the current response hands over if the response is lost.
+    /// Registers `undo`, which takes back what the current response hands over if it cannot be written whole.
     pub fn hand_over(&self, undo: impl FnOnce() + Send + 'static) {
-        *self.0.handed.lock() = Some(Handed { undo: Box::new(undo), until: None });
+        *self.0.handed.lock() = Some(Handed(Box::new(undo)));
     }
 
-    /// Reports that a request began, which shows that the client received the previous response.
+    /// Reports that a request began. The client keeps what the previous response handed over.
     pub fn request_began(&self) {
+        self.request_ended();
+    }
+
+    /// Reports that the response was written whole. The client keeps what it handed over.
+    pub fn request_ended(&self) {
         self.0.handed.lock().take();
     }
 
-    /// Reports that the answer was written, as far as this side can tell.
-    pub fn request_ended(&self) {
-        if let Some(handed) = &mut *self.0.handed.lock() {
-            handed.until = Some(Instant::now() + DOUBT);
-        }
-    }
-
-    /// Returns true if the last response handed something over that the client may not have received.
+    /// Returns true if the current response hands something over, and is not written whole yet.
     pub fn is_in_doubt(&self) -> bool {
-        self.0.handed.lock().as_ref().is_some_and(Handed::is_in_doubt)
+        self.0.handed.lock().is_some()
     }
 
-    /// Reports that the connection broke. Undoes the last hand-over if it is still in doubt.
+    /// Reports that the connection broke. Takes back what a response hands over that is not written whole.
     pub fn broke(&self) {
-        self.undo_if(Handed::is_in_doubt);
-    }
-
-    /// Reports that the answer could not be written completely. Takes back what it handed over, however long ago that
-    /// was.
-    pub fn cut_off(&self) {
-        self.undo_if(|_| true);
-    }
-
-    fn undo_if(&self, not_taken: impl Fn(&Handed) -> bool) {
         // Not under the lock, because this runs code of the handler.
         let handed = self.0.handed.lock().take();
-        if let Some(handed) = handed.filter(not_taken) {
-            (handed.undo)();
+        if let Some(Handed(undo)) = handed {
+            undo();
         }
     }
-}
 
-impl Handed {
-    fn is_in_doubt(&self) -> bool {
-        self.until.is_none_or(|until| Instant::now() < until)
+    /// Reports that the response could not be written whole. Does what [`broke`](Self::broke) does.
+    pub fn cut_off(&self) {
+        self.broke();
     }
 }
 
@@ -112,8 +94,8 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn what_is_in_doubt_is_undone_once_and_nothing_else() {
+    #[test]
+    fn what_is_in_doubt_is_undone_once_and_nothing_else() {
         let (link, undone) = (Link::default(), Arc::new(AtomicU32::new(0)));
         let hand_over = || {
             let undone = Arc::clone(&undone);
@@ -130,25 +112,14 @@ mod tests {
         assert_eq!(undone(), 1, "while it is written");
         hand_over();
         link.request_ended();
-        tokio::time::advance(DOUBT / 2).await;
-        link.broke();
-        assert_eq!(undone(), 2, "soon after");
-        hand_over();
-        link.request_ended();
-        tokio::time::advance(DOUBT).await;
         assert!(!link.is_in_doubt());
         link.broke();
-        assert_eq!(undone(), 2, "much later");
-        hand_over();
-        link.request_ended();
-        tokio::time::advance(DOUBT).await;
         link.cut_off();
-        assert_eq!(undone(), 3, "a client that took its answer slowly");
+        assert_eq!(undone(), 1, "it was written whole");
         hand_over();
-        link.request_ended();
         link.request_began();
         link.broke();
-        assert_eq!(undone(), 3, "the client went on");
+        assert_eq!(undone(), 1, "the client went on");
     }
 
     #[tokio::test]

@@ -9,11 +9,10 @@ pub(super) const MOST_UNSENT: u32 = 128 << 10;
 
 /// A stream over TCP.
 pub(crate) trait Socket {
-    /// True if the stream sends something when it is shut down. A client that has gone refuses that too.
-    const SENDS_AT_SHUTDOWN: bool = false;
-
-    /// Returns true if the other end has refused what was sent to it.
-    fn is_broken(&self) -> bool;
+    /// Returns true if the system knows that the other end has closed its side. The runtime may hear of that later.
+    fn has_ended(&self) -> bool {
+        false
+    }
 
     /// Acknowledges at once what has arrived. The system would wait 40 ms for a response to carry the acknowledgement,
     /// and a client with Nagle's algorithm, such as nginx, would hold back the rest of its request for that long.
@@ -25,8 +24,10 @@ pub(crate) trait Socket {
 }
 
 impl Socket for TcpStream {
-    fn is_broken(&self) -> bool {
-        !matches!(self.take_error(), Ok(None))
+    #[cfg(target_os = "linux")]
+    fn has_ended(&self) -> bool {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        poll(&mut [PollFd::new(self, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
     }
 
     #[cfg(target_os = "linux")]
@@ -41,10 +42,8 @@ impl Socket for TcpStream {
 }
 
 impl Socket for TlsStream {
-    const SENDS_AT_SHUTDOWN: bool = true;
-
-    fn is_broken(&self) -> bool {
-        self.get_ref().0.is_broken()
+    fn has_ended(&self) -> bool {
+        self.get_ref().0.has_ended()
     }
 
     fn ask_for_rest(&self) {

@@ -4,19 +4,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, duplex};
 
 use super::*;
 
-impl Socket for tokio::io::DuplexStream {
-    fn is_broken(&self) -> bool {
-        false
-    }
-}
+impl Socket for tokio::io::DuplexStream {}
 
-impl Socket for BufWriter<tokio::io::DuplexStream> {
-    const SENDS_AT_SHUTDOWN: bool = true;
-
-    fn is_broken(&self) -> bool {
-        false
-    }
-}
+impl Socket for BufWriter<tokio::io::DuplexStream> {}
 
 const TIMES: Times =
     Times { head: Duration::from_secs(10), idle: Duration::from_secs(60), write: Duration::from_secs(60) };
