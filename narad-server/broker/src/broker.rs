@@ -154,7 +154,8 @@ impl Broker {
         let _ = blocking(move || runtime.spare_descriptors()).await;
     }
 
-    /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted.
+    /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted, and
+    /// leases can still be settled. Those that are open at the [`close`](Self::close) go on after the next start.
     pub fn stop_consumes(&self) {
         self.0.shards.home.stop_consumes();
     }

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::http_support::{self, Narad};
 
 /// Starts a broker whose topic `t` has lost the first of its two partitions. The last lease of the message in the
-/// second one has ended with the broker before.
+/// second one began before that start, and is short.
 async fn with_a_lost_partition() -> Narad {
     let narad = Narad::start().await;
     narad.post("/v1/topics", json!({"name": "dead", "partitions": 1}).to_string()).await.is(201);
@@ -19,7 +19,7 @@ async fn with_a_lost_partition() -> Narad {
     for partition in 0..2 {
         narad.post(&format!("/v1/topics/t/produce?partition={partition}"), "old").await.is(202);
     }
-    narad.get("/v1/topics/t/consume?partition=1&wait=10s").await.is(200);
+    narad.get("/v1/topics/t/consume?partition=1&wait=10s&visibility=2s").await.is(200);
     let dir = narad.stop().await;
     fs::remove_dir_all(dir.path().join("topics/t/p00000")).unwrap();
     let narad = Narad::start_in(dir, |_| ()).await;

@@ -100,6 +100,8 @@ async fn ms_50_many_messages_of_one_key_keep_their_order_and_hold_up_no_other_ke
     }
 
     let narad = narad.restart().await;
+    // The leases of the first messages end.
+    narad.clock.advance(HOUR);
 
     for group in ["", "named"] {
         assert!(narad.drain_all("t", group).await == numbers(0..COUNT), "{group:?}");

@@ -7,7 +7,7 @@ use narad_core::{
 use narad_server::broker::Settle;
 use serde_json::json;
 
-use crate::simulated::{NOTHING, SECOND, Simulated, message, until};
+use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, message, until};
 
 const DIR: &str = "/data/topics/t/p00000";
 const GROUPS: [&str; 2] = ["", "named"];
@@ -118,6 +118,7 @@ async fn cs_06_a_damaged_consumer_offset_beyond_the_end_skips_no_message_that_wa
     disk.alter(format!("{DIR}/consumer.offset"), |bytes| bytes[5] ^= 1);
 
     let narad = Simulated::start_on(disk, clock).await;
+    narad.clock.advance(HOUR);
     assert_eq!(narad.drain("t", "").await, ["waits"]);
     narad.stop().await;
 }

@@ -62,16 +62,17 @@ async fn ms_31_ms_33_a_message_moves_after_its_last_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ms_31_a_restart_ends_the_last_lease_and_a_deleted_topic_is_waited_for() {
+async fn ms_31_the_last_lease_ends_after_a_restart_and_a_deleted_topic_is_waited_for() {
     let narad = start().await;
     narad.put("t", "partition=1", "x").await.is(202);
     let first = narad.take_next("t", "group=g&start=earliest").await;
     narad.settle("t", &first, "group=g&extend=0").await.is(204);
-    narad.take_next("t", "group=g").await;
+    let last = narad.take_next("t", "group=g").await;
     narad.send(Method::DELETE, "/v1/topics/dead", "").await.is(204);
 
     let dir = narad.stop().await;
     let narad = Narad::start_in(dir, |_| {}).await;
+    narad.settle("t", &last, "group=g&extend=0").await.is(204);
     assert_eq!(narad.take("t", "group=g").await, None, "it waits for its dead-letter topic");
     let other = narad.take_next("t", "").await;
     assert_eq!(other["payload"], "x", "the other group is not concerned");

@@ -111,7 +111,8 @@ async fn in_04_what_was_never_here_is_set_aside_and_kept_and_gets_its_place_back
     narad.ready().await;
     narad.create("orders").await;
     produce(&narad, "orders", "\"theirs\"").await;
-    while narad.get("/v1/topics/orders/consume").await.status == 204 {}
+    let read = narad.take_next("orders", "").await;
+    narad.settle("orders", &read, "extend=0").await.is(204);
     let old = narad.stop().await;
 
     let narad = Narad::start().await;

@@ -35,7 +35,8 @@ async fn ms_20_ms_23_ms_25_each_group_gets_every_message() {
     assert_eq!(own["payload"], "old");
     let all = narad.take_next("t", "group=all").await;
     assert_eq!((&all["payload"], &all["deliveries"]), (&json!("old"), &json!(1)));
-    assert_eq!(narad.take_next("t", "group=new").await["payload"], "young");
+    let new = narad.take_next("t", "group=new").await;
+    assert_eq!(new["payload"], "young");
     let lazy = narad.take_next("t", "group=lazy&start=earliest").await;
     assert_eq!(lazy["payload"], "young", "the first consume has decided where it begins");
 
@@ -50,6 +51,7 @@ async fn ms_20_ms_23_ms_25_each_group_gets_every_message() {
     let narad = Narad::start_in(dir, |_| {}).await;
     assert_eq!(narad.take_next("t", "group=all").await["payload"], "young");
     assert_eq!(narad.take("t", "group=lazy").await, None);
+    narad.settle("t", &new, "group=new&extend=0").await.is(204);
     let new = narad.take_next("t", "group=new").await;
     assert_eq!((&new["payload"], &new["deliveries"]), (&json!("young"), &json!(2)));
     let lags: Vec<_> = narad

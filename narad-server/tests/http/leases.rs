@@ -53,6 +53,7 @@ async fn ms_10_ms_11_deliveries_are_counted_over_a_restart() {
         |partition: &str| dir.path().join("topics/t").join(partition).join("consumer.details-0").exists();
     assert!(has_details("p00000") && !has_details("p00001"), "a partition without repeats needs no file");
     let narad = Narad::start_in(dir, |_| {}).await;
+    narad.settle("t", &second, "extend=0").await.is(204);
     assert_eq!(narad.take_next("t", "").await["deliveries"], 3);
     narad.stop().await;
 }
@@ -207,6 +208,9 @@ async fn ms_50_ms_51_an_ordered_topic_gives_out_one_message_of_a_key() {
 
     let dir = narad.stop().await;
     let narad = Narad::start_in(dir, |_| {}).await;
+    for leased in [&first[2], &first[3], &next[1]] {
+        narad.settle("t", leased, "extend=0").await.is(204);
+    }
     let batch = narad.get("/v1/topics/t/consume?partition=0&max=100&wait=1s").await.is(200).json();
     let batch = batch["messages"].as_array().unwrap().clone();
     assert_eq!(payloads(&batch), ["none1", "b2", "none2"].map(str::to_owned).to_vec(), "{batch:?}");

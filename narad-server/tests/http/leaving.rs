@@ -128,7 +128,8 @@ async fn a_client_that_has_gone_before_its_answer_gives_the_message_back() {
     for connection in ["keep-alive", "close"] {
         narad.post("/v1/topics/t/produce", "x").await.is(202);
         let given_out = "narad_messages_consumed_total";
-        let consumed = |text: &str| text.lines().filter(|line| line.starts_with(given_out)).collect::<String>();
+        let consumed =
+            |text: &str| text.lines().filter(|line| line.starts_with(given_out)).collect::<String>();
         let metrics = narad
             .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
             .await;

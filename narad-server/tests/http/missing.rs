@@ -150,6 +150,7 @@ async fn sh_03_after_an_accepted_loss_messages_get_offsets_that_none_had() {
         for gap in ["narad_fanout_child_dropped_messages", "narad_consumer_dropped_messages"] {
             assert_eq!(counted(gap), 0.0, "{gap}");
         }
+        narad.settle("orders", &message, "extend=0").await.is(204);
         let dir = narad.stop().await;
         narad = Narad::start_in(dir, |_| ()).await;
         narad.ready().await;

@@ -217,7 +217,8 @@ impl Bed {
     pub(crate) async fn start_sweeping() -> Self {
         let clock = ManualClock::new();
         let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
-        Self::open(disk, clock, Access::Loopback, |options| options.sweep_interval = Duration::from_millis(5)).await
+        Self::open(disk, clock, Access::Loopback, |options| options.sweep_interval = Duration::from_millis(5))
+            .await
     }
 
     async fn start_on(disk: SimDisk, clock: ManualClock, access: Access) -> Self {
@@ -228,7 +229,9 @@ impl Bed {
         let (mut options, mut settings) = (RuntimeOptions::default(), BrokerSettings::from(&config()));
         (options.disk, options.clock, settings.access) =
             (Arc::new(disk.process()), Arc::new(clock.clone()), access);
-        let broker = Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, adjust).await.unwrap();
+        let broker = Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, adjust)
+            .await
+            .unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
         Self { sqs: Sqs::on(&broker).await, session: broker.session(Caller::anybody()), broker, clock, disk }
     }

@@ -39,7 +39,7 @@ const OPENING: Duration = Duration::from_millis(500);
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leave {
-    /// Another node goes on with it at once, and with its leases.
+    /// Another node goes on with it at once.
     HandOver,
     /// Nobody goes on with it now.
     Stop,
@@ -87,10 +87,6 @@ impl ShardHost {
         let served = self.0.served.borrow().get(&shard).cloned();
         if let Some(served) = served {
             served.shard.stop_copies(COPIES_WAIT).await;
-        }
-        if why == Leave::HandOver {
-            // A move may have opened the shard again meanwhile.
-            self.0.served.borrow().get(&shard).inspect(|served| served.shard.begin_hand_over());
         }
         self.0.close_shard(shard, BACKLOG).await
     }

@@ -83,7 +83,7 @@ impl Served {
     /// Refuses new calls that need the partitions, saves the leases, and waits for the running calls.
     pub(super) async fn pause(&self) {
         self.is_paused.store(true, Ordering::SeqCst);
-        self.shard.begin_hand_over();
+        self.shard.stop_consumes();
         _ = timeout(CALLS_WAIT, self.calls.write()).await;
     }
 

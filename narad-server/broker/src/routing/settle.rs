@@ -1,7 +1,11 @@
 //! Settles and rejects leases at their shards. With several shards, a call has the leases of one partition, so that it
 //! can follow a move.
 
-use std::{collections::BTreeMap, iter::zip, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::zip,
+    sync::Arc,
+};
 
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::identity::PartitionId;
@@ -32,7 +36,11 @@ impl Shards {
         how: Settle,
     ) -> Result<(), BrokerError> {
         if self.is_direct(hosted) {
-            return self.home.settle(hosted, group, receipt, how).await;
+            match self.home.settle(hosted, group, receipt, how).await {
+                // The lease may be from before a restart. A call takes those up first.
+                Err(BrokerError::LeaseGone) => {}
+                outcome => return outcome,
+            }
         }
         self.settle_by_partition(hosted, group, &[receipt], how).await.into_iter().collect()
     }
@@ -45,11 +53,20 @@ impl Shards {
         receipts: &[Receipt],
         how: Settle,
     ) -> Outcomes {
-        if self.is_direct(hosted) {
-            let settled = self.home.settle_each(hosted, group, receipts, how);
-            return settled.unwrap_or_else(|error| all_failed(error, receipts.len()));
+        if !self.is_direct(hosted) {
+            return self.settle_by_partition(hosted, group, receipts, how).await;
         }
-        self.settle_by_partition(hosted, group, receipts, how).await
+        let settled = self.home.settle_each(hosted, group, receipts, how);
+        let mut outcomes = settled.unwrap_or_else(|error| all_failed(error, receipts.len()));
+        // As in `settle`, these leases may be from before a restart.
+        let (gone, again): (Vec<_>, Vec<Receipt>) = zip(&mut outcomes, receipts)
+            .filter(|(outcome, _)| matches!(outcome, Err(BrokerError::LeaseGone)))
+            .unzip();
+        if !again.is_empty() {
+            let second = self.settle_by_partition(hosted, group, &again, how).await;
+            zip(gone, second).for_each(|(outcome, second)| *outcome = second);
+        }
+        outcomes
     }
 
     /// Makes the calls side by side, so that their waits do not add up.
@@ -127,14 +144,12 @@ fn converted<E>(outcomes: Vec<Result<(), impl Into<E>>>) -> Vec<Result<(), E>> {
 }
 
 impl At {
-    /// Looks up the topic of leases that are to be settled.
+    /// Looks up the topic of leases that are to be settled, and takes up those from before the shard was opened.
     async fn topic_of_leases(&self, queue: &Queue, receipts: &[Receipt]) -> Result<Arc<Hosted>, BrokerError> {
         self.check_proof()?;
         let hosted = self.topic(&queue.topic).await?;
-        if self.shards.is_node()
-            && let Some(first) = receipts.first()
-        {
-            self.shard().resume_leases(&hosted, queue.group.as_deref(), first.partition).await?;
+        for partition in BTreeSet::from_iter(receipts.iter().map(|receipt| receipt.partition)) {
+            self.shard().resume_leases(&hosted, queue.group.as_deref(), partition).await?;
         }
         Ok(hosted)
     }

@@ -207,7 +207,7 @@ pub(crate) trait ShardApi {
         reason: &str,
     ) -> Result<Outcomes, BrokerError>;
 
-    /// Takes up the leases that the last owner of the shard has left in a partition. Call it before one is settled.
+    /// Takes up the leases that were open in a partition when the shard was closed. Call it before one is settled.
     async fn resume_leases(
         &self,
         hosted: &Hosted,

@@ -150,9 +150,11 @@ pub(super) async fn resume(
     Ok(shard.queues.resume_leases(&queue, partition).await?)
 }
 
-/// Takes up all leases of a topic that the last owner of the shard has left, so that their time runs.
+/// Takes up all leases of a topic that were open when the shard was closed, so that their time runs.
 pub(super) async fn resume_all(shard: &Shard, hosted: &Hosted) {
     let Ok(queue) = hosted.queue() else { return };
+    // This reads all partitions in one turn of a worker. Those that fail are tried again below.
+    _ = load_positions(shard, hosted).await;
     let named: Vec<_> = shard.groups.of(hosted.topic.id).iter().map(|group| group.queue_of(queue)).collect();
     for queue in named.iter().chain([queue]) {
         for partition in hosted.partitions_here() {

@@ -230,13 +230,9 @@ impl Shard {
         idempotency::sweep_periodically(self);
     }
 
-    /// Answers waiting consumes at once, without messages, and refuses new ones.
+    /// Answers waiting consumes at once, without messages, and refuses new ones. The open leases go on when the shard is
+    /// next opened, in any process.
     pub(crate) fn stop_consumes(&self) {
-        self.queues.close();
-    }
-
-    /// Like [`stop_consumes`](Self::stop_consumes), and the open leases go on at the next owner.
-    pub(crate) fn begin_hand_over(&self) {
         self.queues.hand_over();
     }
 

@@ -11,7 +11,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use super::{Role, Shard, durability, former_codecs, idempotency, leases};
+use super::{Shard, durability, former_codecs, idempotency, leases};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
@@ -121,9 +121,7 @@ async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
         if let Err(error) = shard.catalog.count_lost_end(entry).await {
             tracing::warn!(topic = %entry.topic.name, %error, "the idempotency keys of lost messages could not be ended");
         }
-        if matches!(shard.role, Role::Numbered(_)) {
-            leases::resume_all(shard, entry).await;
-        }
+        leases::resume_all(shard, entry).await;
         leases::watch_dead_letters(shard, entry).await;
     }
     Ok(failures)

@@ -114,8 +114,10 @@ impl Etcd {
         request: impl Message + 'static,
     ) -> Result<A, String> {
         let path = PathAndQuery::from_static(path);
-        self.call(|mut grpc| async move { grpc.unary(with_leader(request), path, ProstCodec::default()).await })
-            .await
+        self.call(
+            |mut grpc| async move { grpc.unary(with_leader(request), path, ProstCodec::default()).await },
+        )
+        .await
     }
 
     /// Opens a watch for the changes after `revision`.

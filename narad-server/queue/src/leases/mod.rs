@@ -5,8 +5,8 @@
 //! served, under the topic's lock and without I/O. Each consumer then reads its records in its own task. So each record
 //! goes to exactly one consumer, no record is missed between looking and waiting, and an idle topic costs nothing.
 //!
-//! Each consumer group has a queue of its own. Nothing here waits for a disk under a lock, speaks HTTP, or keeps a
-//! lease across a restart.
+//! Each consumer group has a queue of its own. Nothing here waits for a disk under a lock, or speaks HTTP. Leases
+//! survive a restart only through [`Queues::hand_over`].
 
 mod active;
 mod amend;

@@ -144,7 +144,7 @@ impl Queues {
         mut report: impl FnMut(Result<(), QueueError>),
     ) -> Result<(), QueueError> {
         let shared = &self.shared;
-        // Leases exist only in memory, so a queue that was not used since the start has none.
+        // A queue that was not used since the start has no leases in memory.
         let queue = shared.find(topic.id()).ok_or(QueueError::Gone)?;
         queue.settle(receipts, how, shared, |outcome| report(outcome.map_err(|_| QueueError::Gone)));
         // Do this after an error too: other leases may have expired.

@@ -10,7 +10,7 @@ pub(super) type Grants = SmallVec<[Receipt; 1]>;
 
 /// Identifies one lease: `partition:offset:nonce`, three decimal numbers.
 ///
-/// Each lease has a new random nonce. So a handle from before a restart, an expiry or a recreated topic never matches
+/// Each lease has a new random nonce. So a handle from before a crash, an expiry or a recreated topic never matches
 /// another consumer's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Receipt {

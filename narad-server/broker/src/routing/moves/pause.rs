@@ -148,7 +148,7 @@ impl Pause {
         });
         if !is_wanted {
             // The shard has left this node meanwhile.
-            shard.begin_hand_over();
+            shard.stop_consumes();
             shard.stop_copies(COPIES_WAIT).await;
             _ = shard.close_partitions().await;
         }
