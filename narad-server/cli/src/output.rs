@@ -140,12 +140,16 @@ pub fn program() -> String {
 
 /// Reports a problem on standard error: `narad: ...`, or `{"error": ...}` as JSON.
 pub fn complain(format: Format, problem: impl Display) {
-    let line = match format {
+    // If standard error is closed, the message is lost.
+    let _ = writeln!(io::stderr(), "{}", complaint(format, problem));
+}
+
+/// Returns the line that [`complain`] writes.
+pub fn complaint(format: Format, problem: impl Display) -> String {
+    match format {
         Format::Human => printable(format!("{}: {problem}", program()).as_bytes()),
         Format::Json => printable_json(&serde_json::json!({ "error": problem.to_string() }).to_string()),
-    };
-    // If standard error is closed, the message is lost.
-    let _ = writeln!(io::stderr(), "{line}");
+    }
 }
 
 /// Formats rows as a table under column names. The columns marked in `numeric` are aligned to the right.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use narad_cli::{CliError, Format, Outcome, Output, block_on};
 use narad_core::plugin::RegistryError;
+use narad_telemetry::stderr;
 
 use super::{
     Args,
@@ -44,8 +45,14 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             // Only the broker writes to standard output from here on.
             drop(out);
             let flags = serve.more_flags();
-            block_on(async { run_built(serve.into(), &flags, builder).await.map_err(not_served) })?;
-            return Ok(Outcome::Complete);
+            let served =
+                block_on(async { run_built(serve.into(), &flags, builder).await.map_err(not_served) });
+            // A direct write could block for ever, and SIGTERM no longer kills the process.
+            if let Err(error) = &served {
+                stderr::write_line(narad_cli::complaint(format, error));
+            }
+            stderr::flush();
+            return Ok(Outcome::of(served.is_ok()));
         }
         Command::Client(command) => {
             narad_cli::run(command, &args.target, builder.registry(), bucket::open, &mut out)

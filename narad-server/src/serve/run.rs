@@ -2,7 +2,7 @@
 
 use std::{
     env,
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     os::unix::process::CommandExt,
     path::PathBuf,
     process::Command,
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{Builder, ServeError, Server, bucket::is_replaced, limits, service_manager, signals};
 use crate::{
     config::{self, Flag, Overrides},
-    telemetry,
+    telemetry::{self, stderr},
 };
 
 /// How long a shutdown waits for the telemetry collector.
@@ -37,6 +37,7 @@ pub async fn run(overrides: Overrides) -> Result<(), ServeError> {
 /// Replaces this process with a new one that starts as a standby. Returns only if that fails.
 fn start_over(program: io::Result<PathBuf>) -> ServeError {
     tracing::warn!("another broker has taken the bucket over; starting again as a standby");
+    stderr::flush();
     let arguments =
         env::args_os().skip(1).filter(|argument| argument != "--take-over" && argument != "--standby");
     let error = match program {
@@ -52,14 +53,16 @@ async fn show_password(server: &Server) {
     if server.broker().access() != Access::Users {
         return;
     }
-    let mut stderr = io::stderr();
-    if stderr.is_terminal()
+    if io::stderr().is_terminal()
         && let Some(password) = server.generated_password().and_then(Secret::expose_text)
     {
-        let _ = writeln!(stderr, "admin password: {password}");
+        stderr::write_line(format_args!("admin password: {password}"));
     }
     if let Some(file) = server.broker().password_file().await {
-        let _ = writeln!(stderr, "the password of admin is in {} until you change it", file.display());
+        stderr::write_line(format_args!(
+            "the password of admin is in {} until you change it",
+            file.display()
+        ));
     }
 }
 
@@ -110,10 +113,9 @@ pub(crate) async fn run_built(
     }
     telemetry.send_series(server.series());
     show_password(&server).await;
-    // `eprintln` would panic if standard error cannot be written, for example to a file on a full disk.
-    let _ = writeln!(io::stderr(), "listening on {scheme}://{}", server.addr());
+    stderr::write_line(format_args!("listening on {scheme}://{}", server.addr()));
     for (name, addr) in server.front_ends().skip(1) {
-        let _ = writeln!(io::stderr(), "{name}: listening on {addr}");
+        stderr::write_line(format_args!("{name}: listening on {addr}"));
     }
     service_manager::serves();
     let mut outcome = Ok(());

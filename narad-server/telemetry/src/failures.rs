@@ -11,13 +11,12 @@ const COMPONENT: &str = "telemetry";
 static COUNTS: Mutex<BTreeMap<&'static str, u64>> = Mutex::new(BTreeMap::new());
 
 /// Counts a failure. There must be only a few kinds.
-#[cfg(feature = "otlp")]
 pub(crate) fn count(kind: &'static str) {
     *COUNTS.lock().entry(kind).or_default() += 1;
 }
 
 /// Returns how often this kind was counted.
-#[cfg(all(test, feature = "otlp"))]
+#[cfg(test)]
 pub(crate) fn counted(kind: &str) -> u64 {
     COUNTS.lock().get(kind).copied().unwrap_or_default()
 }

@@ -10,5 +10,6 @@ mod logging;
 mod otlp;
 pub mod settings;
 mod start;
+pub mod stderr;
 
 pub use start::{Telemetry, start};

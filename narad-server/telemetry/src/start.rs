@@ -8,18 +8,21 @@ use tracing_subscriber::{layer::SubscriberExt, util::SubscriberInitExt};
 
 #[cfg(feature = "otlp")]
 use crate::otlp;
-use crate::{logging, settings};
+use crate::{logging, settings, stderr};
 
-/// The telemetry that leaves the process, apart from the log on standard error.
+/// The telemetry that leaves the process. Keep it until the exit: dropping it [flushes](stderr::flush) the log.
 #[derive(Debug)]
 pub struct Telemetry {
     #[cfg(feature = "otlp")]
     otlp: Option<otlp::Otlp>,
+    _log: stderr::FlushOnDrop,
 }
 
 /// Installs the process's log. If the configuration or the `OTEL_` variables name a collector, also starts to send
 /// telemetry to it. A second call changes nothing: the first log and collector stay. Must be called within a tokio
 /// runtime.
+///
+/// Unless the program has set a panic hook, panics are written as the log is, so that a full pipe does not block them.
 #[cfg_attr(not(feature = "otlp"), expect(unused_variables, unused_mut, reason = "this build sends nothing"))]
 pub fn start(log: &settings::Log, telemetry: &settings::Telemetry, node_id: &str) -> Telemetry {
     let (lines, repeated) = logging::layer(log);
@@ -36,12 +39,14 @@ pub fn start(log: &settings::Log, telemetry: &settings::Telemetry, node_id: &str
     let is_first = tracing_subscriber::registry().with(layers).try_init().is_ok();
     if is_first {
         logging::keep_saying(repeated);
+        stderr::report_panics();
     }
     #[cfg(feature = "otlp")]
     otlp::warn_of(&unusable);
     Telemetry {
         #[cfg(feature = "otlp")]
         otlp: is_first.then_some(otlp),
+        _log: stderr::FlushOnDrop,
     }
 }
 

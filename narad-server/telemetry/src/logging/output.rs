@@ -18,7 +18,10 @@ use super::{
     lines::{EscapedFields, Lines},
     steady::{PERIOD, SUMMARY_TARGET, Steady},
 };
-use crate::settings::{Log, LogFormat};
+use crate::{
+    settings::{Log, LogFormat},
+    stderr::LineWriter,
+};
 
 /// The module that writes the audit lines.
 const AUDIT_TARGET: &str = "narad_security::audit";
@@ -36,10 +39,9 @@ where
     }
     let (steady, format) = (Arc::<Steady>::default(), settings.format);
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(io::stderr)
+        .with_writer(|| LineWriter)
         .with_ansi(io::stderr().is_terminal())
-        // If a line cannot be written, because the disk is full or the reader is gone, it is lost. Reporting that on
-        // standard error would panic in the middle of the code that logs.
+        // The library would report its own errors with `eprintln`, which can block or panic.
         .log_internal_errors(false);
     let remembered = Arc::clone(&steady);
     let layer = match format {

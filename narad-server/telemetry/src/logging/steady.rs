@@ -18,7 +18,7 @@ use tracing::{
 /// The minimum time between two lines from one place.
 pub(super) const PERIOD: Duration = Duration::from_secs(60);
 /// The target of the lines that report suppressed messages. They are never suppressed.
-pub(super) const SUMMARY_TARGET: &str = concat!(env!("CARGO_CRATE_NAME"), "::logging");
+pub(crate) const SUMMARY_TARGET: &str = concat!(env!("CARGO_CRATE_NAME"), "::logging");
 /// The maximum number of tracked pairs of call site and subject. Beyond it, all subjects of a call site share one
 /// entry.
 const MAX_PLACES: usize = 4096;
