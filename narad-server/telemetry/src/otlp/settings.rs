@@ -110,12 +110,17 @@ pub(crate) fn targets(
     if variable("OTEL_SDK_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true")) {
         return Targets { traces: None, metrics: None, logs: None, interval: Duration::from_secs(60) };
     }
-    Targets {
+    let targets = Targets {
         traces: reading.target(Signal::Traces, true),
         metrics: reading.target(Signal::Metrics, true),
         logs: reading.target(Signal::Logs, false),
         interval: reading.millis("OTEL_METRIC_EXPORT_INTERVAL", 60_000).max(Duration::from_millis(100)),
+    };
+    if targets.metrics.is_some() {
+        reading.only("OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE", "cumulative");
+        reading.only("OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION", "explicit_bucket_histogram");
     }
+    targets
 }
 
 struct Reading<'a> {
@@ -169,6 +174,13 @@ impl Reading<'_> {
             self.refuse::<()>(variable, format!("{other} is neither otlp nor none"));
         }
         names().any(|name| name == "otlp")
+    }
+
+    /// Reports a variable that has another value than the one that this program supports.
+    fn only(&mut self, name: &str, supported: &str) {
+        if let Some(text) = (self.variable)(name).filter(|text| !text.eq_ignore_ascii_case(supported)) {
+            self.refuse::<()>(name, format!("{text} is not supported; {supported} is used"));
+        }
     }
 
     fn gzip(&mut self, signal: Signal) -> bool {
@@ -312,6 +324,24 @@ mod tests {
         assert_eq!(unusable.len(), 2, "{unusable:?}");
         for endpoint in ["collector:4317", "ftp://c", "http://", ""] {
             assert!(unusable_collector(endpoint).is_some(), "{endpoint}");
+        }
+    }
+
+    #[test]
+    fn a_form_of_metrics_that_is_not_sent_is_reported() {
+        let temporality = "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE";
+        let aggregation = "OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION";
+        for (name, value, reports) in [
+            (temporality, "delta", 1),
+            (temporality, "LowMemory", 1),
+            (temporality, "Cumulative", 0),
+            (aggregation, "base2_exponential_bucket_histogram", 1),
+        ] {
+            let (targets, unusable) = read(&of("http://collector:4317"), &[(name, value)]);
+
+            assert!(targets.metrics.is_some());
+            assert_eq!(unusable.len(), reports, "{value}");
+            assert_eq!(read(&Telemetry::default(), &[(name, value)]).1, [], "nothing is sent");
         }
     }
 
