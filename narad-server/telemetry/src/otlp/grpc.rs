@@ -19,6 +19,7 @@ use tonic::{
 use super::{
     delivery::Failure,
     settings::{Signal, Target},
+    transport::AGENT,
 };
 
 /// The connection for one signal.
@@ -36,7 +37,9 @@ impl Grpc {
     /// Says which setting cannot be used.
     pub(super) fn new(signal: Signal, target: &Target, headers: HeaderMap) -> Result<Self, String> {
         let said = |error: tonic::transport::Error| innermost(&error).to_string();
-        let mut endpoint = Endpoint::from_shared(target.endpoint.clone()).map_err(said)?;
+        let mut endpoint = Endpoint::from_shared(target.endpoint.clone())
+            .and_then(|endpoint| endpoint.user_agent(AGENT))
+            .map_err(said)?;
         if target.is_secured() {
             endpoint = endpoint.tls_config(tls(target)?).map_err(said)?;
         }

@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     HeaderMap, Method, Request, StatusCode, Uri,
     body::Bytes,
-    header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, RETRY_AFTER},
+    header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT},
 };
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -20,7 +20,7 @@ use hyper_util::{
 };
 use narad_tls::{Trust, innermost};
 
-use super::{delivery::Failure, settings::Target};
+use super::{delivery::Failure, settings::Target, transport::AGENT};
 
 /// The most bytes that are read of an answer.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
@@ -42,6 +42,7 @@ impl Http {
     pub(super) fn new(target: &Target, mut headers: HeaderMap) -> Result<Self, String> {
         let url = target.endpoint.parse().map_err(|error| format!("{}: {error}", target.endpoint))?;
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
+        headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
         if target.gzip {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
@@ -100,6 +101,23 @@ fn failure(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> Failure 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_names_the_program_unless_the_user_has_named_another() {
+        let target = Target {
+            endpoint: "http://collector:4318".to_owned(),
+            protocol: crate::settings::OtlpProtocol::Http,
+            headers: Vec::new(),
+            timeout: Duration::from_secs(1),
+            certificate: None,
+            identity: None,
+            gzip: false,
+        };
+        let given = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static("mine"))]);
+
+        assert_eq!(Http::new(&target, HeaderMap::new()).unwrap().headers[USER_AGENT], AGENT);
+        assert_eq!(Http::new(&target, given).unwrap().headers[USER_AGENT], "mine");
+    }
 
     #[test]
     fn an_answer_says_whether_and_when_to_try_again() {

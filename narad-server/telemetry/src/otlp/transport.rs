@@ -21,6 +21,9 @@ use super::{
 };
 use crate::settings::OtlpProtocol;
 
+/// How the exporter names itself to the collector.
+pub(super) const AGENT: &str = concat!("narad/", env!("CARGO_PKG_VERSION"));
+
 /// The connection for one signal.
 #[derive(Debug)]
 pub(super) struct Transport {
