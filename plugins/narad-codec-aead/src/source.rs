@@ -23,7 +23,7 @@ pub const DEFAULT_VARIABLE: &str = "NARAD_AEAD_KEYS";
 #[schemars(deny_unknown_fields, rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum KeySource {
-    /// A file that only its owner can read, with one key per line: `<number>:<32 bytes in base64>`. The last key
+    /// A file that other users cannot read, with one key per line: `<number>:<32 bytes in base64>`. The last key
     /// encrypts.
     File(PathBuf),
     /// An environment variable with the same content. Commas can separate the keys.
@@ -71,8 +71,8 @@ pub enum KeyError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// Other users can read or write the key file. Run `chmod 600` on it.
-    #[error("key file {} is open to others than its owner (mode {mode:04o}): chmod 600 it", path.display())]
+    /// Other users can read or write the key file. See [`KeyRing::from_file`].
+    #[error("key file {} is open to other users (mode {mode:04o}): chmod 600 it, or mount it with the mode 0440", path.display())]
     Exposed {
         /// The file.
         path: PathBuf,
@@ -188,7 +188,8 @@ impl KeySource {
 }
 
 impl KeyRing {
-    /// Reads the keys in a file. Only its owner may be able to read or write it.
+    /// Reads the keys in a file. Only its owner may have rights to it. Its group may also read it, if root owns the
+    /// file or the group is that of this process: Kubernetes and systemd hand out secrets like that.
     ///
     /// # Errors
     /// `Unreadable`. `Exposed` if other users can read or write the file. `File` if its content is invalid.
@@ -234,10 +235,12 @@ impl KeyRing {
 
 #[cfg(unix)]
 fn check_mode(path: &Path, metadata: &fs::Metadata) -> Result<(), KeyError> {
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::MetadataExt;
 
-    let mode = metadata.permissions().mode() & 0o7777;
-    if mode & 0o077 == 0 { Ok(()) } else { Err(KeyError::Exposed { path: path.to_owned(), mode }) }
+    let mode = metadata.mode() & 0o7777;
+    let group_may_read = metadata.uid() == 0 || metadata.gid() == rustix::process::getegid().as_raw();
+    let forbidden = if group_may_read { 0o037 } else { 0o077 };
+    if mode & forbidden == 0 { Ok(()) } else { Err(KeyError::Exposed { path: path.to_owned(), mode }) }
 }
 
 #[cfg(not(unix))]

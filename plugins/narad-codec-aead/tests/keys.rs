@@ -66,18 +66,31 @@ fn what_is_no_key_is_refused_by_its_line() {
 }
 
 #[test]
-fn a_file_is_read_that_its_owner_alone_can_read() {
-    for mode in [0o600, 0o400] {
+fn a_file_is_read_that_only_its_owner_and_our_group_can_read() {
+    for mode in [0o600, 0o400, 0o440, 0o640] {
         let (_dir, path) = file(ONE.as_bytes(), mode);
         assert_eq!(KeySource::File(path).read().unwrap().active(), 1);
     }
-    for mode in [0o644, 0o640, 0o604, 0o620, 0o602, 0o610, 0o601] {
+    for mode in [0o644, 0o444, 0o660, 0o650, 0o604, 0o620, 0o602, 0o610, 0o601] {
         let (_dir, path) = file(ONE.as_bytes(), mode);
         let error = KeyRing::from_file(&path).unwrap_err();
         assert!(matches!(&error, KeyError::Exposed { mode: found, .. } if *found == mode), "{error}");
         let shown = error.to_string();
         assert!(shown.contains(path.to_str().unwrap()) && shown.contains(&format!("{mode:04o}")), "{shown}");
     }
+}
+
+#[test]
+fn another_group_may_read_only_a_file_of_root() {
+    let (_dir, path) = file(ONE.as_bytes(), 0o440);
+    if std::os::unix::fs::chown(&path, Some(0), Some(4242)).is_err() {
+        return eprintln!("skipped: only root can give a file away");
+    }
+    assert_eq!(KeyRing::from_file(&path).unwrap().active(), 1);
+
+    std::os::unix::fs::chown(&path, Some(4242), None).unwrap();
+
+    assert!(matches!(KeyRing::from_file(&path), Err(KeyError::Exposed { mode: 0o440, .. })));
 }
 
 #[test]
