@@ -5,6 +5,8 @@
 mod clean_env;
 #[path = "../http_support/mod.rs"]
 mod http_support;
+#[path = "../real_broker/mod.rs"]
+mod real_broker;
 #[path = "../saved/mod.rs"]
 mod saved;
 #[path = "../secured/mod.rs"]
@@ -19,6 +21,7 @@ mod input;
 mod log;
 mod plugin;
 mod publish;
+mod self_signed;
 mod server;
 mod slow_link;
 mod stub;

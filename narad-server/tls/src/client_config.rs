@@ -4,7 +4,7 @@ use std::{env, fmt::Display, path::Path, sync::Arc};
 
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
-use crate::{authorities, certificates, private_key, read_pem};
+use crate::{certificates, private_key, read_pem, server_verifier, verifier::of_servers};
 
 /// The certificate authorities that a client trusts.
 #[derive(Debug, Clone, Copy)]
@@ -30,23 +30,27 @@ pub fn client(trust: Trust<'_>, identity: Option<&Path>) -> Result<ClientConfig,
 /// # Errors
 /// Names the file, and what is wrong with it.
 pub fn client_with_key(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Result<ClientConfig, String> {
-    let roots = match trust {
-        Trust::NoAuthority => RootCertStore::empty(),
+    let verifier = match trust {
+        Trust::NoAuthority => None,
         Trust::System => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            let mut trusted = rustls_native_certs::load_native_certs().certs;
             // The library reads this file too, but only as plain UTF-8.
             let named = env::var_os("SSL_CERT_FILE").and_then(|path| read_pem(Path::new(&path)).ok());
-            roots
-                .add_parsable_certificates(named.and_then(|pem| certificates(&pem).ok()).unwrap_or_default());
-            roots
+            trusted.extend(named.and_then(|pem| certificates(&pem).ok()).unwrap_or_default());
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(trusted.iter().cloned());
+            // This fails on a system without authorities, which trusts no server.
+            of_servers(roots, trusted).ok()
         }
-        Trust::File(path) => authorities(&read(path)?).map_err(|error| of(path, error))?,
+        Trust::File(path) => Some(server_verifier(&read(path)?).map_err(|error| of(path, error))?),
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .with_root_certificates(roots);
+        .map_err(|error| error.to_string())?;
+    let builder = match verifier {
+        Some(verifier) => builder.dangerous().with_custom_certificate_verifier(verifier),
+        None => builder.with_root_certificates(RootCertStore::empty()),
+    };
     let Some((path, key_path)) = identity else { return Ok(builder.with_no_client_auth()) };
     let pem = read(path)?;
     let chain = certificates(&pem).map_err(|error| of(path, error))?;

@@ -4,10 +4,12 @@ mod cause;
 mod client_config;
 mod pem;
 mod validity;
+mod verifier;
 
 pub use self::{
     cause::innermost,
     client_config::{Trust, client, client_with_key},
     pem::{authorities, certificates, private_key, read_pem},
     validity::Validity,
+    verifier::{client_verifier, server_verifier},
 };

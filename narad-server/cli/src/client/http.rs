@@ -21,7 +21,7 @@ use hyper_util::{
 };
 use narad_core::units::secret::Secret;
 use narad_tls::innermost;
-use rustls::ClientConfig;
+use rustls::{CertificateError, ClientConfig};
 use serde::Serialize;
 use tokio::time::{error::Elapsed, timeout};
 use url::{Position, Url};
@@ -203,6 +203,10 @@ fn timed_out(_: Elapsed) -> Failure {
 pub(super) fn failure(error: &(dyn Error + 'static), connecting: bool) -> Failure {
     let cause = innermost(error);
     match cause.downcast_ref() {
+        // rustls would show this reason in its debug form.
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(reason))) => {
+            Failure::Untrusted(reason.to_string())
+        }
         Some(rustls::Error::InvalidCertificate(_)) => Failure::Untrusted(cause.to_string()),
         Some(rustls::Error::AlertReceived(_)) => Failure::TlsHandshake(cause.to_string()),
         _ if connecting => Failure::Unreachable(cause.to_string()),

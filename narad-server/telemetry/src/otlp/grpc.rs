@@ -7,13 +7,13 @@ use hyper::{
     body::{Buf, Bytes},
     http::uri::PathAndQuery,
 };
-use narad_tls::{innermost, private_key, read_pem};
+use narad_tls::{innermost, private_key, read_pem, server_verifier};
 use prost::{Message, bytes::BufMut};
 use tonic::{
     Code, Request, Status, client,
     codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder},
     metadata::MetadataMap,
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
+    transport::{Channel, ClientTlsConfig, Endpoint, Identity},
 };
 
 use super::{
@@ -41,7 +41,7 @@ impl Grpc {
             .and_then(|endpoint| endpoint.user_agent(AGENT))
             .map_err(said)?;
         if target.is_secured() {
-            endpoint = endpoint.tls_config(tls(target)?).map_err(said)?;
+            endpoint = secured(endpoint, target)?;
         }
         let mut client = client::Grpc::new(endpoint.connect_timeout(target.timeout).connect_lazy());
         if target.gzip {
@@ -63,17 +63,23 @@ impl Grpc {
     }
 }
 
-fn tls(target: &Target) -> Result<ClientTlsConfig, String> {
+fn secured(endpoint: Endpoint, target: &Target) -> Result<Endpoint, String> {
     let read = |file: &str| read_pem(Path::new(file)).map_err(|error| format!("{file}: {error}"));
-    let tls = match &target.certificate {
-        Some(file) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(file)?)),
-        None => ClientTlsConfig::new().with_native_roots(),
+    let mut tls = ClientTlsConfig::new();
+    if let Some((certificate, key_file)) = &target.identity {
+        let key = read(key_file)?;
+        // tonic would not say what is wrong with the key.
+        private_key(&key).map_err(|error| format!("{key_file}: {error}"))?;
+        tls = tls.identity(Identity::from_pem(read(certificate)?, key));
+    }
+    let endpoint = match &target.certificate {
+        Some(file) => {
+            let verifier = server_verifier(&read(file)?).map_err(|error| format!("{file}: {error}"))?;
+            endpoint.tls_config_with_verifier(tls, verifier)
+        }
+        None => endpoint.tls_config(tls.with_native_roots()),
     };
-    let Some((certificate, key_file)) = &target.identity else { return Ok(tls) };
-    let key = read(key_file)?;
-    // tonic would not say what is wrong with the key.
-    private_key(&key).map_err(|error| format!("{key_file}: {error}"))?;
-    Ok(tls.identity(Identity::from_pem(read(certificate)?, key)))
+    endpoint.map_err(|error| innermost(&error).to_string())
 }
 
 /// Classifies a status as the specification of OTLP does.
