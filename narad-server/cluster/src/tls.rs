@@ -5,8 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use narad_tls::{Trust, authorities, certificates, client_with_key, private_key, read_pem};
-use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
+use narad_tls::{Trust, certificates, client_verifier, client_with_key, private_key, read_pem};
+use rustls::{ServerConfig, crypto::ring};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The PEM files of a node.
@@ -30,12 +30,11 @@ impl TlsFiles {
     /// Returns an acceptor that lets only clients with a certificate in. Blocking.
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, String> {
         let provider = Arc::new(ring::default_provider());
-        let roots = Arc::new(read(&self.ca, authorities)?);
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();
+        let clients = read(&self.ca, client_verifier)?;
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
-            .with_client_cert_verifier(clients.map_err(|error| error.to_string())?)
+            .with_client_cert_verifier(clients)
             .with_single_cert(read(&self.cert, certificates)?, read(&self.key, private_key)?)
             .map_err(|error| format!("{}: {error}", self.cert.display()))?;
         Ok(Arc::new(config).into())

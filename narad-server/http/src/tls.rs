@@ -12,9 +12,9 @@ use narad_broker::{
     series::{Labels, Metric},
 };
 use narad_core::units::secret::Secret;
-use narad_tls::{Validity, authorities, certificates, private_key};
+use narad_tls::{Validity, certificates, client_verifier, private_key};
 use parking_lot::RwLock;
-use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
+use rustls::{ServerConfig, crypto::ring};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -225,15 +225,13 @@ impl Files {
         let key =
             private_key(contents.key.expose()).map_err(|error| refuse(self.key_setting, &self.key, error))?;
         let provider = Arc::new(ring::default_provider());
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let builder = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| of_cert(error.to_string()))?;
         let builder = match (&contents.client_ca, &self.client_ca) {
             (Some(pem), Some(path)) => {
                 let of_ca = |error: String| refuse("http.tls_client_ca_file", path, error);
-                let roots = authorities(pem).map_err(of_ca)?;
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-                builder.with_client_cert_verifier(verifier.map_err(|error| of_ca(error.to_string()))?)
+                builder.with_client_cert_verifier(client_verifier(pem).map_err(of_ca)?)
             }
             _ => builder.with_no_client_auth(),
         };
