@@ -18,7 +18,8 @@ def ask(method, path, body=None, headers=None, **query):
         with request.urlopen(sent) as answer:
             return json.loads(answer.read() or "null")
     except error.HTTPError as refusal:
-        refusal.msg = json.load(refusal)["error"]
+        if refusal.headers.get_content_type() == "application/json":  # A proxy's 502 is not JSON.
+            refusal.msg = json.load(refusal)["error"]
         raise
 
 
