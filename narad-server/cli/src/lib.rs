@@ -28,6 +28,7 @@ mod replay;
 mod retry;
 mod schema;
 mod server;
+mod settle;
 mod style;
 mod subscribe;
 mod target;

@@ -15,13 +15,14 @@ use hyper::StatusCode;
 use narad_core::units::{count::counted, duration};
 
 use crate::{
-    client::{Client, ClientError, Group, Leased, Message, Poll, Settle},
+    client::{Client, ClientError, Group, Leased, Message, Poll},
     error::{CliError, Outcome},
     output::{Output, stdout_closed},
     peek,
     renewal::Renewal,
     replay::unix_ms,
     retry::Retry,
+    settle::{ack, give_back, receipts},
     style::Style,
     terminal::asked_to_stop,
 };
@@ -30,8 +31,6 @@ use crate::{
 const LONGEST_POLL: Duration = Duration::from_secs(10);
 /// How long to pause after a poll that came back empty too early, for example while the broker shuts down.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The minimum time to keep trying an ack, even with a shorter `--wait`. Unacked messages would be redelivered.
-const TIME_TO_ACK: Duration = Duration::from_secs(10);
 /// The maximum number of messages in one consume call or batch ack.
 const LARGEST_BATCH: u64 = 100;
 /// The first batch is small, because the speed of the link is not known yet.
@@ -41,7 +40,6 @@ const FIRST_BATCH: u64 = 16;
 const BATCH_TIME: Duration = Duration::from_secs(1);
 /// The command ends after this many single messages in a row have outlasted their lease. They would come for ever.
 const MOST_TOO_SLOW: u32 = 3;
-const NO_CONTENT: u16 = 204;
 
 /// What to consume, and when to stop.
 #[derive(Debug, Args)]
@@ -218,46 +216,6 @@ async fn take(
 fn write_out(batch: &[Message], style: Style, out: &mut Output) -> io::Result<()> {
     batch.iter().try_for_each(|message| style.write(message, out))?;
     out.flush()
-}
-
-/// Gives back messages that could not be written. The delivery does not count, so they come no closer to the
-/// dead-letter topic. If the request fails, the leases expire by themselves.
-async fn give_back(client: &Client, (topic, group): (&str, &Group), batch: &[Message]) {
-    let receipts = receipts(batch);
-    let answer = client.settle(topic, group, Settle::Untouched, &receipts).await;
-    // An older broker may refuse the parameter.
-    if let Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) = answer {
-        _ = client.settle(topic, group, Settle::Release, &receipts).await;
-    }
-}
-
-/// Acks `batch`. Reports each expired lease, and returns their number.
-async fn ack(
-    client: &Client,
-    (topic, group): (&str, &Group),
-    batch: &[Message],
-    wait: Option<Duration>,
-    out: &Output,
-) -> Result<u64, ClientError> {
-    let receipts = receipts(batch);
-    let retry = Retry { within: wait.map(|wait| wait.max(TIME_TO_ACK)), ..Retry::RESTART };
-    let (results, _) = retry.run(|| client.settle(topic, group, Settle::Ack, &receipts)).await;
-    let mut gone = 0;
-    for (message, settled) in batch.iter().zip(results?) {
-        if settled.status != NO_CONTENT {
-            gone += 1;
-            let why = settled.error.unwrap_or_else(|| format!("status {}", settled.status));
-            out.complain(format_args!(
-                "partition {} offset {}: not acked, it may be delivered again: {why}",
-                message.partition, message.offset
-            ));
-        }
-    }
-    Ok(gone)
-}
-
-fn receipts(batch: &[Message]) -> Vec<&str> {
-    batch.iter().map(|message| message.receipt.as_deref().unwrap_or_default()).collect()
 }
 
 #[cfg(test)]
