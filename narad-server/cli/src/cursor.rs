@@ -80,7 +80,7 @@ impl<'a> Cursor<'a> {
 
     async fn read_run(&self, most: u64) -> Result<Run, ClientError> {
         let Range { start, end } = self.left;
-        Retry::BUSY
+        Retry::LATER
             .run(|| self.client.read_run(self.topic, self.partition, start, most.min(end - start)))
             .await
             .0
@@ -100,7 +100,7 @@ impl<'a> Cursor<'a> {
     }
 
     async fn replay(&self, offset: u64) -> Result<Replayed, ClientError> {
-        Retry::BUSY.run(|| self.client.replay(self.topic, self.partition, offset)).await.0
+        Retry::LATER.run(|| self.client.replay(self.topic, self.partition, offset)).await.0
     }
 
     /// Reports that the broker left out the offsets before `resume`. Asks the broker for the reason.

@@ -21,6 +21,7 @@ mod log;
 mod output;
 mod password;
 mod peek;
+mod produce;
 mod publish;
 mod quotas;
 mod renewal;

@@ -12,6 +12,7 @@ use crate::{
     cursor::Cursor,
     error::{CliError, Outcome},
     output::Output,
+    retry::Retry,
     style::Style,
 };
 
@@ -37,7 +38,8 @@ pub(super) async fn run(
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
     let max = max.unwrap_or(DEFAULT_MAX);
-    let stats = client.topic_of_group(topic, partition, group).await?.partition_stats;
+    let (described, _) = Retry::FIRST.run(|| client.topic_of_group(topic, partition, group)).await;
+    let stats = described?.partition_stats;
     let mut cursors: VecDeque<_> = stats
         .iter()
         .filter_map(|stats| Some(Cursor::new(client, topic, stats.index, waiting(stats)?)))

@@ -4,6 +4,7 @@
 use std::{
     ffi::OsString,
     fs,
+    future::pending,
     io::{self, Read},
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
@@ -20,6 +21,7 @@ use crate::{
     error::{CliError, Outcome},
     lines,
     output::Output,
+    produce,
     replay::instant,
     retry::Retry,
     terminal::stdin_is_terminal,
@@ -35,10 +37,11 @@ use crate::{
         With --lines each line is a message, without its line end (LF, CRLF, or CR in a file without LF); empty lines are left out and counted. A \
         byte order mark is removed and UTF-16 becomes UTF-8; --raw keeps every byte but the LF. The lines \
         go in batches, one after the other, so each partition gets them in the order of the input. With --key or --partition \
-        that is one partition; otherwise the batches go to the partitions in turn. What a busy broker \
-        refuses (429, 503) is tried again after the time it asks for. Each line that was not accepted is listed on \
+        that is one partition; otherwise the batches are spread over the partitions. What a busy broker \
+        refuses (429, 503) is tried again after the time it asks for. A broker that restarts, also behind a proxy (502, 503, \
+        504), is waited for, and stores a repeated request only once. Each line that was not accepted is listed on \
         standard error with its number and the reason (with --json: on standard output, before the summary). A line \
-        whose answer got lost is listed as unknown: it may have been accepted. --failed FILE keeps every \
+        whose answer never came is listed as unknown: it may have been accepted. --failed FILE keeps every \
         refused and unknown line as it was sent, and `narad pub TOPIC --lines FILE` sends exactly these again (add --raw if it was given); a line \
         above the limit is only listed, since no broker takes it.\n\
         \n\
@@ -77,8 +80,8 @@ pub struct PubArgs {
     /// Store the message only once, even if the command is repeated with the same key within 10 minutes
     #[arg(long, value_name = "K", conflicts_with = "lines")]
     idempotency_key: Option<String>,
-    /// Give up when the broker was busy or silent for this long, such as 10s; a request gets at least 5s. Without it, a
-    /// message is tried again for some seconds
+    /// Give up when the broker was busy or away for this long, such as 10s; a request gets at least 5s. Without it, a
+    /// busy broker is tried six more times, and one that is away for 30s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// With --lines: keep every byte of a line, also a carriage return or a byte order mark
@@ -88,7 +91,7 @@ pub struct PubArgs {
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=1024),
         conflicts_with_all = ["message", "file"])]
     in_flight: u16,
-    /// With --lines: most retries of a line [default: 6, or no limit with --wait]
+    /// With --lines: most retries of a line [default: see --wait]
     #[arg(long, value_name = "N", conflicts_with_all = ["message", "file"])]
     retries: Option<u32>,
     /// With --lines: save every line that the broker refused or did not answer in this file, replacing it
@@ -106,12 +109,11 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
         headers: args.headers,
         deliver_after: args.deliver_after,
         deliver_at: args.deliver_at,
-        idempotency_key: args.idempotency_key,
     };
-    let retries = args.retries.unwrap_or(if args.wait.is_some() { u32::MAX } else { Retry::DEFAULT_LIMIT });
+    let retry = Retry::of_producer(args.retries, args.wait);
     if let Some(path) = args.lines {
         let in_flight = usize::from(args.in_flight);
-        let options = lines::Options { in_flight, retries, wait: args.wait };
+        let options = lines::Options { in_flight, retry };
         let source = lines::Source::open(&path, args.raw)?;
         let failed = lines::FailedFile::create(args.failed.as_deref(), &path)?;
         return lines::publish(client, &target, source, options, failed, out).await;
@@ -128,8 +130,10 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
         (None, None) => read_whole(Path::new("-"))?,
     };
     let (bytes, message) = (message.len(), Bytes::from(message));
-    let retry = Retry { limit: retries, within: args.wait, ..Retry::BUSY };
-    retry.produce(client, &target, &message).await.0?;
+    let (target, message) = (&target, &message);
+    let call =
+        |client: Client, key: String| async move { client.produce(target, &key, message.clone()).await };
+    produce::once(client, retry, args.idempotency_key.as_deref(), pending(), call).await.0?;
     if out.is_json() {
         out.object(&json!({ "topic": target.topic, "accepted": 1, "bytes": bytes }))?;
     } else {

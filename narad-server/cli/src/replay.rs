@@ -47,7 +47,8 @@ pub struct ReplayArgs {
 pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
     let style = Style::choose(args.raw, out)?;
     let mut complete = true;
-    for stats in client.topic(&args.topic, args.partition).await?.partition_stats {
+    let (topic, _) = Retry::FIRST.run(|| client.topic(&args.topic, args.partition)).await;
+    for stats in topic?.partition_stats {
         // An older broker reports no messages for a closed partition whose end it does not know, so check the size too.
         let is_empty = stats.high_watermark == stats.oldest_offset && stats.size_bytes == Some(0);
         if is_empty && args.partition.is_none() {
@@ -78,7 +79,7 @@ async fn first_offset(args: &ReplayArgs, stats: &PartitionStats, client: &Client
     match (args.from, args.from_time) {
         (Some(from), _) => Ok(from),
         (None, Some(time)) => {
-            let found = Retry::BUSY.run(|| client.offset_at(&args.topic, stats.index, time)).await;
+            let found = Retry::LATER.run(|| client.offset_at(&args.topic, stats.index, time)).await;
             Ok(found.0?)
         }
         (None, None) => Ok(stats.oldest_offset.unwrap_or(0)),

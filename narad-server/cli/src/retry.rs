@@ -1,21 +1,27 @@
-//! Retries requests that a busy server refused or a restarting server did not answer, a limited number of times.
+//! Retries requests that a busy broker refused, or that a restarting broker did not answer.
 //!
-//! Some failures have no effect and are safe to retry: 429, 503, and a failed connection. If an answer was lost, the
-//! request may have been carried out. Then only requests that may run twice are retried.
+//! If an answer was lost, or came from a proxy, the request may have been carried out. So use this only for requests
+//! that may run twice. [`crate::produce`] makes a produce one of them.
 
 use std::{
-    future::Future,
+    future::pending,
     io::{self, Write},
+    pin::pin,
     time::Duration,
 };
 
-use bytes::Bytes;
 use hyper::StatusCode;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, ClientError, Target};
+use crate::client::ClientError;
 
+/// How often to ask a busy broker again: about six seconds of pauses if it does not request others.
+const BUSY_RETRIES: u32 = 6;
+/// How long to wait for a broker that is away. A proxy needs some seconds more than the restart takes.
+const OUTAGE: Duration = Duration::from_secs(30);
+/// How long a consumer keeps trying, even with a shorter `--wait`. Unacked messages would be delivered again.
+pub(crate) const SHORT_OUTAGE: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
 /// The longest `Retry-After` to wait for. A longer one means that an operator has to act first.
@@ -24,79 +30,91 @@ const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(30);
 /// The shortest time between two reports of a retry. Many requests can wait for the same reason.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often and after which failures to retry.
+/// How often and how long to retry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retry {
-    /// The maximum number of retries after the first attempt.
-    pub(crate) limit: u32,
-    /// True to retry if the server cannot be reached. Set this once the server has answered before.
-    pub(crate) unreachable: bool,
-    /// True to retry if the answer was lost. Set this only for requests that may run twice.
-    pub(crate) lost: bool,
+    /// The most retries. Without it, a busy broker gets a few, and one that is away as many as fit the time.
+    limit: Option<u32>,
     /// How long all attempts and pauses may take together. `None` for no such limit.
     pub(crate) within: Option<Duration>,
+    /// How long to wait for a broker that is away, even beyond `within`.
+    outage: Duration,
+    /// True if the server has answered before. Until then, a failed connection is taken for a wrong address.
+    pub(crate) has_answered: bool,
 }
 
 impl Retry {
-    /// The default limit: about six seconds of pauses if the server does not request others.
-    pub(crate) const DEFAULT_LIMIT: u32 = 6;
+    /// For the first request of a command.
+    pub(crate) const FIRST: Self = Self { limit: None, within: None, outage: OUTAGE, has_answered: false };
 
-    /// For a single request: waits for a busy server, but not for one that cannot be reached.
-    pub(crate) const BUSY: Self =
-        Self { limit: Self::DEFAULT_LIMIT, unreachable: false, lost: false, within: None };
+    /// For a request to a server that has answered before.
+    pub(crate) const LATER: Self = Self { has_answered: true, ..Self::FIRST };
 
-    /// For a request that may run twice, to a server that has answered before: also waits for a restart.
-    pub(crate) const RESTART: Self =
-        Self { limit: Self::DEFAULT_LIMIT, unreachable: true, lost: true, within: None };
-
-    /// Runs `call` until it succeeds, fails for good, or reaches the limit. Also returns the number of retries.
-    pub(crate) async fn run<T, F: Future<Output = Result<T, ClientError>>>(
-        self,
-        mut call: impl FnMut() -> F,
-    ) -> (Result<T, ClientError>, u32) {
-        let (begun, mut repeated) = (Instant::now(), 0);
-        loop {
-            let result = call().await;
-            let pause = match &result {
-                Err(error) if repeated < self.limit => self.pause(error, repeated),
-                _ => None,
-            };
-            let fits = |pause: &Duration| self.within.is_none_or(|within| begun.elapsed() + *pause <= within);
-            let Some(pause) = pause.filter(fits) else { return (result, repeated) };
-            if let Err(error) = &result {
-                report(error);
+    /// For a producer, with the user's `--retries` and `--wait`. Either replaces the default limits.
+    pub(crate) fn of_producer(retries: Option<u32>, wait: Option<Duration>) -> Self {
+        match (retries, wait) {
+            (None, None) => Self::FIRST,
+            (limit, None) => Self { limit, outage: Duration::MAX, ..Self::FIRST },
+            (limit, within) => {
+                Self { limit: limit.or(Some(u32::MAX)), within, outage: Duration::ZERO, ..Self::FIRST }
             }
-            tokio::time::sleep(pause).await;
-            repeated += 1;
         }
     }
 
-    /// Produces a message as [`request`](Self::request) does.
-    pub(crate) async fn produce(
-        self,
-        client: &Client,
-        target: &Target,
-        payload: &Bytes,
-    ) -> (Result<(), ClientError>, u32) {
-        self.request(client, |client| async move { client.produce(target, payload.clone()).await }).await
+    /// For a consumer, with what is left of the user's `--wait`.
+    pub(crate) fn of_consumer(wait: Option<Duration>) -> Self {
+        Self { within: wait, outage: if wait.is_some() { SHORT_OUTAGE } else { OUTAGE }, ..Self::LATER }
     }
 
-    /// Like [`run`](Self::run). Each attempt gets a client that waits for its answer only for the time that is left.
-    pub(crate) async fn request<F: Future<Output = Result<(), ClientError>>>(
+    /// Runs `call` until it succeeds, fails for good, or reaches a limit. Also returns the number of retries.
+    pub(crate) async fn run<T, F: Future<Output = Result<T, ClientError>>>(
         self,
-        client: &Client,
-        call: impl Fn(Client) -> F,
-    ) -> (Result<(), ClientError>, u32) {
+        call: impl FnMut() -> F,
+    ) -> (Result<T, ClientError>, u32) {
+        self.run_until(pending(), call).await
+    }
+
+    /// Like [`run`](Self::run), but begins no further attempt once `stop` has resolved.
+    pub(crate) async fn run_until<T, F: Future<Output = Result<T, ClientError>>>(
+        mut self,
+        stop: impl Future<Output = ()>,
+        mut call: impl FnMut() -> F,
+    ) -> (Result<T, ClientError>, u32) {
         let begun = Instant::now();
-        self.run(|| call(client.within(self.within.map(|within| within.saturating_sub(begun.elapsed())))))
-            .await
+        let mut stop = pin!(stop);
+        let (mut repeated, mut refusals) = (0, 0);
+        let mut away_since = None;
+        loop {
+            let error = match call().await {
+                Ok(answer) => return (Ok(answer), repeated),
+                Err(error) => error,
+            };
+            self.has_answered |= error.status().is_some();
+            let Some(pause) = self.pause(&error, repeated) else { return (Err(error), repeated) };
+            let fits = self.within.map(|within| begun.elapsed().saturating_add(pause) <= within);
+            let has_time = if error.is_busy() {
+                refusals += 1;
+                refusals <= self.limit.unwrap_or(BUSY_RETRIES) && fits.unwrap_or(true)
+            } else {
+                away_since.get_or_insert_with(Instant::now).elapsed() < self.outage || fits.unwrap_or(false)
+            };
+            if !has_time || self.limit == Some(repeated) {
+                return (Err(error), repeated);
+            }
+            report(&error);
+            tokio::select! {
+                biased;
+                () = &mut stop => return (Err(error), repeated),
+                () = sleep(pause) => repeated += 1,
+            }
+        }
     }
 
-    /// Returns how long to wait before a retry after `error`, or `None` if a retry would be useless or unsafe.
+    /// Returns how long to wait before a retry after `error`, or `None` if a retry would be useless.
     fn pause(self, error: &ClientError, repeated: u32) -> Option<Duration> {
-        let may_repeat =
-            error.is_busy() || (self.unreachable && error.is_unreachable()) || (self.lost && error.is_lost());
-        if !may_repeat {
+        let is_away =
+            error.is_of_proxy() || (self.has_answered && (error.is_unreachable() || error.is_lost()));
+        if !is_away && !error.is_busy() {
             return None;
         }
         let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
@@ -132,7 +150,7 @@ mod tests {
 
     #[test]
     fn only_a_busy_server_is_asked_again() {
-        let retry = Retry::BUSY;
+        let retry = Retry::FIRST;
         assert!(retry.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, None), 0).is_some());
         assert!(retry.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, None), 0).is_some());
         assert!(retry.pause(&refusal(StatusCode::INTERNAL_SERVER_ERROR, None), 0).is_none());
@@ -140,22 +158,45 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_answer_is_asked_for_again_only_where_that_does_no_harm() {
+    fn a_failed_connection_is_tried_again_only_if_the_server_has_answered() {
         let lost = ClientError::Lost { server: "s".into(), reason: "reset".into() };
         let absent = ClientError::Unreachable { server: "s".into(), reason: "refused".into() };
         for error in [&lost, &absent] {
-            assert!(Retry::BUSY.pause(error, 0).is_none(), "{error}");
-            assert!(Retry::RESTART.pause(error, 0).is_some(), "{error}");
+            assert!(Retry::FIRST.pause(error, 0).is_none(), "{error}");
+            assert!(Retry::LATER.pause(error, 0).is_some(), "{error}");
         }
-        let publishing = Retry { lost: false, ..Retry::RESTART };
-        assert!(publishing.pause(&lost, 0).is_none() && publishing.pause(&absent, 0).is_some());
-        assert!(Retry::RESTART.pause(&refusal(StatusCode::NOT_FOUND, None), 0).is_none());
+        assert!(Retry::LATER.pause(&refusal(StatusCode::NOT_FOUND, None), 0).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_behind_a_proxy_is_waited_for_as_long_as_the_options_say() {
+        let seconds = |seconds| Some(Duration::from_secs(seconds));
+        let away = || async {
+            Err::<(), _>(ClientError::Proxy { status: StatusCode::BAD_GATEWAY, message: "no".into() })
+        };
+        for (retry, expected) in [
+            (Retry::FIRST, 30..35),
+            (Retry::of_producer(None, None), 30..35),
+            (Retry::of_producer(Some(0), None), 0..1),
+            (Retry::of_producer(Some(16), None), 55..60),
+            (Retry::of_producer(None, seconds(2)), 1..2),
+            (Retry::of_producer(None, seconds(100)), 95..100),
+            (Retry::of_consumer(None), 30..35),
+            (Retry::of_consumer(seconds(0)), 10..15),
+            (Retry::of_consumer(seconds(100)), 95..100),
+        ] {
+            let begun = Instant::now();
+
+            assert!(retry.run(away).await.0.is_err());
+
+            assert!(expected.contains(&begun.elapsed().as_secs()), "{retry:?}: {:?}", begun.elapsed());
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn all_attempts_end_within_the_given_time() {
         let (retry, begun) =
-            (Retry { within: Some(Duration::from_millis(400)), ..Retry::BUSY }, Instant::now());
+            (Retry { within: Some(Duration::from_millis(400)), ..Retry::FIRST }, Instant::now());
         let refused = || async { Err::<(), _>(refusal(StatusCode::SERVICE_UNAVAILABLE, None)) };
         let (result, repeated) = retry.run(refused).await;
         assert!(result.is_err() && repeated == 2, "{repeated}");
@@ -165,12 +206,12 @@ mod tests {
     #[test]
     fn the_server_says_how_long_within_bounds() {
         let pause = |seconds, repeated| {
-            Retry::BUSY.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, seconds), repeated).unwrap()
+            Retry::FIRST.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, seconds), repeated).unwrap()
         };
         assert_eq!(pause(Some(2), 0), Duration::from_secs(2));
         let unserved = refusal(StatusCode::SERVICE_UNAVAILABLE, Some(60));
-        assert!(Retry::BUSY.pause(&unserved, 0).is_none(), "waiting does not help");
-        let patient = Retry { within: Some(Duration::from_secs(120)), ..Retry::BUSY };
+        assert!(Retry::FIRST.pause(&unserved, 0).is_none(), "waiting does not help");
+        let patient = Retry { within: Some(Duration::from_secs(120)), ..Retry::FIRST };
         assert!(patient.pause(&unserved, 0).is_none());
         assert!(patient.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, Some(60)), 0).is_some());
         assert_eq!(pause(None, 1), 2 * FIRST_PAUSE);

@@ -4,13 +4,14 @@
 //! at once. While a slow reader holds up the write, their leases are renewed.
 
 use std::{
-    future::Future,
+    cell::Cell,
     io,
-    pin::{Pin, pin},
+    pin::pin,
     time::{Duration, Instant},
 };
 
 use clap::Args;
+use futures_util::FutureExt;
 use hyper::StatusCode;
 use narad_core::units::{count::counted, duration};
 
@@ -29,6 +30,8 @@ use crate::{
 
 /// The longest single poll. Brokers allow this by default.
 const LONGEST_POLL: Duration = Duration::from_secs(10);
+/// A proxy's 504 that comes sooner than this is not taken for its timeout.
+const SHORTEST_PROXY_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long to pause after a poll that came back empty too early, for example while the broker shuts down.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of messages in one consume call or batch ack.
@@ -55,8 +58,9 @@ const MOST_TOO_SLOW: u32 = 3;
         the reader are renewed. If single messages take longer to download than their lease, \
         three in a row end the command.\n\
         \n\
-        Once the broker has answered, a lost connection is tried again for some six seconds, as when the broker \
-        restarts. What was leased and not acked by then is delivered again.\n\
+        A broker that restarts is waited for: after a proxy's 502, 503 or 504, and after a lost connection once the broker \
+        has answered. The command gives up after 30s, or after --wait but no sooner than 10s. What was leased and not \
+        acked by then is delivered again.\n\
         \n\
         With --peek nothing is leased and nothing moves: it shows the next --max messages (10 unless given), beginning in \
         each partition with the oldest that is not acked. Those that a consumer holds just now are among them.\n\
@@ -106,23 +110,26 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let (mut written, mut receipts_gone, mut too_slow) = (0, 0, 0);
     let mut batch_size = FIRST_BATCH;
     let mut quiet_since = Instant::now();
-    // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
-    let mut retry = Retry::BUSY;
-    let (mut interrupted, mut hung_up) = (pin!(asked_to_stop()), pin!(stdout_closed()));
+    let mut has_answered = false;
+    let longest_poll = Cell::new(LONGEST_POLL);
+    let interrupted = asked_to_stop().shared();
+    let mut hung_up = pin!(stdout_closed());
     while args.max.is_none_or(|max| written < max) {
         let room = args.max.map_or(batch_size, |max| (max - written).min(batch_size));
         let left = args.wait.map(|wait| wait.saturating_sub(quiet_since.elapsed()));
-        let wait = left.map_or(LONGEST_POLL, |left| left.min(LONGEST_POLL));
+        let wait = left.unwrap_or(Duration::MAX).min(longest_poll.get());
         let max = usize::try_from(room).unwrap_or(1);
         let asked_at = Instant::now();
         let poll = Poll { wait, partition: args.partition, max };
+        let mut retry = Retry::of_consumer(left);
+        retry.has_answered = has_answered;
         let taken = tokio::select! {
-            taken = take(client, (&args.topic, &group), poll, Retry { within: left, ..retry }, interrupted.as_mut()) => taken?,
+            taken = take(client, (&args.topic, &group), poll, &longest_poll, retry, interrupted.clone()) => taken?,
             // Before the first write, a closed output is noticed by the write itself.
             () = hung_up.as_mut(), if written > 0 => None,
         };
         let Some((Leased { batch, since }, repeated)) = taken else { break };
-        retry = Retry::RESTART;
+        has_answered = true;
         if batch.is_empty() {
             if repeated > 0 {
                 // No message could arrive while the broker was down, so the quiet time starts again.
@@ -147,7 +154,8 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         }
         written += batch.len() as u64;
         if !args.no_ack {
-            let gone = ack(client, (&args.topic, &group), &batch, args.wait, out).await?;
+            let gone =
+                ack(client, (&args.topic, &group), &batch, args.wait, interrupted.clone(), out).await?;
             receipts_gone += gone;
             too_slow = if gone > 0 && is_one_and_slow { too_slow + 1 } else { 0 };
             if too_slow == MOST_TOO_SLOW {
@@ -197,19 +205,31 @@ async fn create(client: &Client, topic: &str, group: &Group, out: &Output) -> Re
 }
 
 /// Returns the next messages and the number of retries, or `None` when interrupted. If the request is dropped, the
-/// broker releases its leases.
+/// broker releases its leases. Shortens `longest_poll` if a proxy does not wait that long.
 async fn take(
     client: &Client,
     (topic, group): (&str, &Group),
     poll: Poll,
+    longest_poll: &Cell<Duration>,
     retry: Retry,
-    interrupted: Pin<&mut impl Future<Output = ()>>,
+    interrupted: impl Future<Output = ()>,
 ) -> Result<Option<(Leased, u32)>, ClientError> {
+    let attempt = || async {
+        let begun = Instant::now();
+        let poll = Poll { wait: poll.wait.min(longest_poll.get()), ..poll };
+        client.consume(topic, group, poll).await.inspect_err(|error| {
+            if error.status() == Some(StatusCode::GATEWAY_TIMEOUT)
+                && begun.elapsed() >= SHORTEST_PROXY_TIMEOUT
+            {
+                longest_poll.set(longest_poll.get().min(begun.elapsed() / 2));
+            }
+        })
+    };
     tokio::select! {
         // A signal that came during the last write ends the command before it asks for more.
         biased;
         () = interrupted => Ok(None),
-        (batch, repeated) = retry.run(|| client.consume(topic, group, poll)) => Ok(Some((batch?, repeated))),
+        (batch, repeated) = retry.run(attempt) => Ok(Some((batch?, repeated))),
     }
 }
 

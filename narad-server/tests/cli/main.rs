@@ -20,6 +20,7 @@ mod groups;
 mod input;
 mod log;
 mod plugin;
+mod proxy;
 mod publish;
 mod self_signed;
 mod server;

@@ -266,7 +266,7 @@ async fn a_broker_that_does_not_come_back_is_an_error() {
     let server = std::thread::spawn(move || {
         answer_one(&listener, &format!(r#"{{"messages":[{}]}}"#, message(0)));
     });
-    let ran = crate::stub::narad(&address, &["sub", "t", "--no-ack", "--raw"], b"").await;
+    let ran = crate::stub::narad(&address, &["sub", "t", "--no-ack", "--raw", "--wait", "5s"], b"").await;
     server.join().unwrap();
     assert_eq!(ran.status, 1);
     assert_eq!(ran.stdout, b"{\"a\": 1.0,  \"b\":[1]}\n", "what had come was written");

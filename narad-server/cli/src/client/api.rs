@@ -305,22 +305,39 @@ pub(super) fn present<T: Copy>((name, value): (&'static str, Option<T>)) -> Vec<
 
 /// Returns the error for an answer that is no success.
 pub(super) fn refusal(status: StatusCode, body: &[u8], retry_after: Option<Duration>) -> ClientError {
+    let body = String::from_utf8_lossy(body);
     // The message may quote other users, for example their schema.
-    let message = escaped(&error_message(&String::from_utf8_lossy(body), status)).into_owned();
-    ClientError::Refused { status, message, retry_after }
+    let message = escaped(&error_message(&body, status)).into_owned();
+    let is_of_proxy = match status {
+        StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => true,
+        StatusCode::SERVICE_UNAVAILABLE => brokers_message(&body).is_none(),
+        _ => false,
+    };
+    if !is_of_proxy {
+        return ClientError::Refused { status, message, retry_after };
+    }
+    // A page of HTML says no more than its status.
+    let has_text = !body.trim().is_empty() && !message.starts_with('<');
+    let message = if has_text { message } else { "a proxy has no answer from the broker".to_owned() };
+    ClientError::Proxy { status, message }
 }
 
 /// Returns the message of a refusal, or the meaning of the status if there is none.
 fn error_message(body: &str, status: StatusCode) -> String {
+    match brokers_message(body) {
+        Some(message) => message,
+        None if body.trim().is_empty() => status.canonical_reason().unwrap_or("refused").to_lowercase(),
+        None => body.trim().chars().take(200).collect(),
+    }
+}
+
+/// Returns the message in a body that has the form of the broker's errors.
+fn brokers_message(body: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Body {
         error: String,
     }
-    match serde_json::from_str::<Body>(body) {
-        Ok(body) => body.error,
-        Err(_) if body.trim().is_empty() => status.canonical_reason().unwrap_or("refused").to_lowercase(),
-        Err(_) => body.trim().chars().take(200).collect(),
-    }
+    serde_json::from_str(body).ok().map(|Body { error }| error)
 }
 
 /// Takes the user and the password out of a URL.

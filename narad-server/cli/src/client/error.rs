@@ -86,6 +86,19 @@ pub enum ClientError {
         retry_after: Option<Duration>,
     },
 
+    /// A proxy answered in place of the broker. The request may or may not have been carried out.
+    #[error("{message} ({status})")]
+    Proxy {
+        /// 502, 503 or 504.
+        status: StatusCode,
+        /// The proxy's message.
+        message: String,
+    },
+
+    /// The last attempt failed like this, and an earlier one may have been carried out.
+    #[error("{0}; an earlier attempt may have been carried out")]
+    InDoubt(Box<ClientError>),
+
     /// The response does not match this API.
     #[error("cannot understand the answer of {server} to {request}: {reason}; is it a narad broker?")]
     InvalidResponse {
@@ -120,14 +133,26 @@ impl ClientError {
         matches!(self, Self::Lost { .. })
     }
 
-    /// Returns true if the server did nothing but may accept a retry: 429 and 503.
+    /// Returns true if a proxy answered in place of the broker.
+    pub(crate) fn is_of_proxy(&self) -> bool {
+        matches!(self, Self::Proxy { .. })
+    }
+
+    /// Returns true if the broker did nothing but may accept a retry: 429 and 503.
     pub(crate) fn is_busy(&self) -> bool {
-        matches!(self.status(), Some(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE))
+        matches!(
+            self,
+            Self::Refused { status: StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, .. }
+        )
     }
 
     /// Returns the status of a refusal.
     pub(crate) fn status(&self) -> Option<StatusCode> {
-        if let Self::Refused { status, .. } = self { Some(*status) } else { None }
+        if let Self::Refused { status, .. } | Self::Proxy { status, .. } = self {
+            Some(*status)
+        } else {
+            None
+        }
     }
 
     /// Returns how long the server asks to wait before a retry, if it says so.
@@ -138,7 +163,7 @@ impl ClientError {
     /// Returns true if the request may have been carried out despite the error.
     pub(crate) fn outcome_is_unknown(&self) -> bool {
         match self {
-            Self::Lost { .. } | Self::InvalidResponse { .. } => true,
+            Self::Lost { .. } | Self::Proxy { .. } | Self::InDoubt(_) | Self::InvalidResponse { .. } => true,
             Self::Refused { status, .. } => status.is_server_error() && !self.is_busy(),
             Self::Address { .. }
             | Self::Tls(_)

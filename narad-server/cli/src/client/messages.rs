@@ -13,6 +13,8 @@ use super::{
     present,
 };
 
+const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+
 /// The destination of a produced message.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Target {
@@ -28,8 +30,6 @@ pub(crate) struct Target {
     pub(crate) deliver_after: Option<Duration>,
     /// When consumers get the message, in Unix milliseconds.
     pub(crate) deliver_at: Option<u64>,
-    /// Makes the broker store the message only once, even if the request is repeated.
-    pub(crate) idempotency_key: Option<String>,
 }
 
 /// The group that a consumer belongs to.
@@ -108,9 +108,10 @@ pub(crate) enum Settle {
 }
 
 impl Client {
-    /// Produces one message. When this returns, the message is synced to disk.
-    pub(crate) async fn produce(&self, target: &Target, payload: Bytes) -> Result<()> {
-        self.send(self.produce_request(target, payload)?).await.map(drop)
+    /// Produces one message. When this returns, the message is synced to disk. A repeat with the same idempotency
+    /// `key` stores nothing.
+    pub(crate) async fn produce(&self, target: &Target, key: &str, payload: Bytes) -> Result<()> {
+        self.send(self.produce_request(target, payload)?.header(IDEMPOTENCY_KEY, key)).await.map(drop)
     }
 
     pub(super) fn produce_request(&self, target: &Target, payload: Bytes) -> Result<Request> {
@@ -126,16 +127,19 @@ impl Client {
         for (name, value) in &target.headers {
             request = request.header(&format!("Narad-Header-{name}"), value);
         }
-        if let Some(key) = &target.idempotency_key {
-            request = request.header("Idempotency-Key", key);
-        }
         Ok(request.body(payload))
     }
 
     /// Produces a batch, all messages or none. `body` is its JSON and `messages` their number. When this returns, they
-    /// are synced to disk.
-    pub(crate) async fn produce_batch(&self, topic: &str, messages: u64, body: Bytes) -> Result<()> {
-        let response = self.send(self.batch_request(topic, body)?).await?;
+    /// are synced to disk. A repeat with the same idempotency `key` stores nothing.
+    pub(crate) async fn produce_batch(
+        &self,
+        topic: &str,
+        key: &str,
+        messages: u64,
+        body: Bytes,
+    ) -> Result<()> {
+        let response = self.send(self.batch_request(topic, body)?.header(IDEMPOTENCY_KEY, key)).await?;
         self.check_accepted(&response.body, messages)
     }
 

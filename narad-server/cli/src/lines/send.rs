@@ -2,12 +2,10 @@
 //!
 //! One request is in flight at a time, so no line overtakes another.
 
-use std::{
-    pin::pin,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use hyper::StatusCode;
 
 use super::{
@@ -22,6 +20,7 @@ use crate::{
     client::{Client, ClientError, Target},
     error::{CliError, Outcome},
     output::Output,
+    produce,
     retry::Retry,
     terminal::interrupted,
 };
@@ -36,10 +35,8 @@ const SMALL_BODY: usize = 64 << 10;
 pub(crate) struct Options {
     /// The most lines that wait for an answer at once; at least 1.
     pub(crate) in_flight: usize,
-    /// The maximum number of retries of a line that a busy server refused.
-    pub(crate) retries: u32,
-    /// The time limit for retrying a line.
-    pub(crate) wait: Option<Duration>,
+    /// How often and how long to retry a request.
+    pub(crate) retry: Retry,
 }
 
 /// A request after its last attempt.
@@ -80,12 +77,12 @@ pub(crate) async fn publish(
 
 impl Publisher<'_> {
     async fn send_all(&mut self, mut backlog: Backlog<'_>) {
-        let mut interrupted = pin!(interrupted());
+        let interrupted = interrupted().shared();
         let mut sizes = Sizes::up_to(self.options.in_flight);
         while !self.tally.is_stopped() {
             let lines = tokio::select! {
                 biased;
-                () = &mut interrupted => return self.tally.stop(Stop::Interrupted),
+                () = interrupted.clone() => return self.tally.stop(Stop::Interrupted),
                 lines = backlog.oldest(sizes.next()) => lines,
             };
             let count = lines.len();
@@ -93,7 +90,10 @@ impl Publisher<'_> {
                 return;
             }
             let payloads: Vec<&Bytes> = lines.iter().filter_map(Line::payload).collect();
-            let sent = self.send(&payloads).await;
+            let sent = self.send(&payloads, interrupted.clone()).await;
+            if sent.result.is_err() && interrupted.peek().is_some() {
+                self.tally.stop(Stop::Interrupted);
+            }
             self.tally.repeated(sent.repeated);
             if let Err(error) = &sent.result
                 && payloads.len() > 1
@@ -107,21 +107,25 @@ impl Publisher<'_> {
         }
     }
 
-    async fn send(&self, payloads: &[&Bytes]) -> Sent {
-        // Until the server has answered once, a failed connection is taken for a wrong address and not retried.
-        let unreachable = self.tally.accepted() > 0;
-        let retry =
-            Retry { limit: self.options.retries, unreachable, lost: false, within: self.options.wait };
+    async fn send(&self, payloads: &[&Bytes], stop: impl Future<Output = ()>) -> Sent {
+        let mut retry = self.options.retry;
+        retry.has_answered = self.tally.accepted() > 0;
+        let target = self.target;
         let begun = Instant::now();
-        let (result, repeated) = match payloads {
+        let (result, repeated) = match *payloads {
             [] => (Ok(()), 0),
-            [payload] => retry.produce(self.client, self.target, payload).await,
+            [payload] => {
+                let call = |client: Client, key: String| async move {
+                    client.produce(target, &key, payload.clone()).await
+                };
+                produce::once(self.client, retry, None, stop, call).await
+            }
             _ => {
-                let (topic, messages, body) =
-                    (&self.target.topic, payloads.len() as u64, &self.envelope.body(payloads));
-                let call =
-                    |client: Client| async move { client.produce_batch(topic, messages, body.clone()).await };
-                retry.request(self.client, call).await
+                let (messages, body) = (payloads.len() as u64, &self.envelope.body(payloads));
+                let call = |client: Client, key: String| async move {
+                    client.produce_batch(&target.topic, &key, messages, body.clone()).await
+                };
+                produce::once(self.client, retry, None, stop, call).await
             }
         };
         Sent { repeated, took: begun.elapsed(), result }
@@ -141,10 +145,14 @@ impl Publisher<'_> {
     /// Records the outcome of `lines`, whose messages were the request `sent`.
     fn settle(&mut self, lines: Vec<Line>, sent: &Sent) {
         let Self { client, tally, progress, failed, .. } = self;
-        let timed_out = |error: &ClientError| error.is_lost() && sent.took >= client.timeout;
+        let stays_away = |error: &ClientError| match error {
+            ClientError::Lost { .. } => sent.took >= client.timeout || sent.repeated > 0,
+            ClientError::Unreachable { .. } | ClientError::Proxy { .. } | ClientError::InDoubt(_) => true,
+            _ => false,
+        };
         match &sent.result {
             Err(error) if concerns_every_line(error) => tally.stop(Stop::Hopeless),
-            Err(error) if error.is_busy() || error.is_unreachable() || timed_out(error) => {
+            Err(error) if error.is_busy() || stays_away(error) => {
                 tally.stop(Stop::NothingAccepted);
             }
             _ => {}

@@ -1,0 +1,148 @@
+//! `narad pub` and `narad sub` wait through the errors of a proxy, and neither lose nor repeat a message.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use axum::{
+    Router,
+    body::Bytes,
+    http::{HeaderMap, Method, StatusCode, Uri},
+};
+use serde_json::json;
+
+use crate::{
+    http_support::Narad,
+    stub::{Answer, Stub, narad},
+};
+
+/// What the proxy does with a request.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Pass,
+    /// It answers with this status, and the broker gets nothing.
+    Refuse(u16),
+    /// It answers with this status after the broker has carried the request out.
+    LoseAnswer(u16),
+}
+use Step::{LoseAnswer, Pass, Refuse};
+
+/// Starts a proxy that takes a step for each request, and then passes all on. It answers 504 if the broker takes longer
+/// than `timeout`. Returns its address.
+async fn proxy_with(broker: &Narad, timeout: Duration, steps: &[Step]) -> String {
+    let steps = Arc::new(Mutex::new(VecDeque::from(steps.to_vec())));
+    let base = broker.url("");
+    let page = |status| (StatusCode::from_u16(status).unwrap(), Bytes::from("<html>no server</html>"));
+    let pass_on = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
+        let step = steps.lock().unwrap().pop_front().unwrap_or(Pass);
+        let request = crate::clean_env::client().request(method, format!("{base}{uri}"));
+        async move {
+            if let Refuse(status) = step {
+                return page(status);
+            }
+            match (step, request.headers(headers).body(body).timeout(timeout).send().await) {
+                (LoseAnswer(status), _) => page(status),
+                (_, Ok(answer)) => (answer.status(), answer.bytes().await.unwrap()),
+                (_, Err(_)) => page(504),
+            }
+        }
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(pass_on)).await });
+    address
+}
+
+async fn proxy(broker: &Narad, steps: &[Step]) -> String {
+    proxy_with(broker, Duration::from_secs(60), steps).await
+}
+
+/// Starts a broker whose topic `t` has one partition with these messages.
+async fn broker_with(messages: &[&'static str]) -> Narad {
+    let broker = Narad::start().await;
+    broker.ready().await;
+    broker.post("/v1/topics", json!({"name": "t", "partitions": 1}).to_string()).await.is(201);
+    for (offset, message) in messages.iter().enumerate() {
+        broker.post("/v1/topics/t/produce", *message).await.is(202);
+        broker.get(&format!("/v1/topics/t/consume?partition=0&offset={offset}&max=1&wait=30s")).await.is(200);
+    }
+    broker
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_way_to_publish_stores_its_messages_once() {
+    let broker = broker_with(&[]).await;
+    for (options, input) in [
+        (&["a"][..], ""),
+        (&[], "a"),
+        (&["--lines", "-"], "b\nc\n"),
+        (&["--lines", "-", "--in-flight", "1"], "d\nd\n"),
+    ] {
+        let address = proxy(&broker, &[Refuse(502), LoseAnswer(503), LoseAnswer(504)]).await;
+
+        let ran = narad(&address, &[&["pub", "t"], options].concat(), input.as_bytes()).await;
+
+        assert_eq!(ran.status, 0, "{}", ran.stderr);
+        assert!(!ran.stderr.contains("<html>"), "{}", ran.stderr);
+    }
+    broker.post("/v1/topics/t/produce", "end").await.is(202);
+    let stored = narad(&broker.url(""), &["sub", "t", "--max", "7"], b"").await;
+    assert_eq!(stored.text(), "a\na\nb\nc\nd\nd\nend\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_stays_unknown_if_a_later_attempt_is_refused_and_publishing_stops() {
+    for last in [Answer::status(502), Answer::status(503), Answer::body(503, r#"{"error":"not ready"}"#)] {
+        let stub = Stub::start(|_| Answer::status(202)).await;
+        stub.script("produce", [Answer::status(504), last]);
+        let args = ["--json", "pub", "t", "--lines", "-", "--in-flight", "1", "--retries", "1"];
+
+        let ran = stub.narad(&args, b"a\nb\n").await;
+
+        let objects = ran.objects();
+        assert_eq!((ran.status, &objects[0]["outcome"]), (1, &json!("unknown")));
+        assert_eq!(objects[1]["stopped_at_line"], 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_line_fails_alone_also_after_an_error_of_the_proxy() {
+    let stub =
+        Stub::start(|asked| Answer::status(if asked.payloads().contains(&"bad".into()) { 400 } else { 202 }))
+            .await;
+    stub.script("produce", [Answer::status(502)]);
+
+    let ran = stub.narad(&["pub", "t", "--lines", "-"], b"a\nbad\nb\n").await;
+
+    assert!(ran.text().starts_with("2 accepted, 1 failed (0 of them unknown"), "{}", ran.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_way_to_read_goes_on_and_an_ack_whose_answer_is_lost_counts() {
+    let broker = broker_with(&["a", "b"]).await;
+    let reading = [Refuse(502), Pass, Refuse(504), LoseAnswer(503)];
+    let of_group = [Refuse(502), Refuse(502), Pass, Refuse(503), LoseAnswer(504)];
+    for (command, steps) in [
+        (&["sub", "t", "--peek"][..], &reading[..]),
+        (&["replay", "t"], &reading),
+        (&["sub", "t", "--wait", "0"], &reading),
+        (&["sub", "t", "--max", "2", "--group", "g", "--start", "earliest"], &of_group),
+    ] {
+        let ran = narad(&proxy(&broker, steps).await, command, b"").await;
+
+        assert_eq!((ran.status, &*ran.text()), (0, "a\nb\n"), "{command:?}: {}", ran.stderr);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn polls_get_shorter_than_the_timeout_of_the_proxy() {
+    let broker = broker_with(&[]).await;
+    let address = proxy_with(&broker, Duration::from_secs(1), &[]).await;
+
+    let ran = narad(&address, &["sub", "t", "--wait", "1500ms"], b"").await;
+
+    assert_eq!(ran.status, 0, "{}", ran.stderr);
+    assert!(ran.stderr.contains("504"), "{}", ran.stderr);
+}
