@@ -194,6 +194,18 @@ async fn a_short_run_reports_no_more_than_its_rate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_batch_beyond_the_rate_is_cut_and_the_reported_time_has_passed() {
+    let stub = broker(|| Answer::body(202, r#"{"accepted":200}"#)).await;
+    let rated = ["--json", "bench", "t", "--rate", "100", "--batch", "1000", "--duration", "2s"];
+    let begun = std::time::Instant::now();
+
+    let phase = stub.narad(&rated, b"").await.objects().remove(0);
+
+    assert_eq!((stub.produced().len(), &phase["messages"]), (200, &json!(200)), "{phase}");
+    assert!((2.0..begun.elapsed().as_secs_f64()).contains(&phase["seconds"].as_f64().unwrap()), "{phase}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_ends_with_the_figures_so_far() {
     let stub = broker(|| Answer::status(202)).await;
     let mut command = crate::clean_env::narad();

@@ -36,8 +36,8 @@ pub struct BenchArgs {
     /// Messages in each request, at most 1000; several are produced as a batch, all or none
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=MAX_BATCH_MESSAGES))]
     pub(super) batch: u16,
-    /// Messages per second over all connections; by default as many as possible. The reported time includes the pause after
-    /// the last request
+    /// Messages per second over all connections; by default as many as possible. The run includes the pause after
+    /// the last request, and its last batch has only the messages that are due by the end
     #[arg(long, value_name = "N")]
     pub(super) rate: Option<NonZeroU64>,
     /// How long to produce
@@ -63,6 +63,13 @@ fn message_size(text: &str) -> Result<u64, String> {
 }
 
 impl BenchArgs {
+    /// Returns the most messages of the run. At a fixed rate, these are the ones that are due within its duration.
+    pub(super) fn most_messages(&self) -> u64 {
+        let due = self.rate.and_then(|rate| self.duration.as_nanos().checked_mul(rate.get().into()));
+        let due = due.and_then(|due| u64::try_from(due.div_ceil(1_000_000_000)).ok());
+        due.into_iter().chain(self.messages).min().unwrap_or(u64::MAX)
+    }
+
     /// Returns the batch to send in each request, or an error if it would be invalid. `None` if each request is a
     /// single message.
     pub(super) fn batch(&self) -> Option<Result<Batch, String>> {

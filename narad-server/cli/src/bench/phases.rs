@@ -1,13 +1,14 @@
 //! Runs the phases of a benchmark: first produce, then consume.
 
 use std::{
+    pin::pin,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tokio::task::coop::unconstrained;
+use tokio::{task::coop::unconstrained, time::timeout};
 
 use super::{
     BenchArgs,
@@ -23,6 +24,9 @@ use crate::{
     output::Output,
     terminal::interrupted,
 };
+
+/// How long running requests may take after an interrupt.
+const GRACE: Duration = Duration::from_secs(3);
 
 /// Runs the command.
 pub(crate) async fn run(args: BenchArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
@@ -55,7 +59,7 @@ async fn produce_all(
         batch,
         figures: &figures,
         stop: &stop,
-        left: AtomicU64::new(args.messages.unwrap_or(u64::MAX)),
+        left: AtomicU64::new(args.most_messages()),
         end,
     };
     let connections: FuturesUnordered<_> = (0..args.connections)
@@ -63,21 +67,22 @@ async fn produce_all(
         .zip(repeaters)
         .map(|((index, request), repeater)| produce::connection(&load, args, index, request, repeater))
         .collect();
+    let work = async {
+        all(connections).await;
+        load.finish(args, started).await;
+    };
     let interrupted = tokio::select! {
         never = live::show("produce", &figures, started, out) => match never {},
-        interrupted = all(connections, &stop) => interrupted,
+        interrupted = interruptible(work, &stop) => interrupted,
     };
     let figures = figures.into_inner();
-    // At a fixed rate, the pause after the last request counts too.
-    let planned = args.rate.map_or(0.0, |rate| figures.messages as f64 / rate.get() as f64);
-    let took = started.elapsed().max(Duration::from_secs_f64(planned));
     let phase = Phase {
         name: "produce",
         request: if args.batch > 1 { "batch produce" } else { "produce" },
         batch: Some(args.batch),
         topic: &args.topic,
         connections: args.connections,
-        took,
+        took: started.elapsed(),
         interrupted,
     };
     figures.report(phase, out)?;
@@ -91,7 +96,7 @@ async fn drain_all(args: &BenchArgs, client: &Client, out: &mut Output) -> Resul
         (0..args.connections).map(|_| drain::connection(client, &args.topic, &figures, &stop)).collect();
     let interrupted = tokio::select! {
         never = live::show("consume", &figures, started, out) => match never {},
-        interrupted = all(connections, &stop) => interrupted,
+        interrupted = interruptible(all(connections), &stop) => interrupted,
     };
     let figures = figures.into_inner();
     let phase = Phase {
@@ -107,19 +112,21 @@ async fn drain_all(args: &BenchArgs, client: &Client, out: &mut Output) -> Resul
     Ok(figures.errors() == 0)
 }
 
-/// Runs the connections to their end. Returns true if an interrupt stopped them early.
-async fn all(mut connections: FuturesUnordered<impl Future<Output = ()>>, stop: &AtomicBool) -> bool {
-    let (mut interrupted, mut was_interrupted) = (std::pin::pin!(interrupted()), false);
-    loop {
-        tokio::select! {
-            () = &mut interrupted, if !was_interrupted => {
-                was_interrupted = true;
-                stop.store(true, Ordering::Relaxed);
-            }
-            // All connections are one task. With tokio's budget for a task, most of their polls would be in vain.
-            next = unconstrained(connections.next()) => if next.is_none() {
-                return was_interrupted;
-            },
-        }
+/// Runs the connections to their end.
+async fn all(mut connections: FuturesUnordered<impl Future<Output = ()>>) {
+    // All connections are one task. With tokio's budget for a task, most of their polls would be in vain.
+    while unconstrained(connections.next()).await.is_some() {}
+}
+
+/// Runs `work`. After an interrupt, sets `stop`, gives the work a moment to end, and returns true.
+async fn interruptible(work: impl Future<Output = ()>, stop: &AtomicBool) -> bool {
+    let mut work = pin!(work);
+    tokio::select! {
+        biased;
+        () = interrupted() => {}
+        () = &mut work => return false,
     }
+    stop.store(true, Ordering::Relaxed);
+    _ = timeout(GRACE, work).await;
+    true
 }

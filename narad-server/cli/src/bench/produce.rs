@@ -57,12 +57,11 @@ pub(super) async fn connection(
     let at_once = connections * f64::from(args.batch);
     let period = args.rate.map(|rate| Duration::from_secs_f64(at_once / rate.get() as f64));
     let mut due = Instant::now() + period.unwrap_or_default().mul_f64(f64::from(index) / connections);
-    while let Some(messages) = load.begin() {
+    while (period.is_none() || due < load.end)
+        && let Some(messages) = load.begin()
+    {
         let mut began = Instant::now();
         if let Some(period) = period {
-            if due >= load.end {
-                break;
-            }
             if due > began {
                 load.wait_until(due).await;
                 began = Instant::now();
@@ -97,6 +96,13 @@ pub(super) async fn connection(
 }
 
 impl Load<'_> {
+    /// Waits for the pause after the last request of a run at a fixed rate. Without it, the rate would seem higher.
+    pub(super) async fn finish(&self, args: &BenchArgs, started: Instant) {
+        let Some(rate) = args.rate else { return };
+        let planned = Duration::from_secs_f64(self.figures.lock().messages as f64 / rate.get() as f64);
+        self.wait_until(self.end.min(started + planned)).await;
+    }
+
     /// Waits in short steps, so that an interrupt does not have to wait for a slow rate.
     async fn wait_until(&self, due: Instant) {
         while let Some(left) = due.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) {
