@@ -170,7 +170,7 @@ async fn failures_are_counted_by_their_kind_and_make_the_status_1() {
         (&json!("status 503 Service Unavailable"), &json!(1))
     );
     assert!(errors[1]["example"].as_str().unwrap().contains("the disk is full"));
-    assert_eq!(stub.asked().len(), 11, "nothing is tried again");
+    assert_eq!(stub.produced().len(), 10, "nothing is tried again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,6 +203,22 @@ async fn a_batch_beyond_the_rate_is_cut_and_the_reported_time_has_passed() {
 
     assert_eq!((stub.produced().len(), &phase["messages"]), (200, &json!(200)), "{phase}");
     assert!((2.0..begun.elapsed().as_secs_f64()).contains(&phase["seconds"].as_f64().unwrap()), "{phase}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_above_the_brokers_limit_are_left_out_and_the_limit_is_named() {
+    let narad = Narad::start_with(|config| config.http.max_connections = 4).await;
+    narad.ready().await;
+    narad.create("t").await;
+    let args = ["--json", "bench", "t", "--messages", "500", "--connections", "40", "--consume"];
+
+    let ran = crate::stub::narad(&narad.url(""), &args, b"").await;
+
+    assert!(ran.status == 0 && ran.stderr.contains("http.max_connections"), "{}", ran.stderr);
+    let phases = ran.objects();
+    for phase in [&phases[0], &phases[1]] {
+        assert!(phase["messages"] == 500 && phase["connections"].as_u64().unwrap() <= 4, "{phase}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

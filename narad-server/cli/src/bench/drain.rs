@@ -8,7 +8,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::figures::Figures;
-use crate::client::{Client, Group, Message, Poll, Settle};
+use crate::client::{Message, Poll, Repeater};
 
 /// If a consume call waits this long without a message, the topic is drained.
 const QUIET: Duration = Duration::from_secs(1);
@@ -18,12 +18,17 @@ const NO_CONTENT: u16 = 204;
 const PATIENCE: u32 = 10;
 
 /// Consumes until the topic is empty.
-pub(super) async fn connection(client: &Client, topic: &str, figures: &Mutex<Figures>, stop: &AtomicBool) {
+pub(super) async fn connection(
+    repeater: &mut Repeater<'_>,
+    topic: &str,
+    figures: &Mutex<Figures>,
+    stop: &AtomicBool,
+) {
     let mut failures = 0;
     while !stop.load(Ordering::Relaxed) && failures < PATIENCE {
         let began = Instant::now();
         let poll = Poll { wait: QUIET, partition: None, max: LARGEST_BATCH };
-        let batch = match client.consume(topic, &Group::default(), poll).await {
+        let batch = match repeater.consume(topic, poll).await {
             Ok(leased) if leased.batch.is_empty() => {
                 if began.elapsed() < QUIET / 2 {
                     // A broker that is shutting down answers at once.
@@ -45,7 +50,7 @@ pub(super) async fn connection(client: &Client, topic: &str, figures: &Mutex<Fig
         let receipts: Vec<&str> =
             batch.iter().map(|message| message.receipt.as_deref().unwrap_or_default()).collect();
         let began = Instant::now();
-        match client.settle(topic, &Group::default(), Settle::Ack, &receipts).await {
+        match repeater.ack(topic, &receipts).await {
             Ok(results) => {
                 let mut figures = figures.lock();
                 figures.took(began.elapsed());

@@ -5,6 +5,7 @@
 
 mod args;
 mod body;
+mod connections;
 mod drain;
 mod figures;
 mod live;

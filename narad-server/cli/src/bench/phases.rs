@@ -6,14 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{task::coop::unconstrained, time::timeout};
 
 use super::{
     BenchArgs,
     body::Batch,
-    drain,
+    connections, drain,
     figures::{Figures, Phase},
     live,
     produce::{self, Load},
@@ -29,16 +29,18 @@ use crate::{
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Runs the command.
-pub(crate) async fn run(args: BenchArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
+pub(crate) async fn run(mut args: BenchArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
     let batch = args.batch().transpose().map_err(CliError::Usage)?;
     // A missing topic or server is a mistake, so report it before measuring.
-    client.topic(&args.topic, None).await?;
-    let (clean, interrupted) = produce_all(&args, batch, client, out).await?;
+    client.with_own_pool().topic(&args.topic, None).await?;
+    let mut repeaters = connections::open(client, args.connections, out).await;
+    args.connections = u16::try_from(repeaters.len()).unwrap_or(args.connections);
+    let (clean, interrupted) = produce_all(&args, batch, client, &mut repeaters, out).await?;
     if !args.consume || interrupted {
         return Ok(Outcome::of(clean));
     }
     out.flush()?;
-    let drained = drain_all(&args, client, out).await?;
+    let drained = drain_all(&args, &mut repeaters, out).await?;
     Ok(Outcome::of(clean && drained))
 }
 
@@ -47,10 +49,10 @@ async fn produce_all(
     args: &BenchArgs,
     batch: Option<Batch>,
     client: &Client,
+    repeaters: &mut [Repeater<'_>],
     out: &mut Output,
 ) -> Result<(bool, bool), CliError> {
     let requests = produce::requests(client, args, batch.as_ref())?;
-    let repeaters = join_all((0..args.connections).map(|_| Repeater::open(client))).await;
     let (figures, stop, started) = (Mutex::new(Figures::new()?), AtomicBool::new(false), Instant::now());
     // The limit prevents an overflow; no run lasts a year.
     let end = started + args.duration.min(Duration::from_secs(365 * 24 * 3600));
@@ -90,10 +92,16 @@ async fn produce_all(
 }
 
 /// Returns true if everything worked.
-async fn drain_all(args: &BenchArgs, client: &Client, out: &mut Output) -> Result<bool, CliError> {
+async fn drain_all(
+    args: &BenchArgs,
+    repeaters: &mut [Repeater<'_>],
+    out: &mut Output,
+) -> Result<bool, CliError> {
     let (figures, stop, started) = (Mutex::new(Figures::new()?), AtomicBool::new(false), Instant::now());
-    let connections: FuturesUnordered<_> =
-        (0..args.connections).map(|_| drain::connection(client, &args.topic, &figures, &stop)).collect();
+    let connections: FuturesUnordered<_> = repeaters
+        .iter_mut()
+        .map(|repeater| drain::connection(repeater, &args.topic, &figures, &stop))
+        .collect();
     let interrupted = tokio::select! {
         never = live::show("consume", &figures, started, out) => match never {},
         interrupted = interruptible(all(connections), &stop) => interrupted,

@@ -51,7 +51,7 @@ pub(super) async fn connection(
     args: &BenchArgs,
     index: u16,
     request: Prepared,
-    mut repeater: Repeater<'_>,
+    repeater: &mut Repeater<'_>,
 ) {
     let connections = f64::from(args.connections);
     let at_once = connections * f64::from(args.batch);

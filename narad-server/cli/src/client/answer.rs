@@ -9,8 +9,8 @@ use httparse::Status;
 use hyper::StatusCode;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The longest answer, in bytes. That to a produce has some hundred.
-const LONGEST: usize = 1 << 20;
+/// The longest answer, in bytes. It has room for 100 of the largest messages.
+const LONGEST: usize = 1 << 30;
 const MOST_HEADERS: usize = 100;
 
 /// A complete answer.
@@ -22,7 +22,7 @@ pub(super) struct Answer {
     pub(super) keep_alive: bool,
 }
 
-/// Reads the answer to a `POST`. `buffer` only saves allocations.
+/// Reads the answer to a `GET` or `POST`. `buffer` only saves allocations.
 pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> io::Result<Answer> {
     buffer.clear();
     while buffer.len() < LONGEST {

@@ -60,6 +60,11 @@ impl Client {
         Self { credentials: Some(credentials), ..self }
     }
 
+    /// Returns a client with a pool of its own, whose connections close when it is dropped.
+    pub(crate) fn with_own_pool(&self) -> Self {
+        Self { connections: http::connections(self.connector.clone()), ..self.clone() }
+    }
+
     /// Returns a client that gives up on an answer after the user's `--wait`, if there is one.
     pub(crate) fn within(&self, wait: Option<Duration>) -> Self {
         let timeout = wait.map_or(self.timeout, |wait| wait.clamp(SHORTEST_TIMEOUT, ANSWER_TIMEOUT));

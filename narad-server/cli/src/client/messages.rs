@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Client, ClientError, Result,
-    http::Request,
+    http::{Request, Response},
     message::{self, Message, Run},
     present,
 };
@@ -164,14 +164,21 @@ impl Client {
 
     /// Leases up to `poll.max` messages. Returns none if the wait ended without one.
     pub(crate) async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Leased> {
-        let request = self
+        self.leased(self.send(self.consume_request(topic, group, poll)?).await?)
+    }
+
+    pub(super) fn consume_request(&self, topic: &str, group: &Group, poll: Poll) -> Result<Request> {
+        Ok(self
             .request(Method::GET, &["topics", topic, "consume"])?
             .query(&[("wait", format!("{}ms", poll.wait.as_millis()))])
             .query(&[("max", poll.max)])
             .query(&group.to_consume())
             .query(&present(("partition", poll.partition)))
-            .timeout(self.poll_timeout(poll.wait));
-        let response = self.send(request).await?;
+            .timeout(self.poll_timeout(poll.wait)))
+    }
+
+    /// Reads the answer to a consume.
+    pub(super) fn leased(&self, response: Response) -> Result<Leased> {
         let since = response.began;
         if response.status == StatusCode::NO_CONTENT {
             return Ok(Leased { batch: Vec::new(), since });
@@ -230,13 +237,20 @@ impl Client {
         how: Settle,
         receipts: &[&str],
     ) -> Result<Vec<Settled>> {
+        let response = self.send(self.settle_request(topic, group, how, receipts)?).await?;
+        self.settled(&response.body, receipts.len())
+    }
+
+    pub(super) fn settle_request(
+        &self,
+        topic: &str,
+        group: &Group,
+        how: Settle,
+        receipts: &[&str],
+    ) -> Result<Request> {
         #[derive(Serialize)]
         struct Receipts<'a> {
             receipt_handles: &'a [&'a str],
-        }
-        #[derive(Deserialize)]
-        struct Results {
-            results: Vec<Settled>,
         }
         let mut request =
             self.request(Method::POST, &["topics", topic, "ack"])?.query(group.to_settle().as_slice());
@@ -246,11 +260,20 @@ impl Client {
             Settle::Untouched => request = request.query(&[("extend", "0"), ("untouched", "true")]),
             Settle::Extend => request = request.query(&[("extend", "true")]),
         }
-        let results: Results = self.json(request.json(&Receipts { receipt_handles: receipts })).await?;
-        if results.results.len() != receipts.len() {
-            let reason = format!("{} results for {} receipts", results.results.len(), receipts.len());
-            return Err(self.not_understood("POST ack".into(), reason));
+        Ok(request.json(&Receipts { receipt_handles: receipts }))
+    }
+
+    /// Reads the answer to a request that settles this many `receipts`.
+    pub(super) fn settled(&self, answer: &[u8], receipts: usize) -> Result<Vec<Settled>> {
+        #[derive(Deserialize)]
+        struct Results {
+            results: Vec<Settled>,
         }
-        Ok(results.results)
+        let reason = match serde_json::from_slice(answer) {
+            Ok(Results { results }) if results.len() == receipts => return Ok(results),
+            Ok(Results { results }) => format!("{} results for {receipts} receipts", results.len()),
+            Err(error) => error.to_string(),
+        };
+        Err(self.not_understood("POST ack".into(), reason))
     }
 }

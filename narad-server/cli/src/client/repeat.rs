@@ -1,12 +1,13 @@
-//! Sends a produce again and again at little cost: its bytes are made once, and it has a connection of its own.
+//! Sends requests over one connection, at little cost: the bytes of a produce are made only once.
 //!
-//! A load generator needs this, because a request through the pool costs about as much as the broker's work for it.
+//! A load generator needs this. A request through the pool costs about as much as the broker's work for it, and the pool
+//! opens more connections than it was asked to.
 
-use std::future::poll_fn;
+use std::{future::poll_fn, time::Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use hyper::Uri;
+use hyper::{HeaderMap, Method, Uri};
 use hyper_rustls::MaybeHttpsStream;
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -17,10 +18,11 @@ use tokio::{
 use tower_service::Service;
 
 use super::{
-    Client, Result, Target,
+    Client, Group, Leased, Poll, Result, Settle, Target,
     answer::{self, Answer},
     api::refusal,
-    http::{CONNECT_TIMEOUT, Failure, Request, failure},
+    http::{CONNECT_TIMEOUT, Failure, Request, Response, failure},
+    messages::Settled,
 };
 
 type Stream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
@@ -64,16 +66,55 @@ impl<'a> Repeater<'a> {
         Self { client, idle, received: Vec::new() }
     }
 
+    /// Returns once the server has answered on this connection, or the connection has failed.
+    pub(crate) async fn greet(&mut self) {
+        if let Ok(request) = self.client.outside_v1(Method::GET, "healthz") {
+            _ = self.call(request).await;
+        }
+    }
+
     /// Sends `request` once. When this returns, its messages are synced to disk.
     pub(crate) async fn send(&mut self, request: &Prepared) -> Result<()> {
+        let Answer { body, .. } = self.ask(&request.bytes).await?;
+        request.batch.map_or(Ok(()), |messages| self.client.check_accepted(&body, messages))
+    }
+
+    /// Like [`Client::consume`], for the default group.
+    pub(crate) async fn consume(&mut self, topic: &str, poll: Poll) -> Result<Leased> {
+        let Answer { status, body, .. } =
+            self.call(self.client.consume_request(topic, &Group::default(), poll)?).await?;
+        let path = "GET consume".to_owned();
+        self.client.leased(Response {
+            status,
+            headers: HeaderMap::new(),
+            body: body.into(),
+            path,
+            began: Instant::now(),
+        })
+    }
+
+    /// Acks messages of the default group, as [`Client::settle`] does.
+    pub(crate) async fn ack(&mut self, topic: &str, receipts: &[&str]) -> Result<Vec<Settled>> {
+        let request = self.client.settle_request(topic, &Group::default(), Settle::Ack, receipts)?;
+        let Answer { body, .. } = self.call(request).await?;
+        self.client.settled(&body, receipts.len())
+    }
+
+    async fn call(&mut self, request: Request) -> Result<Answer> {
+        let bytes = request.encode().map_err(|failure| self.client.failed(failure))?;
+        self.ask(&bytes).await
+    }
+
+    /// Returns the answer to `request` if it is a success.
+    async fn ask(&mut self, request: &[u8]) -> Result<Answer> {
         let client = self.client;
-        let answer = timeout(client.timeout, self.exchange(&request.bytes)).await;
+        let answer = timeout(client.timeout, self.exchange(request)).await;
         let answer = answer.unwrap_or_else(|_| Err(Failure::Lost("timed out".to_owned())));
-        let Answer { status, body, .. } = answer.map_err(|failure| client.failed(failure))?;
-        if !status.is_success() {
-            return Err(refusal(status, &body, None));
+        let answer = answer.map_err(|failure| client.failed(failure))?;
+        if !answer.status.is_success() {
+            return Err(refusal(answer.status, &answer.body, None));
         }
-        request.batch.map_or(Ok(()), |messages| client.check_accepted(&body, messages))
+        Ok(answer)
     }
 
     async fn exchange(&mut self, request: &[u8]) -> std::result::Result<Answer, Failure> {
