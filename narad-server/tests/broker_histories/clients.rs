@@ -86,8 +86,9 @@ impl History {
         if is_idempotent {
             producer = producer.idempotent(IdempotencyKey::new(&ids[0].to_string(), []).unwrap());
         }
+        let is_published = !is_idempotent && self.is_turn_of_queue_calls();
         let answer = match &messages[..] {
-            _ if !is_idempotent && self.is_turn_of_queue_calls() => {
+            _ if is_published => {
                 producer.publish(messages.iter().cloned().map(Into::into).collect()).await.map(drop)
             }
             [one] => producer.produce(one.clone()).await,
@@ -96,6 +97,7 @@ impl History {
         let shown: Vec<_> = messages.iter().map(|one| (&one.payload, &one.key, one.deliver)).collect();
         self.note(format!("produce {shown:?}, idempotent: {is_idempotent}: {answer:?}"));
         let orders = self.model.topic(ORDERS);
+        orders.is_queue |= is_published && answer.is_ok();
         let breaks_schema = orders.has_schema && messages.iter().any(|one| one.payload.starts_with(b"text"));
         let remembered = orders.remembered.get(&ids[0]).copied();
         match (&answer, remembered) {
@@ -118,15 +120,26 @@ impl History {
         answer.err().map(|error| error.to_string())
     }
 
-    pub(crate) async fn consume_somewhere(&mut self) {
+    /// Returns a topic and a group of it that has consumers, most often of `orders`.
+    fn pick_consumer(&mut self) -> Option<(Name, Name)> {
         let mut consumers = self.consumers();
         consumers.retain(|(topic, _)| *topic == ORDERS || self.rng.random_bool(0.4));
-        let ((topic, group), max) = (self.pick(consumers), self.pick([1, 2, 10]));
+        (!consumers.is_empty()).then(|| self.pick(consumers))
+    }
+
+    pub(crate) async fn consume_somewhere(&mut self) {
+        let Some((topic, group)) = self.pick_consumer() else { return };
+        let max = self.pick([1, 2, 10]);
         self.consume(topic, group, max).await;
     }
 
     /// Consumes once, or until there is a message if there must be one. Returns true if there was one.
     pub(crate) async fn consume(&mut self, topic: Name, group: Name, max: usize) -> bool {
+        if group == DEFAULT && !self.model.topics[topic].was_asked {
+            // The model must know what retention may delete until now.
+            self.catch_up().await;
+        }
+        self.model.topic(topic).consumer_comes(group);
         let (session, patience) = (self.machine.session(), Patience::new());
         loop {
             let (consumer, request) = (consumer(&session, topic, group), request(max, Duration::ZERO));
@@ -257,9 +270,7 @@ impl History {
 
     /// Lets a consumer wait, and makes a change that may free a message for it.
     pub(crate) async fn wait_to_be_woken(&mut self) {
-        let mut consumers = self.consumers();
-        consumers.retain(|(topic, _)| *topic == ORDERS || self.rng.random_bool(0.4));
-        let (topic, group) = self.pick(consumers);
+        let Some((topic, group)) = self.pick_consumer() else { return };
         if topic == ORDERS && self.model.topics[ORDERS].is_ordered && self.rng.random_bool(0.3) {
             self.produce_two_of_a_key().await;
         }
@@ -310,8 +321,10 @@ impl History {
     pub(crate) async fn create_or_delete_group(&mut self) {
         let (topic, group) = (self.pick([ORDERS, ORDERS, ORDERS, AUDIT, DEAD]), self.pick(GROUPS));
         let session = self.machine.session();
-        // `orders` always has a consumer.
-        if topic == ORDERS && self.consumers().iter().all(|other| other.0 != topic || other.1 == group) {
+        // `orders` keeps its last consumer.
+        if topic == ORDERS
+            && self.consumers().into_iter().filter(|other| other.0 == topic).eq([(topic, group)])
+        {
             return;
         }
         if self.model.topic(topic).groups.remove(group).is_some() {
@@ -322,8 +335,14 @@ impl History {
             }
             return;
         }
+        self.create_any_group(topic, group).await;
+    }
+
+    /// Creates a group with any start. Its consumers may come late.
+    pub(crate) async fn create_any_group(&mut self, topic: Name, group: Name) {
         let start = self.pick([GroupStart::Earliest, GroupStart::Latest]);
         self.create_group(topic, group, start).await;
+        self.model.topic(topic).groups.get_mut(group).unwrap().is_late = self.rng.random_bool(0.3);
     }
 
     pub(crate) async fn create_group(&mut self, topic: Name, group: Name, start: GroupStart) {

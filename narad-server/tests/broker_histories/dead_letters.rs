@@ -84,6 +84,7 @@ impl History {
             async || session.consumer(DEAD).unwrap().redrive_before(None, 1000, before.clone()).await;
         let answer = until_answered(redrive).await;
         self.note(format!("redrive before {before:?}: {answer:?}"));
+        self.model.topic(DEAD).was_asked = true;
         let (orders, dead) = (&self.model.topics[ORDERS], &self.model.topics[DEAD]);
         let is_meant = |place: &Place| {
             before.as_ref().is_none_or(|ends| place.offset < ends[place.partition as usize].get())

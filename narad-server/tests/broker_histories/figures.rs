@@ -17,7 +17,7 @@ impl History {
             self.catch_up().await;
             match self.compare_figures().await {
                 Err(problem) => patience.wait(&problem).await,
-                Ok(()) => return,
+                Ok(()) => return self.check_broken_counts().await,
             }
         }
     }
@@ -88,10 +88,13 @@ impl History {
     }
 
     /// Returns the lags that the series of a partition can have. The slowest named group stands in for a default group
-    /// that is not in use.
+    /// that is not in use, unless the topic is a queue.
     fn shown_lag(&self, name: Name, partition: u32) -> RangeInclusive<u64> {
         let topic = &self.model.topics[name];
         let own = topic.lag(DEFAULT, partition);
+        if topic.is_queue {
+            return own;
+        }
         let named = || topic.groups.keys().skip(1).map(|group| topic.lag(group, partition));
         let least = named().map(|lag| *lag.start()).max().unwrap_or(*own.start());
         let most = named().map(|lag| *lag.end()).max().unwrap_or(*own.end());

@@ -80,7 +80,7 @@ impl History {
     pub(crate) async fn begin(seed: u64, shape: Shape) -> Self {
         let mut history = Self {
             machine: Machine::new(seed, shape),
-            model: Model { topics: BTreeMap::new(), link_ms: None },
+            model: Model { topics: BTreeMap::new(), link_ms: None, broken: None },
             rng: StdRng::seed_from_u64(seed),
             sent: Vec::new(),
             backup: None,
@@ -107,10 +107,13 @@ impl History {
         }
         let choice = self.rng.random_range(0..100);
         match choice {
-            0..18 => self.produce().await,
+            0..15 => self.produce().await,
+            15..18 => self.produce_and_count().await,
             18..22 => self.resend().await,
-            22..37 => self.consume_somewhere().await,
-            37..50 => self.settle_somewhere().await,
+            22..35 => self.consume_somewhere().await,
+            35..37 => self.come_late().await,
+            37..48 => self.settle_somewhere().await,
+            48..50 => self.break_or_use_or_mend().await,
             50..56 => self.wait_to_be_woken().await,
             56..59 => self.redrive().await,
             59..60 => self.reject_dead_letter().await,
@@ -120,7 +123,7 @@ impl History {
             75..80 => self.edit_retention().await,
             80..86 => self.edit_another_setting().await,
             86..88 => self.attach_or_detach().await,
-            88..90 => self.restart().await,
+            88..90 => self.restart_during_work().await,
             90..92 => self.crash().await,
             92..93 => self.try_wrong_keys().await,
             93..94 if self.rng.random_bool(0.5) => self.cancel_backup().await,
@@ -140,12 +143,19 @@ impl History {
 
     /// Waits until every message is due, and consumes all that is owed. Then retention must free the space.
     pub(crate) async fn end(&mut self) {
+        self.mend_partition().await;
         if self.model.topic(ORDERS).max_acked_ahead.take().is_some() {
             self.edit(ORDERS, json!({"max_acked_ahead_per_partition": 0})).await.unwrap();
         }
         for pause in [0, 60, 3 * 3600, 3 * 86_400] {
             self.pass(Duration::from_secs(pause)).await;
             for (topic, group) in self.consumers() {
+                self.drain(topic, group).await;
+            }
+        }
+        for (topic, group) in self.late_readers() {
+            // Otherwise it is owed nothing, and must not hold up retention.
+            if group != DEFAULT || self.model.topics[topic].is_queue {
                 self.drain(topic, group).await;
             }
         }
@@ -184,8 +194,7 @@ impl History {
             .topics
             .iter()
             .flat_map(|(name, topic)| topic.groups.keys().map(|group| (*name, *group)));
-        all.filter(|(topic, group)| *group != DEFAULT || self.model.topics[topic].uses_default_group)
-            .collect()
+        all.filter(|(topic, group)| self.model.topics[topic].has_consumers(group)).collect()
     }
 
     /// Waits until the broker has stored, copied and moved all that it must.
@@ -205,7 +214,9 @@ impl History {
             self.read_topics().await;
             match self.model.outstanding(self.machine.now_ms()) {
                 Some(problem) => patience.wait(&problem).await,
-                None if backlog > 0 => patience.wait("the produce log keeps a backlog").await,
+                None if backlog > self.model.broken.map_or(0, |broken| broken.waiting) => {
+                    patience.wait("the produce log keeps a backlog").await
+                }
                 None => return,
             }
         }

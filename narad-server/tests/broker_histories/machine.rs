@@ -20,13 +20,12 @@ use narad_core::{
     format::HEADER_LEN,
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
-    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival},
+    testkit::{CallKind, Failure, Fault, FaultId, Gate, ManualClock, SimDisk, Survival},
 };
 use narad_server::{
     broker::{
         Broker, PartitionId, Readiness, Session, Topic,
         backup::{BackupDir, Manifest, damaged_segments, restore, separate_topic},
-        default_plugins,
         settings::BrokerSettings,
     },
     config::{Config, Overrides, load},
@@ -35,6 +34,7 @@ use narad_server::{
 use serde_json::{Value, json};
 
 use crate::{
+    broken::plugins,
     history::{PATIENCE, Patience, until_answered},
     nodes::NODES,
     sim_cluster::{SimCluster, backup_dir},
@@ -81,11 +81,16 @@ struct Running {
 }
 
 /// Calls that hang on the disk. They go on when this is dropped, so that a failed history ends too.
-pub(crate) struct Hang(pub(crate) Gate);
+pub(crate) struct Hang {
+    pub(crate) gate: Gate,
+    disk: SimDisk,
+    fault: FaultId,
+}
 
 impl Drop for Hang {
     fn drop(&mut self) {
-        self.0.open();
+        self.disk.remove_fault(self.fault);
+        self.gate.open();
     }
 }
 
@@ -119,6 +124,7 @@ impl Machine {
         let mut cluster =
             SimCluster::new(self.seed, Arc::new(self.clock.clone()), new_bucket(self.seed), CONFIG.clone());
         (cluster.adjust, cluster.backups) = (sweep_often, self.backups.clone());
+        cluster.plugins = plugins;
         cluster.etcd.keep_leases();
         cluster
     }
@@ -214,9 +220,7 @@ impl Machine {
         settings.shards = if self.shape == Shape::Shards { 3 } else { 1 };
         settings.max_waiting_messages = self.max_waiting_messages;
         let broker =
-            Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, sweep_often)
-                .await
-                .unwrap();
+            Broker::open_with(Runtime::new(options), plugins(), settings, sweep_often).await.unwrap();
         let (backups, can_link) = (self.backups.clone(), self.can_link);
         broker.set_backup_stores(move |url| Ok(BackupDir { can_link, ..backup_dir(&backups, url) }));
         let patience = Patience::new();
@@ -295,17 +299,26 @@ impl Machine {
 
     /// Runs `work` while the disk fails to open the positions of default groups.
     pub(crate) async fn without_positions<T>(&self, work: impl Future<Output = T>) -> T {
-        self.disk.inject(Fault::fail(CallKind::Open, Failure::Io).named("consumer.offset").onwards());
+        let fault =
+            self.disk.inject(Fault::fail(CallKind::Open, Failure::Io).named("consumer.offset").onwards());
         let result = work.await;
-        self.disk.clear_faults();
+        self.disk.remove_fault(fault);
         result
     }
 
     /// Makes the calls hang that `fault` holds at its gate.
     pub(crate) fn hang(&self, fault: impl FnOnce(&Gate) -> Fault) -> Hang {
         let gate = Gate::new();
-        self.disk.inject(fault(&gate));
-        Hang(gate)
+        let fault = self.disk.inject(fault(&gate));
+        Hang { gate, disk: self.disk.clone(), fault }
+    }
+
+    /// Makes the disk refuse this call for the segments of a topic, from now on. `None` ends all faults of the disk.
+    pub(crate) fn refuse_segments(&self, topic: &str, call: Option<CallKind>) {
+        self.disk.clear_faults();
+        if let Some(call) = call {
+            self.disk.inject(Fault::fail(call, Failure::Io).named(format!("{topic}/p*/*.log")).onwards());
+        }
     }
 
     /// Puts backups on the disk of the broker, from its next start on.
@@ -385,7 +398,7 @@ impl Machine {
         let wants = |path: &Path| !path.starts_with("topics") || path.starts_with(&dir);
         restore(&backup, &manifest, wants, &OsDisk, scratch.path()).unwrap();
         let settings = (&config(scratch.path())).into();
-        let is_plain = Box::pin(separate_topic(default_plugins().unwrap(), settings, topic)).await.unwrap();
+        let is_plain = Box::pin(separate_topic(plugins(), settings, topic)).await.unwrap();
         copy_dir(&scratch.path().join(&dir), &self.disk, &Path::new(DATA).join(dir));
         is_plain
     }

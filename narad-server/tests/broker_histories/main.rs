@@ -1,10 +1,11 @@
 //! Seeded histories of a whole broker on the simulated disk and the manual clock, with and without a bucket, with
 //! three shards, and on three nodes.
 //!
-//! A history mixes what clients do (`clients.rs`, `dead_letters.rs`) with what operators do (`operators.rs`,
-//! `recoveries.rs`). After each step, `history.rs` reads the topics and compares them with a model of the documented
-//! rules (`model.rs`, `retention.rs`). `figures.rs` does the same with what the broker reports. At the end, `space.rs`
-//! checks that retention deletes what it must.
+//! A history mixes what clients do (`clients.rs`, `late_readers.rs`, `dead_letters.rs`) with what operators do
+//! (`operators.rs`, `recoveries.rs`), at times beside a partition that stays broken (`broken.rs`). After each step,
+//! `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`, `retention.rs`).
+//! `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks that retention
+//! deletes what it must.
 //! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session`.
 //!
 //! `NARAD_HISTORIES=1000` runs more seeds, and `NARAD_SEED` names the first one. Odd seeds have a bucket. A seed fixes
@@ -12,10 +13,13 @@
 #![cfg(all(feature = "cluster", feature = "codec-aead"))]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod broken;
 mod clients;
+mod counts;
 mod dead_letters;
 mod figures;
 mod history;
+mod late_readers;
 mod machine;
 mod model;
 mod nodes;
@@ -31,6 +35,7 @@ use std::time::{Duration, Instant};
 
 use history::History;
 use machine::Shape;
+use rand::RngExt;
 
 const STEPS: usize = 80;
 const HISTORIES: u64 = 48;
@@ -60,6 +65,9 @@ fn run_seeds(shape: Shape, count: u64, takes: fn(&u64) -> bool) {
     let (first, count) = (number("NARAD_SEED", 0), number("NARAD_HISTORIES", count));
     let seeds = (0..count).map(|index| first.wrapping_add(index)).filter(takes);
     let steps = async |history: &mut History| {
+        if history.rng.random_bool(0.4) {
+            history.expect_late_reader().await;
+        }
         for _ in 0..STEPS {
             history.step().await;
         }

@@ -2,6 +2,12 @@
 //!
 //! There are three topics. Producers write to `orders`. Its child is `audit`, and its dead letters go to `dead`. The
 //! model learns from replays where each message is stored, and checks that it belongs there.
+//!
+//! 1. A message stays until each reader that is owed it has settled it, or its time or size is over. A named group
+//!    is owed those from its start on, and the default group of a queue all, before any consumer has come (`retention.rs`).
+//! 2. A lease ends by its time, by its holder, or in a crash. A stop in order changes no claim ([`Topic::restarted`]).
+//! 3. A broken partition changes nothing for the others: no rule here looks at [`Model::broken`].
+//! 4. Every count includes each accepted message (`counts.rs`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +16,7 @@ use std::{
 
 use narad_server::broker::{Delivery, Receipt, Record};
 
-use crate::retention::Retention;
+use crate::{broken::Broken, retention::Retention};
 
 pub(crate) const ORDERS: &str = "orders";
 pub(crate) const AUDIT: &str = "audit";
@@ -37,13 +43,18 @@ pub(crate) struct Model {
     pub(crate) topics: BTreeMap<Name, Topic>,
     /// The delay of `audit`, while it is attached.
     pub(crate) link_ms: Option<i64>,
+    pub(crate) broken: Option<Broken>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Topic {
     pub(crate) is_ordered: bool,
-    /// False if only named groups consume. The default group of the dead letters is left to redrives.
+    /// False while only named groups consume. The default group of the dead letters is left to redrives.
     pub(crate) uses_default_group: bool,
+    /// True once it has got a message as SQS sends it.
+    pub(crate) is_queue: bool,
+    /// True if a consumer without a group or a redrive has asked, and no crash or loss can have undone that.
+    pub(crate) was_asked: bool,
     pub(crate) retention: Retention,
     pub(crate) has_dead_letter: bool,
     pub(crate) max_deliveries: u32,
@@ -52,6 +63,8 @@ pub(crate) struct Topic {
     /// True if the bucket does not keep it.
     pub(crate) is_local: bool,
     pub(crate) has_crashed: bool,
+    /// True if a stop has saved leases. A crash soon after the next start finds them again.
+    pub(crate) has_saved_leases: bool,
     /// True if a log was cut short. The start after a crash may find that again.
     pub(crate) has_lost_an_end: bool,
     pub(crate) has_schema: bool,
@@ -87,6 +100,8 @@ pub(crate) struct Stored {
     /// True once retention has had the right to delete it.
     pub(crate) may_go: bool,
     pub(crate) is_deleted: bool,
+    /// True once the broker was stopped in order. No later crash makes the produce log store it again.
+    pub(crate) is_before_stop: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -96,6 +111,8 @@ pub(crate) struct Group {
     pub(crate) claims: BTreeMap<Place, Claim>,
     /// True once the broker has restarted, which resets its counters.
     pub(crate) has_restarted: bool,
+    /// True for a named group whose consumers have not come yet.
+    pub(crate) is_late: bool,
 }
 
 /// The state of one stored message for one group.
@@ -163,8 +180,16 @@ impl Model {
         let is_redriven = is_redriven(&record);
         let due_ms = if name == DEAD || is_redriven { 0 } else { due_ms(id) };
         let is_encrypted = self.topics[name].is_encrypted;
-        let mut stored =
-            Stored { id, record, due_ms, is_encrypted, can_return: false, may_go: false, is_deleted: false };
+        let mut stored = Stored {
+            id,
+            record,
+            due_ms,
+            is_encrypted,
+            can_return: false,
+            may_go: false,
+            is_deleted: false,
+            is_before_stop: false,
+        };
         if name == DEAD {
             stored.can_return = self.died(&stored);
         } else if is_redriven && name == ORDERS {
@@ -302,6 +327,16 @@ impl Topic {
         }
     }
 
+    pub(crate) fn has_consumers(&self, group: &str) -> bool {
+        if group == DEFAULT { self.uses_default_group } else { !self.groups[group].is_late }
+    }
+
+    pub(crate) fn consumer_comes(&mut self, group: &str) {
+        self.uses_default_group |= group == DEFAULT;
+        self.was_asked |= group == DEFAULT;
+        self.groups.get_mut(group).unwrap().is_late = false;
+    }
+
     pub(crate) fn claim(&mut self, group: &str, place: Place) -> &mut Claim {
         self.groups.get_mut(group).unwrap().claims.get_mut(&place).unwrap()
     }
@@ -333,6 +368,12 @@ impl Topic {
         let claims =
             self.groups[group].claims.iter().map(|(place, claim)| (*place, claim, &self.records[place]));
         claims.filter(|(_, claim, stored)| !claim.is_settled && !stored.is_deleted)
+    }
+
+    /// Returns how many stored messages wait for a group, without those that the broker may remove at any moment.
+    pub(crate) fn surely_owed(&self, group: &str) -> u64 {
+        let may_leave = |claim: &Claim| claim.is_uncertain || claim.must_die(self.max_deliveries);
+        self.owed(group).filter(|(_, claim, stored)| !may_leave(claim) && !stored.may_go).count() as u64
     }
 
     /// Returns the earlier messages of the same key that hold up the one at `place`.
@@ -428,19 +469,22 @@ impl Topic {
         least..=most
     }
 
-    /// Ends all leases. After a crash, the broker may also have forgotten what consumers did.
+    /// A stop in order keeps leases, receipts, counts and pauses. A crash ends the leases, and the broker may also have
+    /// forgotten what consumers did.
     pub(crate) fn restarted(&mut self, is_crash: bool) {
         self.has_crashed |= is_crash;
+        self.was_asked &= !is_crash;
+        self.records.values_mut().for_each(|stored| stored.is_before_stop |= !is_crash);
         for group in self.groups.values_mut() {
             group.has_restarted = true;
             for (place, claim) in &mut group.claims {
                 let is_deleted = self.records[place].is_deleted;
-                if claim.lease.take().is_some() || is_crash {
-                    claim.busy_until_ms = 0;
-                }
                 if is_crash {
+                    claim.lease = None;
+                    claim.busy_until_ms = 0;
                     claim.deliveries = claim.highest;
                 }
+                self.has_saved_leases |= claim.lease.is_some();
                 claim.highest = claim.deliveries;
                 claim.is_uncertain |= is_crash && (claim.deliveries > 0 || claim.is_settled || is_deleted);
                 // A crash may bring a deleted segment back.

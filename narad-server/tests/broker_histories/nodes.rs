@@ -118,8 +118,12 @@ impl SimCluster {
 impl History {
     /// Moves partitions, changes the owners of shards, or does both at once.
     pub(crate) async fn disturb_cluster(&mut self) {
-        self.machine.confirm_copies().await;
         let (moves, changes_owners) = self.pick([(true, false), (true, true), (false, true), (false, true)]);
+        // A partition that takes no messages blocks the moves out of its shard.
+        if moves {
+            self.mend_partition().await;
+        }
+        self.machine.confirm_copies().await;
         for _ in 0..if moves { self.rng.random_range(1..=2) } else { 0 } {
             let topic = self.pick([ORDERS, ORDERS, AUDIT, DEAD]);
             self.order_move(topic).await;

@@ -7,6 +7,7 @@ use rand::RngExt;
 use serde_json::json;
 
 use crate::{
+    broken::BROKEN,
     clients::LONGEST_PAUSE,
     history::{History, Patience},
     machine::Shape,
@@ -29,6 +30,15 @@ impl History {
         if !self.machine.has_bucket() {
             self.check_unknown_lag().await;
         }
+    }
+
+    /// Restarts while consumers hold leases and messages wait for a retry. A consumer then uses its receipt.
+    pub(crate) async fn restart_during_work(&mut self) {
+        self.settle_somewhere().await;
+        self.consume_somewhere().await;
+        self.catch_up().await;
+        self.restart().await;
+        self.settle_somewhere().await;
     }
 
     /// Tries other keys under the same numbers: in a change of the codec, and at a start.
@@ -89,6 +99,7 @@ impl History {
     }
 
     /// Applies a crash of these topics to the model: each message that they have had may be stored once more.
+    /// In `orders`, that concerns only those since the last stop in order.
     async fn recover(&mut self, names: &[Name]) {
         for name in names {
             let topic = self.model.topic(name);
@@ -96,7 +107,11 @@ impl History {
             if topic.has_lost_an_end {
                 topic.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
             }
-            let stored = topic.records.values().map(|stored| stored.id);
+            let stored = topic
+                .records
+                .values()
+                .filter(|stored| *name != ORDERS || !stored.is_before_stop)
+                .map(|stored| stored.id);
             let on_the_way =
                 topic.coming.iter().filter(|coming| coming.from.is_none()).map(|coming| coming.id);
             topic.may_come.extend(stored.chain(on_the_way));
@@ -110,8 +125,8 @@ impl History {
         self.model.topic(ORDERS).may_come.clear();
         // The crash may have brought back a pause that had ended.
         self.pass(LONGEST_PAUSE).await;
-        if self.machine.cluster.is_some() {
-            // The leases at the other nodes have gone on.
+        // The leases at the other nodes have gone on, and so may those that a stop has saved.
+        if self.machine.cluster.is_some() || self.model.topics.values().any(|topic| topic.has_saved_leases) {
             self.pass(Duration::from_millis(LEASE_MS as u64)).await;
         }
     }
@@ -187,6 +202,7 @@ impl History {
         self.note(format!("restore {url}"));
         self.machine.stop().await;
         self.machine.restore_all(&url).await;
+        self.machine.refuse_segments(BROKEN, model.broken.and_then(|broken| broken.call));
         self.machine.start().await;
         self.model = model;
         // A new bucket gets the local topics too, except one that has no files yet.
@@ -209,6 +225,8 @@ impl History {
         let mut orders = model.topics.remove(ORDERS).unwrap();
         (orders.retention, orders.has_dead_letter, orders.max_deliveries) = (Retention::Forever, false, 0);
         orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
+        // Only its files may still say that it has a default group.
+        orders.uses_default_group |= std::mem::take(&mut orders.is_queue);
         self.model.topics.insert(ORDERS, orders);
         self.recover(&[ORDERS]).await;
     }
@@ -271,13 +289,12 @@ impl History {
         let is_lost = |place: Place| place.partition == partition && place.offset >= offset;
         self.model.give_up_copies(is_lost);
         let orders = self.model.topic(ORDERS);
+        orders.was_asked = false;
         orders.groups.values_mut().for_each(|group| group.claims.retain(|place, _| !is_lost(*place)));
         let lost = orders.records.extract_if(.., |place, _| is_lost(*place));
         let ids: Vec<Id> = lost.map(|(_, stored)| stored.id).collect();
         let is_gone = |id: &Id| ids.contains(id) && orders.records.values().all(|other| other.id != *id);
         orders.remembered.retain(|id, _| !is_gone(id));
         orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
-        // The stop has ended leases, so some of them may have become dead letters just before.
-        self.model.topic(DEAD).may_come.extend(ids);
     }
 }

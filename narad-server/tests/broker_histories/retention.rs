@@ -65,6 +65,10 @@ impl Retention {
         }
     }
 
+    pub(crate) fn keeps_new_messages(self) -> bool {
+        !self.expires(0, false, usize::MAX)
+    }
+
     fn expires(self, age_ms: i64, is_settled: bool, newer_bytes: usize) -> bool {
         match self {
             Self::Forever | Self::Huge => false,
@@ -79,16 +83,20 @@ impl Retention {
 }
 
 impl Model {
+    /// Returns true if `consumed` must keep what the default group has not settled. It always must for named groups.
+    fn waits_for_default_group(&self, name: Name) -> bool {
+        let topic = &self.topics[name];
+        let has_other_readers = topic.groups.len() > 1 || name == ORDERS && self.link_ms.is_some();
+        let has_acked = topic.groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
+        topic.is_queue || topic.was_asked || has_acked || !has_other_readers
+    }
+
     /// Takes note of the oldest offset of each partition, and checks that retention had the right to delete the rest.
     pub(crate) fn kept_from(&mut self, name: Name, oldest: &[u64], now_ms: i64) {
         let copies = self.topics[AUDIT].coming.iter().filter(|_| name == ORDERS);
         let uncopied: BTreeMap<Place, i64> = copies.filter_map(|one| Some((one.from?, one.at_ms))).collect();
-        let has_child = name == ORDERS && self.link_ms.is_some();
+        let skips_default = !self.waits_for_default_group(name);
         let Topic { records, groups, retention, max_deliveries, .. } = self.topic(name);
-        // A default group that has never acked holds nothing back, if there are other groups or a child.
-        let has_acked = groups[DEFAULT].claims.values().any(|claim| !claim.may_be_open());
-        let waited_for: Vec<_> =
-            groups.values().skip(usize::from(!has_acked && (has_child || groups.len() > 1))).collect();
         let (mut newer_bytes, mut dying) = (0, Vec::new());
         for (place, stored) in records.iter_mut().rev() {
             // A message is settled before the model can see its dead letter.
@@ -97,8 +105,9 @@ impl Model {
                     || claim.must_die(*max_deliveries)
                     || claim.is_uncertain && *max_deliveries > 0
             };
-            let has_settled = |group: &&Group| group.claims.get(place).is_none_or(is_over);
-            let is_settled = waited_for.iter().all(has_settled) && !uncopied.contains_key(place);
+            let has_settled = |group: &Group| group.claims.get(place).is_none_or(is_over);
+            let is_settled =
+                groups.values().skip(skips_default.into()).all(has_settled) && !uncopied.contains_key(place);
             let age_ms = now_ms - stored.record.committed_at_ms;
             let mut claims = groups.values().filter_map(|group| group.claims.get(place));
             let is_retried = claims.any(|claim| !is_over(claim) && claim.waits_for_retry(now_ms));

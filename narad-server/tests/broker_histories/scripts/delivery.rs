@@ -105,7 +105,7 @@ fn a_redrive_leaves_the_dead_letter_that_arrives_while_it_reads() {
         let hang = history.machine.hang(|gate| Fault::hold(CallKind::Read, gate).named(segments).at(1));
         let (session, patience) = (history.machine.session(), Patience::new());
         let redrive = tokio::spawn(async move { session.consumer(DEAD).unwrap().redrive(None, 1000).await });
-        while hang.0.arrived() == 0 {
+        while hang.gate.arrived() == 0 {
             patience.wait("the redrive does not read from the disk").await;
         }
 

@@ -2,6 +2,9 @@
 
 mod crowds;
 mod delivery;
+mod late_readers;
 mod recoveries;
+mod restarts;
 mod retention;
 mod setup;
+mod stuck;

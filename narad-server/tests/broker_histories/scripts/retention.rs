@@ -7,24 +7,10 @@ use serde_json::json;
 
 use super::setup::{FIRST, HOUR, ON_A_DISK, SECOND};
 use crate::{
-    history::{History, Patience},
-    model::{AUDIT, DEFAULT, HOUR_MS, Name, ORDERS},
+    model::{AUDIT, DEFAULT, HOUR_MS, ORDERS},
     retention::Retention,
     run,
 };
-
-/// Enough time for the next sweep.
-const MOMENT: Duration = Duration::from_millis(10);
-
-impl History {
-    async fn wait_for_a_deletion(&mut self, name: Name) {
-        let patience = Patience::new();
-        while !self.model.topics[name].records.values().any(|stored| stored.is_deleted) {
-            patience.wait(&format!("retention deletes nothing of {name}")).await;
-            self.pass(MOMENT).await;
-        }
-    }
-}
 
 #[test]
 fn a_message_outlasts_its_retention_while_it_waits_for_a_retry() {

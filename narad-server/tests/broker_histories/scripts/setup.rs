@@ -6,8 +6,8 @@ use narad_server::broker::NewTopic;
 use serde_json::json;
 
 use crate::{
-    history::History,
-    model::{DEAD, HOUR_MS, LEASE_MS, ORDERS, Place, Topic},
+    history::{History, Patience},
+    model::{DEAD, HOUR_MS, LEASE_MS, Name, ORDERS, Place, Topic},
     operators::settings,
     retention::Retention,
 };
@@ -16,6 +16,8 @@ pub(super) const ON_A_DISK: u64 = 0;
 pub(super) const WITH_A_BUCKET: u64 = 1;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
+/// Enough time for the next sweep.
+pub(super) const MOMENT: Duration = Duration::from_millis(10);
 /// Where a topic with one partition has its first message.
 pub(super) const FIRST: Place = Place { partition: 0, offset: 0 };
 
@@ -71,6 +73,14 @@ impl History {
         self.produce_of("b").await;
         self.pass(HOUR).await;
         self.produce_of("a").await;
+    }
+
+    pub(super) async fn wait_for_a_deletion(&mut self, name: Name) {
+        let patience = Patience::new();
+        while !self.model.topics[name].records.values().any(|stored| stored.is_deleted) {
+            patience.wait(&format!("retention deletes nothing of {name}")).await;
+            self.pass(MOMENT).await;
+        }
     }
 
     pub(super) async fn produce_with_a_key(&mut self) {
