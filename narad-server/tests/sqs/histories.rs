@@ -1,17 +1,20 @@
 //! Seeded histories of one queue and its dead-letter queue, against a model that knows the state of each message.
 //!
 //! `NARAD_HISTORIES=1000` runs more seeds, and `NARAD_SEED` names the first one. Odd seeds have FIFO queues.
+//! Some queues have other readers: a child, or a named group. Any reader can come late, also the queue's own.
 
 use std::{collections::BTreeMap, time::Duration};
 
+use narad_server::broker::{Consume, GroupStart, Settle};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
-use crate::support::{Bed, bodies, redrive};
+use crate::support::{Bed, PATIENCE, bodies, redrive};
 
 const HISTORIES: u64 = 12;
-const STEPS: usize = 250;
+const STEPS: usize = 200;
 const MAX_RECEIVES: u32 = 3;
+const DELAY_SECONDS: u64 = 10;
 
 /// A message that is neither deleted nor dead. Times are milliseconds since the start.
 #[derive(Debug, Default)]
@@ -22,6 +25,16 @@ struct Open {
     receives: u32,
     /// The handle of its last receive.
     handle: Value,
+}
+
+/// A reader beside the queues' own. It consumes as clients of `/v1` do.
+struct Reader {
+    topic: &'static str,
+    group: Option<&'static str>,
+    /// The first step at which it can come.
+    comes_at: usize,
+    /// The bodies that it must get.
+    owed: Vec<String>,
 }
 
 struct History {
@@ -38,6 +51,7 @@ struct History {
     received: Vec<Value>,
     /// The id and the time of the first message with each deduplication id.
     firsts: BTreeMap<u32, (Value, u64)>,
+    readers: Vec<Reader>,
 }
 
 #[test]
@@ -51,42 +65,108 @@ fn sq_12_14_16_20_21_22_queues_do_what_the_model_says() {
 }
 
 async fn run(seed: u64) {
-    let (mut bed, is_fifo) = (Bed::start().await, seed % 2 == 1);
+    let (mut bed, is_fifo) = (Bed::start_sweeping().await, seed % 2 == 1);
     let (queue, dead_queue) = if is_fifo { ("q.fifo", "dead.fifo") } else { ("q", "dead") };
     bed.create(dead_queue, json!({})).await;
     bed.create(queue, json!({ "RedrivePolicy": redrive(dead_queue, MAX_RECEIVES) })).await;
-    let (open, dead, received, firsts) = Default::default();
+    let (open, dead, received, firsts, readers) = Default::default();
     let rng = StdRng::seed_from_u64(seed);
     let mut history =
-        History { rng, queue, dead_queue, is_fifo, now: 0, sent: 0, open, dead, received, firsts };
-    for _ in 0..STEPS {
+        History { rng, queue, dead_queue, is_fifo, now: 0, sent: 0, open, dead, received, firsts, readers };
+    history.add_readers(&bed).await;
+    let first_receive = history.one_of(&[0, 40, 80]);
+    for step in 0..STEPS {
         match history.rng.random_range(0..100) {
+            30..78 | 94..98 if step < first_receive => history.let_others_read(&bed, step).await,
             0..30 => history.send(&bed).await,
             30..52 => history.receive(&bed).await,
             52..68 => history.delete(&bed).await,
             68..78 => history.hide(&bed).await,
-            78..88 => history.pass_time(&bed),
+            78..86 => history.pass_time(&bed),
+            86..88 => history.let_others_read(&bed, step).await,
             88..94 => history.count(&bed).await,
             94..97 => history.drain_dead(&bed).await,
             97 => history.purge(&bed).await,
             _ => {
                 history.count(&bed).await;
+                // A stop in order keeps visibility timeouts, handles and receive counts.
                 bed = bed.restart().await;
-                history.open.values_mut().for_each(|message| message.hidden_until = 0);
             }
         }
         history.bury();
     }
+    history.let_others_read(&bed, STEPS).await;
     history.count(&bed).await;
     history.drain_dead(&bed).await;
 }
 
+impl Reader {
+    /// Consumes and acks all that it is owed.
+    async fn drain(&mut self, bed: &Bed) {
+        let consumer = || {
+            let consumer = bed.session.consumer(self.topic).unwrap();
+            match self.group {
+                Some(group) => consumer.in_group(group, GroupStart::Latest),
+                None => consumer,
+            }
+        };
+        let begun = std::time::Instant::now();
+        while !self.owed.is_empty() {
+            assert!(begun.elapsed() < PATIENCE, "{:?} of {} misses {:?}", self.group, self.topic, self.owed);
+            let request = Consume { max: 100, max_bytes: 1 << 20, ..Consume::default() };
+            let deliveries = consumer().consume(request).await.unwrap();
+            if deliveries.is_empty() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            for delivery in deliveries {
+                let body = &delivery.record.payload;
+                let index = self.owed.iter().position(|owed| owed.as_bytes() == &body[..]);
+                self.owed.remove(index.unwrap_or_else(|| panic!("{} gives {body:?} again", self.topic)));
+                consumer().settle(delivery.receipt, Settle::Ack).await.unwrap();
+            }
+        }
+    }
+}
+
 impl History {
+    async fn add_readers(&mut self, bed: &Bed) {
+        let child = if self.is_fifo { "child.fifo" } else { "child" };
+        for (topic, group) in [(child, None), (self.queue, Some("audit")), (self.dead_queue, Some("audit"))] {
+            if self.rng.random_bool(0.4) {
+                continue;
+            }
+            if let Some(group) = group {
+                bed.session.consumer(topic).unwrap().create_group(group, GroupStart::Latest).await.unwrap();
+            } else {
+                bed.create(child, json!({})).await;
+                let parent = bed.session.topic(self.queue).await.unwrap();
+                bed.session.attach(&parent, &bed.session.topic(child).await.unwrap(), 0).await.unwrap();
+            }
+            let comes_at = self.one_of(&[0, 0, 120]);
+            self.readers.push(Reader { topic, group, comes_at, owed: Vec::new() });
+        }
+    }
+
+    /// Lets the other readers take what they are owed. Then it is time for retention to look.
+    async fn let_others_read(&mut self, bed: &Bed, step: usize) {
+        self.pass(bed, DELAY_SECONDS);
+        self.bury();
+        for reader in self.readers.iter_mut().filter(|reader| reader.comes_at <= step) {
+            reader.drain(bed).await;
+        }
+        self.pass(bed, 60);
+        self.bury();
+    }
+
     /// A message dies when its last lease ends.
     fn bury(&mut self) {
         let is_dead =
             |_: &String, one: &mut Open| one.receives >= MAX_RECEIVES && one.hidden_until <= self.now;
-        self.dead.extend(self.open.extract_if(.., is_dead).map(|(body, _)| body));
+        for (body, _) in self.open.extract_if(.., is_dead) {
+            let readers = self.readers.iter_mut().filter(|reader| reader.topic == self.dead_queue);
+            readers.for_each(|reader| reader.owed.push(body.clone()));
+            self.dead.push(body);
+        }
     }
 
     fn is_free(&self, message: &Open) -> bool {
@@ -94,8 +174,13 @@ impl History {
     }
 
     fn pass_time(&mut self, bed: &Bed) {
+        let seconds = self.one_of(&[1, 1, 5, 20, 100]);
+        self.pass(bed, seconds);
+    }
+
+    fn pass(&mut self, bed: &Bed, seconds: u64) {
         // The odd milliseconds keep each step away from the instant at which something is due.
-        let ms = 1000 * self.one_of(&[1, 1, 5, 20, 100]) + 3;
+        let ms = 1000 * seconds + 3;
         bed.clock.advance(Duration::from_millis(ms));
         self.now += ms;
     }
@@ -105,7 +190,8 @@ impl History {
     }
 
     async fn send(&mut self, bed: &Bed) {
-        let (delay, group) = (self.one_of(&[0, 0, 0, 0, 0, 10]), self.one_of(&['a', 'a', 'b', 'c']));
+        let (delay, group) =
+            (self.one_of(&[0, 0, 0, 0, 0, DELAY_SECONDS]), self.one_of(&['a', 'a', 'b', 'c']));
         let name = self.rng.random_range(0..60);
         self.sent += 1;
         let body = format!("{:04}{group}", self.sent);
@@ -123,6 +209,8 @@ impl History {
             None => {
                 assert!(self.firsts.values().all(|(earlier, _)| *earlier != id), "{body} is new");
                 self.firsts.insert(name, (id, self.now));
+                let readers = self.readers.iter_mut().filter(|reader| reader.topic != self.dead_queue);
+                readers.for_each(|reader| reader.owed.push(body.clone()));
                 self.open.insert(body, Open { group, due: self.now + 1000 * delay, ..Open::default() });
             }
         }

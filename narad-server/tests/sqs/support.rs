@@ -193,6 +193,7 @@ pub(crate) struct Bed {
     pub(crate) session: Session,
     pub(crate) clock: ManualClock,
     pub(crate) disk: SimDisk,
+    adjust: fn(&mut StoreOptions),
 }
 
 impl Deref for Bed {
@@ -233,7 +234,14 @@ impl Bed {
             .await
             .unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
-        Self { sqs: Sqs::on(&broker).await, session: broker.session(Caller::anybody()), broker, clock, disk }
+        Self {
+            sqs: Sqs::on(&broker).await,
+            session: broker.session(Caller::anybody()),
+            broker,
+            clock,
+            disk,
+            adjust,
+        }
     }
 
     pub(crate) async fn limit_bytes(&self, queue: &str, max_bytes: u64) {
@@ -263,7 +271,7 @@ impl Bed {
     pub(crate) async fn restart(self) -> Self {
         self.sqs.stop().await;
         self.broker.close(PATIENCE).await.unwrap();
-        Self::start_on(self.disk, self.clock, self.broker.access()).await
+        Self::open(self.disk, self.clock, self.broker.access(), self.adjust).await
     }
 
     /// Cuts the power, and starts another broker on the same disk.
@@ -272,7 +280,7 @@ impl Bed {
         self.sqs.serving.abort();
         let (killed, access) = (self.broker.clone(), self.broker.access());
         tokio::spawn(async move { killed.close(Duration::ZERO).await });
-        Self::start_on(self.disk, self.clock, access).await
+        Self::open(self.disk, self.clock, access, self.adjust).await
     }
 }
 
