@@ -46,11 +46,11 @@ const HEADERS: [&str; 8] = [
     "host: localhost",
     "host: elsewhere",
     "host: localhost\r\norigin: http://elsewhere",
-    "narad-header-a: 1\r\nnarad-header-a: 2",
-    "narad-header-: 1",
-    "content-encoding: gzip",
-    "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
-    "idempotency-key: once",
+    "host: localhost\r\nnarad-header-a: 1\r\nnarad-header-a: 2",
+    "host: localhost\r\nnarad-header-: 1",
+    "host: localhost\r\ncontent-encoding: gzip",
+    "host: localhost\r\ntraceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+    "host: localhost\r\nidempotency-key: once",
 ];
 const REQUESTS: [(&str, &str); 11] = [
     ("t/produce?key=first", "1"),
@@ -111,7 +111,7 @@ async fn a_repeated_ack_is_no_produce() {
 async fn each_produce_sees_the_current_topic_grants_and_password() {
     let (narad, grants) = (Secured::start().await, json!([{"action": "produce", "patterns": ["t"]}]));
     narad.user("ann", "secret", grants).await;
-    let login = format!("authorization: Basic {}", STANDARD.encode("ann:secret"));
+    let login = format!("host: localhost\r\nauthorization: Basic {}", STANDARD.encode("ann:secret"));
     let mut producer = Producer::new(&narad.0, &login).await;
     assert_eq!(producer.status().await, 404);
 

@@ -4,7 +4,7 @@
 
 use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc};
 
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use narad_broker::front_end::Stop;
@@ -15,6 +15,7 @@ use super::{
     bodies::{Arriving, RequestBody, ResponseBody},
     self_wake, simple,
     timed_io::{Activity, Socket, TimedIo, Times},
+    validity,
 };
 use crate::{Link, Peer, protocol::Protocol, settings::Http};
 
@@ -122,17 +123,17 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
         }
         let rest = &Mutex::new(Some(rest));
         let service = service_fn(move |request: Request<Incoming>| {
-            let unwritten = match rest.lock().take() {
+            let ready = match rest.lock().take() {
                 Some(Rest::Response(response)) => Some(response),
                 _ => {
                     activity.request_began();
-                    None
+                    validity::check(&request).err().map(IntoResponse::into_response)
                 }
             };
             let request = request.map(|body| Arriving::new(body, Arc::clone(&activity)));
             let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
             async move {
-                let response = match unwritten {
+                let response = match ready {
                     Some(response) => response,
                     None => protocol.answer(request.map(RequestBody::Arriving), client, link).await,
                 };

@@ -5,5 +5,6 @@ mod connection;
 mod self_wake;
 mod simple;
 mod timed_io;
+mod validity;
 
 pub(crate) use connection::serve;

@@ -92,7 +92,7 @@ fn connect(stopper: &Stopper) -> (DuplexStream, Connection<DuplexStream, Mirror>
 }
 
 fn get(path: &str) -> String {
-    format!("GET {path} HTTP/1.1\r\n\r\n")
+    format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")
 }
 
 /// What happens after the client has sent everything.
@@ -142,7 +142,7 @@ async fn assert_as_hyper(pieces: &[&[u8]], then: Then) {
 #[tokio::test(start_paused = true)]
 async fn usual_requests_need_no_hyper() {
     let (mut client, mut connection) = connect(&Stopper::default());
-    let requests = [POST, &get("/204"), "GET /length HTTP/1.1\r\nConnection: Keep-Alive\r\n\r\n"];
+    let requests = [POST, &get("/204"), "GET /length HTTP/1.1\r\nhost: x\r\nConnection: Keep-Alive\r\n\r\n"];
     client.write_all(requests.concat().as_bytes()).await.unwrap();
     client.shutdown().await.unwrap();
 
@@ -176,11 +176,37 @@ async fn each_kind_of_request_is_read_as_hyper_does() {
         &format!("{}content-length: 5", "a: b\r\n".repeat(100)),
         &format!("a: {}\r\ncontent-length: 5", "b".repeat(9000)),
     ];
-    let requests = headers.map(|headers| format!("POST / HTTP/1.1\r\n{headers}\r\n\r\n0\r\n\r\n"));
-    let others =
-        ["HEAD /length HTTP/1.1\r\n\r\n", "GET / HTTP/1.0\r\n\r\n", "\r\n", "GET http://x/ HTTP/1.1\n\n"];
+    let requests = headers.map(|headers| format!("POST / HTTP/1.1\r\nhost: x\r\n{headers}\r\n\r\n0\r\n\r\n"));
+    let others = [
+        "HEAD /length HTTP/1.1\r\nhost: x\r\n\r\n",
+        "GET / HTTP/1.0\r\n\r\n",
+        "\r\n",
+        "GET http://x/ HTTP/1.1\nhost: x\n\n",
+    ];
     for request in requests.iter().map(String::as_str).chain(others) {
         assert_as_hyper(&[[POST, request, POST].concat().as_bytes()], Then::HalfClose).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_runs_only_with_one_host_and_no_transfer_coding_but_chunked() {
+    for (head, status) in [
+        ("HTTP/1.0", "200"),
+        ("HTTP/1.1", "400"),
+        ("HTTP/1.1\r\nhost: x\r\nHost: x", "400"),
+        ("HTTP/1.0\r\nhost: x\r\nhost: y", "400"),
+        ("HTTP/1.1\r\nhost: x\r\ntransfer-encoding: Chunked", "200"),
+        ("HTTP/1.1\r\nhost: x\r\ntransfer-encoding: gzip", "400"),
+        ("HTTP/1.1\r\nhost: x\r\ntransfer-encoding: gzip, chunked", "501"),
+        ("HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked,chunked", "501"),
+        ("HTTP/1.1\r\nhost: x\r\ntransfer-encoding: gzip\r\ntransfer-encoding: chunked", "501"),
+    ] {
+        let request = format!("POST / {head}\r\n\r\n0\r\n\r\n");
+
+        let (lines, ran, _) = talk(&[request.as_bytes()], Then::HalfClose, false).await;
+
+        assert_eq!(lines[0].split(' ').nth(1), Some(status), "{head}");
+        assert_eq!(ran.len(), usize::from(status == "200"), "{head}");
     }
 }
 
@@ -240,7 +266,7 @@ async fn a_lease_goes_back_if_its_response_cannot_be_written() {
 async fn a_client_may_finish_a_refused_body_but_not_for_ever() {
     let (mut client, connection) = connect(&Stopper::default());
     let (server, began, mut answer) = (tokio::spawn(connection.serve()), Instant::now(), String::new());
-    client.write_all(b"POST /refuse HTTP/1.1\r\ncontent-length: 9000000\r\n\r\n").await.unwrap();
+    client.write_all(b"POST /refuse HTTP/1.1\r\nhost: x\r\ncontent-length: 9000000\r\n\r\n").await.unwrap();
 
     client.write_all(&vec![0; 5_000_000]).await.unwrap();
     client.read_to_string(&mut answer).await.unwrap();

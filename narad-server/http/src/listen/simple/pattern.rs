@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     fn head(query: &str, length: &str) -> String {
-        format!("POST /p{query} HTTP/1.1\r\nA: 1\r\nContent-Length: {length}\r\nB: 2\r\n\r\n")
+        format!("POST /p{query} HTTP/1.1\r\nHost: 1\r\nContent-Length: {length}\r\nB: 2\r\n\r\n")
     }
 
     #[test]

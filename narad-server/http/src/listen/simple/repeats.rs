@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     fn post(path: char) -> String {
-        format!("POST /{path} HTTP/1.1\r\ncontent-length: 2\r\n\r\n{path}{path}")
+        format!("POST /{path} HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n{path}{path}")
     }
 
     /// Reads requests that arrive at once, and learns every path but `/x`. Returns the path of each repeat, a dot for each

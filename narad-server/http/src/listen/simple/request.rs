@@ -1,4 +1,5 @@
-//! Reads simple requests: a `GET` or `POST` that arrives in one piece, without headers such as `Expect` or `Upgrade`.
+//! Reads simple requests: a `GET` or `POST` that arrives in one piece, with one `Host`, and without headers such as
+//! `Expect` or `Upgrade`.
 
 use std::{io, mem::MaybeUninit, ops::Range};
 
@@ -66,20 +67,26 @@ pub(super) fn parse_head(bytes: &Bytes) -> Option<(Request<()>, Range<usize>)> {
         _ => return None,
     };
     let (mut headers, mut length) = (HeaderMap::with_capacity(head.headers.len()), None);
+    let mut has_host = false;
     for line in &*head.headers {
         let name = HeaderName::from_bytes(line.name.as_bytes()).ok()?;
         match name {
             header::CONTENT_LENGTH if length.is_none() => length = Some(decimal(line.value)?),
+            header::HOST if !has_host => has_host = true,
             header::CONNECTION if line.value.eq_ignore_ascii_case(b"keep-alive") => {}
             header::CONTENT_LENGTH
             | header::CONNECTION
             | header::EXPECT
+            | header::HOST
             | header::TE
             | header::TRANSFER_ENCODING
             | header::UPGRADE => return None,
             _ => {}
         }
         headers.append(name, HeaderValue::from_maybe_shared(bytes.slice_ref(line.value)).ok()?);
+    }
+    if !has_host {
+        return None;
     }
     let end = start.checked_add(length.unwrap_or(0))?;
     let mut request = Request::new(());
