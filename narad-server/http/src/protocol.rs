@@ -15,6 +15,7 @@ use narad_broker::{
     front_end::{Held, Listener, Stop},
     security::Access,
 };
+use tokio::{net::TcpStream, time::timeout};
 
 use crate::{
     ApiError, CONSUME, Link, Peer, Routes, Tls,
@@ -61,7 +62,7 @@ pub async fn serve(
     stop: Stop,
 ) {
     let (protocol, settings) = (Arc::new(protocol), Arc::new(settings));
-    let serve = |stream, peer| {
+    let serve = |stream: TcpStream, peer| {
         let (protocol, settings, stop) = (Arc::clone(&protocol), Arc::clone(&settings), stop.clone());
         let tls = tls.clone();
         async move {
@@ -69,8 +70,12 @@ pub async fn serve(
             // Boxed, so that connections without TLS do not pay for the memory.
             let secured = Box::pin(async move {
                 let late = stop.has_begun();
+                let handshake = async {
+                    timeout(listen::first_byte_timeout(&settings, &stop), stream.peek(&mut [0])).await??;
+                    tls.accept(stream, settings.read_header_timeout.0).await
+                };
                 let accepted = tokio::select! {
-                    accepted = tls.accept(stream, settings.read_header_timeout.0) => accepted,
+                    accepted = handshake => accepted,
                     _ = stop.begun(), if !late => return,
                 };
                 match accepted {

@@ -21,7 +21,7 @@ pub struct Http {
     pub tls_key_file: Option<PathBuf>,
     /// A file with certificates of authorities, in PEM form. Clients then need a certificate from one of them.
     pub tls_client_ca_file: Option<PathBuf>,
-    /// A request's headers must be complete within this time of its first byte, or of the connection's start.
+    /// A request's headers must be complete within this time of its first byte, and so must a TLS handshake.
     pub read_header_timeout: WithUnits,
     /// A request's body must be complete within this time.
     pub read_timeout: WithUnits,

@@ -330,14 +330,30 @@ fn a_client_that_makes_no_handshake_is_cut_off() {
     let dir = tempfile::tempdir().unwrap();
     Authority::new(dir.path(), "a").issue(dir.path(), "server");
     let mut command = secured(dir.path());
-    command.env("NARAD_HTTP_READ_HEADER_TIMEOUT", "300ms");
-    let broker = Broker::spawn(command).unwrap();
-    for begin in [&b""[..], b"\x16\x03\x01"] {
+    command.env("NARAD_HTTP_IDLE_TIMEOUT", "300ms");
+    let mut for_a_slow_one = secured(dir.path());
+    for_a_slow_one.env("NARAD_HTTP_READ_HEADER_TIMEOUT", "300ms");
+    for (command, begin) in [(command, &b""[..]), (for_a_slow_one, &b"\x16\x03\x01"[..])] {
+        let broker = Broker::spawn(command).unwrap();
         let mut stream = TcpStream::connect(broker.url().strip_prefix("https://").unwrap()).unwrap();
         stream.write_all(begin).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        assert_eq!(stream.read(&mut [0; 16]).unwrap_or_default(), 0);
+        assert_eq!(stream.read(&mut [0; 16]).unwrap(), 0);
     }
+}
+
+#[test]
+fn a_connection_that_is_opened_in_advance_outlasts_the_time_for_a_handshake() {
+    let dir = tempfile::tempdir().unwrap();
+    Authority::new(dir.path(), "a").issue(dir.path(), "server");
+    let mut command = secured(dir.path());
+    command.env("NARAD_HTTP_READ_HEADER_TIMEOUT", "100ms");
+    let broker = Broker::spawn(command).unwrap();
+
+    let mut stream = TcpStream::connect(broker.url().strip_prefix("https://").unwrap()).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+
+    assert_eq!(stream.read(&mut [0; 16]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[cfg(target_os = "linux")]

@@ -115,7 +115,6 @@ async fn heads_are_limited_in_size_and_time() {
     );
     assert!(raw(&narad, &fits).await.starts_with("HTTP/1.1 200"));
     let start = Instant::now();
-    assert_eq!(raw(&narad, "").await, "");
     assert_eq!(raw(&narad, "GET /healthz HTTP/1.1\r\nhost:").await, "");
     assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
     let text =
@@ -128,6 +127,7 @@ async fn heads_are_limited_in_size_and_time() {
 async fn a_connection_that_is_kept_open_is_closed_after_its_idle_time_whatever_the_request_was() {
     let narad = Narad::start_with(|config| config.http.idle_timeout.0 = Duration::from_millis(300)).await;
     narad.create("t").await;
+    assert_eq!(raw(&narad, "").await, "");
     for request in [
         "GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n",
         "GET /nowhere HTTP/1.1\r\nhost: localhost\r\n\r\n",

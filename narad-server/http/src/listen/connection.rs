@@ -2,7 +2,7 @@
 //!
 //! hyper takes the connection over, for good, at the first request or response that is not [`simple`].
 
-use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc};
+use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use axum::response::{IntoResponse, Response};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -23,6 +23,13 @@ use crate::{Link, Peer, protocol::Protocol, settings::Http};
 const MAX_HEADER_LINES: usize = 200;
 /// A dummy request, which lets hyper write the response to a request that has run already.
 const STAND_IN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
+/// How long a client that connects during a shutdown may be silent.
+const LATE_SILENCE: Duration = Duration::from_secs(1);
+
+/// Returns how long a new connection may be silent. Load balancers open connections before they need them.
+pub(crate) fn first_byte_timeout(http: &Http, stop: &Stop) -> Duration {
+    if stop.has_begun() { LATE_SILENCE } else { http.idle_timeout.0 }
+}
 
 /// Serves `stream` until the client leaves, a time limit passes, or `stop` begins and the current request is answered.
 pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Socket + Unpin + Send>(
@@ -61,6 +68,7 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
     fn new(stream: S, peer: SocketAddr, protocol: Arc<P>, http: Arc<Http>, stop: Stop) -> Self {
         let times = Times {
             head: http.read_header_timeout.0,
+            first: first_byte_timeout(&http, &stop),
             idle: http.idle_timeout.0,
             // A client that reads none of its response for this long counts as gone.
             write: http.idle_timeout.0,

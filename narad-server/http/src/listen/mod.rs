@@ -7,4 +7,4 @@ mod simple;
 mod timed_io;
 mod validity;
 
-pub(crate) use connection::serve;
+pub(crate) use connection::{first_byte_timeout, serve};

@@ -37,8 +37,10 @@ pub(super) const JOINED: usize = 1 << 10;
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Times {
-    /// From the first byte of a head to its last. For the first head, from the start of the connection.
+    /// From the first byte of a head to its last.
     pub(super) head: Duration,
+    /// From the start of the connection to its first byte.
+    pub(super) first: Duration,
     /// From the end of a request to the first byte of the next.
     pub(super) idle: Duration,
     /// How long a write of the response may stall.
@@ -138,11 +140,11 @@ pub(super) struct TimedIo<S> {
 }
 
 impl<S> TimedIo<S> {
-    /// Returns the stream and its activity. The first head must be complete within its time limit from now. `link` is
+    /// Returns the stream and its activity. The first head must begin within its time limit from now. `link` is
     /// told when the client leaves or does not take an answer.
     pub(super) fn new(stream: S, times: Times, link: Link) -> (Self, Arc<Activity>) {
-        let by = Instant::now() + times.head;
-        let phase = Mutex::new(Phase::Head(by));
+        let by = Instant::now() + times.first;
+        let phase = Mutex::new(Phase::Idle(by));
         let activity = Arc::new(Activity { times, phase, is_body_unread: AtomicBool::new(false), link });
         let (of_io, read) = (Arc::clone(&activity), Box::pin(sleep_until(by)));
         let io = Self {

@@ -249,6 +249,18 @@ async fn silence_and_a_stop_end_a_connection_as_with_hyper() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_connection_may_be_silent_for_the_idle_timeout_unless_it_comes_during_a_stop() {
+    assert_eq!(talk(&[], Then::Silence, false).await.2, Http::default().idle_timeout.0.as_secs());
+
+    let (stopper, began) = (Stopper::default(), Instant::now());
+    stopper.begin(began);
+    let (_client, late) = connect(&stopper);
+
+    late.serve().await.unwrap_err();
+    assert_eq!(began.elapsed().as_secs(), LATE_SILENCE.as_secs());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lease_goes_back_if_its_response_cannot_be_written() {
     for path in ["/?lease", "/large?lease", "/stream?lease"] {
         let (mut client, connection) = connect(&Stopper::default());

@@ -8,8 +8,12 @@ impl Socket for tokio::io::DuplexStream {}
 
 impl Socket for BufWriter<tokio::io::DuplexStream> {}
 
-const TIMES: Times =
-    Times { head: Duration::from_secs(10), idle: Duration::from_secs(60), write: Duration::from_secs(60) };
+const TIMES: Times = Times {
+    head: Duration::from_secs(10),
+    first: Duration::from_secs(30),
+    idle: Duration::from_secs(60),
+    write: Duration::from_secs(60),
+};
 
 async fn waited(io: &mut TimedIo<tokio::io::DuplexStream>) -> (Duration, io::Result<usize>) {
     let start = Instant::now();
@@ -25,12 +29,18 @@ fn close_to(waited: Duration, limit: Duration) -> bool {
 async fn a_silent_client_and_a_slow_head_are_given_up() {
     let (mut client, server) = duplex(64);
     let (mut io, _) = TimedIo::new(server, TIMES, Link::default());
+    let (_silent, server) = duplex(64);
+    let (mut silent, _) = TimedIo::new(server, TIMES, Link::default());
+    tokio::time::advance(Duration::from_secs(13)).await;
+    client.write_all(b"GE").await.unwrap();
+    assert!(waited(&mut io).await.1.is_ok());
     tokio::time::advance(Duration::from_secs(4)).await;
-    client.write_all(b"GET").await.unwrap();
+    client.write_all(b"T").await.unwrap();
     assert!(waited(&mut io).await.1.is_ok());
     let (time, outcome) = waited(&mut io).await;
     assert_eq!(outcome.unwrap_err().kind(), io::ErrorKind::TimedOut);
     assert!(close_to(time, Duration::from_secs(6)), "bytes that trickle in buy no time: {time:?}");
+    assert!(close_to(waited(&mut silent).await.0, Duration::from_secs(7)));
 }
 
 #[tokio::test(start_paused = true)]
