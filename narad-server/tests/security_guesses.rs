@@ -59,8 +59,8 @@ async fn a_guess_counts_even_if_the_client_does_not_wait_for_its_answer() {
 async fn the_right_password_begins_anew() {
     let bed = bed().await;
     for round in 0..3 {
-        for _ in 0..4 {
-            assert!(!bed.knows("wrong").await.unwrap(), "{round}");
+        for guess in 0..4 {
+            assert!(!bed.knows(&format!("{round} {guess}")).await.unwrap(), "{round}");
         }
         // Let the verified password expire, so that the next attempt needs a hash and counts.
         bed.clock.advance(Duration::from_secs(5 * 60));
@@ -77,8 +77,8 @@ async fn a_new_password_gets_in_whatever_was_guessed_before() {
         bed.meta.update_user(NAME, change).await.unwrap()
     };
     let (second, third) = (give("second").await, give("third").await);
-    for _ in 0..5 {
-        assert!(!bed.knows("wrong").await.unwrap());
+    for guess in ["a", "b", "c", "d", "e"] {
+        assert!(!bed.knows(guess).await.unwrap());
     }
     let before = bed.authenticator.hashes();
     bed.authenticator.changed(&third, &"third".into());
@@ -121,8 +121,8 @@ async fn without_the_metadata_a_user_is_neither_let_in_nor_refused() {
 async fn a_password_that_another_node_has_set_gets_in_despite_old_guesses_and_old_clients() {
     let bed = bed().await;
     assert!(bed.knows("right").await.unwrap());
-    for _ in 0..5 {
-        assert!(!bed.knows("wrong").await.unwrap());
+    for guess in ["a", "b", "c", "d", "e"] {
+        assert!(!bed.knows(guess).await.unwrap());
     }
     bed.meta.update_user(NAME, UserChange::default()).await.unwrap();
     assert!(matches!(bed.knows("wrong").await, Err(AuthError::Throttled { .. })));
@@ -136,4 +136,32 @@ async fn a_password_that_another_node_has_set_gets_in_despite_old_guesses_and_ol
     }
     assert!(bed.knows("new").await.unwrap());
     assert_eq!(bed.authenticator.hashes() - before, 2);
+}
+
+#[tokio::test]
+async fn programs_that_repeat_old_passwords_slow_down_only_themselves() {
+    let bed = bed().await;
+    let before = bed.authenticator.hashes();
+
+    for round in 0..8 {
+        let (old, twin, older) = tokio::join!(bed.knows("old"), bed.knows("old"), bed.knows("older"));
+        assert!(!matches!(old, Ok(true)) && !matches!(twin, Ok(true)));
+        assert_eq!(matches!(older, Err(AuthError::Throttled { .. })), round >= 5, "{round}");
+    }
+
+    assert!(bed.knows("right").await.unwrap());
+    assert_eq!(bed.authenticator.hashes() - before, 3);
+}
+
+#[tokio::test]
+async fn a_password_that_was_wrong_gets_in_once_it_is_set() {
+    let bed = bed().await;
+    assert!(!bed.knows("next").await.unwrap());
+
+    let password = Some(bed.authenticator.hash("next".into()).await.unwrap());
+    let user = bed.meta.update_user(NAME, UserChange { password, ..UserChange::default() }).await.unwrap();
+    bed.authenticator.changed(&user, &"next".into());
+    bed.clock.advance(Duration::from_secs(5 * 60));
+
+    assert!(bed.knows("next").await.unwrap());
 }

@@ -1,6 +1,6 @@
 //! Checks passwords and API tokens. Only the first request of a client costs a hash.
 //!
-//! Keeps a little state for each existing user, and none for other names. A correct password is cached only as a
+//! Keeps a little state for each existing user, and none for other names. A password is cached only as a
 //! digest, made with a per-process key.
 
 use std::{sync::Arc, time::Duration};
@@ -12,9 +12,7 @@ use narad_meta::{MetaError, MetaStore, PasswordHash, User, UserName};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use crate::{
-    AccessKey, Caller, access_key, hasher::Hasher, quotas::whole_seconds, throttle::Throttle, token,
-};
+use crate::{AccessKey, Caller, access_key, guesses::Guesses, hasher::Hasher, quotas::whole_seconds, token};
 
 /// How long correct credentials are accepted without a new hash, counted from their last use.
 const REMEMBERED: Duration = Duration::from_secs(5 * 60);
@@ -70,10 +68,7 @@ struct Known {
     /// The version of the metadata at which the record was last known to be current.
     current_at: u64,
     verified: Option<Verified>,
-    /// The digest of the former password, and the hash that it has failed against. It is refused without a hash and
-    /// counts as no guess, so that clients that still send it do not lock out those with the new one.
-    former: Option<([u8; 32], PasswordHash)>,
-    throttle: Throttle,
+    guesses: Guesses,
     /// Only one password of a user is checked at a time, so that many clients that start together cost one hash.
     check_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -84,8 +79,7 @@ impl Known {
             user: Arc::new(user),
             current_at,
             verified: None,
-            former: None,
-            throttle: Throttle::default(),
+            guesses: Guesses::default(),
             check_lock: Arc::default(),
         }
     }
@@ -112,11 +106,11 @@ impl Authenticator {
         }))
     }
 
-    /// Returns the user `name` if `password` is correct. An unknown user and a wrong password take equally long and get
-    /// the same answer.
+    /// Returns the user `name` if `password` is correct. An unknown user and a new wrong password take equally long and
+    /// get the same answer.
     ///
     /// # Errors
-    /// `Throttled` after too many wrong passwords: then even the right one is refused, unless it was accepted in the
+    /// `Throttled` after too many different wrong passwords: then even the right one is refused, unless it was accepted in the
     /// last minutes. `Busy`; a failure of the metastore.
     pub async fn verify(&self, name: &str, password: &Secret) -> Result<Option<Arc<User>>, AuthError> {
         let Some(user) = self.find(name).await? else {
@@ -127,8 +121,10 @@ impl Authenticator {
         if self.0.is_verified(&user, &digest) {
             return Ok(Some(user));
         }
-        // Before taking the lock: a client that is throttled does not wait for others.
-        self.0.check_throttle(&user.name)?;
+        // Before taking the lock, so that a client that is refused holds up no others.
+        if self.0.is_known_as_wrong(&user, &digest)? {
+            return Ok(None);
+        }
         let (this, password) = (self.clone(), password.clone());
         // Runs to its end even if the client leaves, so that every guess counts.
         let trying = tokio::spawn(async move { this.try_password(&user.name, password, digest).await });
@@ -235,9 +231,7 @@ impl Authenticator {
         if self.0.is_verified(&user, &digest) {
             return Ok(Some(user));
         }
-        self.0.check_throttle(name)?;
-        let tried = Some((digest, user.password.clone()));
-        if self.0.known.get(name).is_some_and(|known| known.former == tried) {
+        if self.0.is_known_as_wrong(&user, &digest)? {
             return Ok(None);
         }
         let is_right = self.0.hasher.verify(password, user.password.clone()).await?;
@@ -246,14 +240,13 @@ impl Authenticator {
         let now = self.0.clock.monotonic();
         let Some(mut known) = self.0.known.get_mut(name) else { return Ok(None) };
         if !is_right {
-            if known.verified.as_ref().is_some_and(|verified| verified.digest == digest) {
-                known.former = tried;
-            } else if known.throttle.wrong(now) {
+            let was_right = known.verified.as_ref().is_some_and(|verified| verified.digest == digest);
+            if known.guesses.wrong(digest, &user.password, was_right, now) {
                 tracing::warn!(user = %name, "so many wrong passwords that further ones have to wait");
             }
             return Ok(None);
         }
-        known.throttle.right();
+        known.guesses.right();
         known.verified = Some(Verified { digest, hash: user.password.clone(), used: now });
         Ok(current)
     }
@@ -279,7 +272,7 @@ impl Authenticator {
         let mut known = self.0.known.entry(Arc::clone(&user.name)).or_insert_with(make);
         if known.user.version < user.version {
             if known.user.password != user.password {
-                known.throttle = Throttle::default();
+                known.guesses = Guesses::default();
             }
             known.user = Arc::new(user);
         }
@@ -308,13 +301,12 @@ impl Inner {
         is_it
     }
 
-    fn check_throttle(&self, name: &str) -> Result<(), AuthError> {
+    /// See [`Guesses::is_repeat`].
+    fn is_known_as_wrong(&self, user: &User, digest: &[u8; 32]) -> Result<bool, AuthError> {
         let now = self.clock.monotonic();
-        let Some(Err(wait)) = self.known.get(name).map(|known| known.throttle.check(now)) else {
-            return Ok(());
-        };
-        Err(AuthError::Throttled {
-            name: name.to_owned(),
+        let Some(mut known) = self.known.get_mut(&user.name) else { return Ok(false) };
+        known.guesses.is_repeat(digest, &user.password, now).map_err(|wait| AuthError::Throttled {
+            name: user.name.as_ref().to_owned(),
             retry_after: Duration::from_secs(whole_seconds(wait)),
         })
     }

@@ -10,6 +10,7 @@ mod authenticator;
 mod caller;
 mod compat;
 mod grants;
+mod guesses;
 mod hasher;
 mod password_file;
 pub mod quotas;

@@ -134,9 +134,9 @@ async fn five_wrong_passwords_then_one_try_every_twelve_seconds() {
     narad.user("ann", PASSWORD, json!([])).await;
     narad.user("bob", PASSWORD, json!([])).await;
     topics(&narad, "bob", PASSWORD).await.is(200);
-    for _ in 0..5 {
-        topics(&narad, "ann", "guess").await.error(401);
-        topics(&narad, "bob", "guess").await.error(401);
+    for guess in ["a", "b", "c", "d", "e"] {
+        topics(&narad, "ann", guess).await.error(401);
+        topics(&narad, "bob", guess).await.error(401);
     }
     let before = hashes(&narad);
     for password in ["guess", PASSWORD] {
@@ -178,11 +178,11 @@ async fn five_wrong_passwords_then_one_try_every_twelve_seconds() {
 async fn a_wrong_current_password_is_a_guess_like_any() {
     let (narad, _clock) = by_hand().await;
     narad.user("ann", PASSWORD, json!([])).await;
-    let guess = json!({"new_password": "x", "current_password": "guess"});
-    for _ in 0..5 {
-        narad.ask("ann", PASSWORD, Method::PUT, "/v1/users/ann/password", &guess).await.error(403);
+    let guess = |number: u8| json!({"new_password": "x", "current_password": number.to_string()});
+    for number in 0..5 {
+        narad.ask("ann", PASSWORD, Method::PUT, "/v1/users/ann/password", &guess(number)).await.error(403);
     }
-    narad.ask("ann", PASSWORD, Method::PUT, "/v1/users/ann/password", &guess).await.error(429);
+    narad.ask("ann", PASSWORD, Method::PUT, "/v1/users/ann/password", &guess(5)).await.error(429);
     let right = json!({"new_password": "x", "current_password": PASSWORD});
     narad.ask("ann", PASSWORD, Method::PUT, "/v1/users/ann/password", &right).await.is(204);
     topics(&narad, "ann", PASSWORD).await.error(429);
