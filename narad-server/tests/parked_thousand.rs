@@ -26,12 +26,12 @@ fn ticks(pid: u32) -> u64 {
     fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
 }
 
-/// Returns how many connections this process may open, at most `most`.
+/// Returns how many consumers of this process may wait, at most `most`.
 fn crowd(most: usize) -> usize {
     let hard = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard });
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    usize::try_from(files / 2).unwrap().saturating_sub(50).min(most)
+    usize::try_from(files / 8 * 3).unwrap().saturating_sub(50).min(most)
 }
 
 async fn in_flight(client: &real_broker::Client, expected: usize) {

@@ -10,7 +10,7 @@ use narad_core::{
     units::secret::Secret,
 };
 use narad_produce_log::ThreadLender;
-use narad_security::{Access, AccessKey, Caller};
+use narad_security::{Access, AccessKey, Caller, quotas::InFlightLimit};
 
 use crate::{
     BrokerError,
@@ -27,7 +27,11 @@ use crate::{
 
 /// The broker. Cheap to clone. Call [`close`](Self::close) before the last handle is dropped.
 #[derive(Clone)]
-pub struct Broker(pub(crate) Arc<Parts>);
+pub struct Broker(
+    pub(crate) Arc<Parts>,
+    /// Limits the consumes of each caller at one front end, if that has too few connections for the broker's limit.
+    Option<Arc<InFlightLimit>>,
+);
 
 impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -86,7 +90,7 @@ impl Broker {
     ) -> Result<Self, BrokerError> {
         let settings = common.settings.clone();
         let shards = Shards::open(runtime.clone(), common, open_disk).await?;
-        Ok(Self(Arc::new(Parts::on(shards, runtime, settings).await?)))
+        Ok(Self(Arc::new(Parts::on(shards, runtime, settings).await?), None))
     }
 
     /// Opens a node of `cluster`. It has no shards until the returned host gets some.
@@ -104,7 +108,7 @@ impl Broker {
         let common = Common::new(registry, settings.clone(), adjust);
         let shards = Shards::open_node(runtime.clone(), common, cluster).await?;
         let host = ShardHost(Arc::clone(&shards));
-        Ok((Self(Arc::new(Parts::on(shards, runtime, settings).await?)), host))
+        Ok((Self(Arc::new(Parts::on(shards, runtime, settings).await?), None), host))
     }
 
     /// Returns the cluster as this node sees it. `None` for a single broker.
@@ -127,9 +131,19 @@ impl Broker {
         self.0.shards.advertise(front_end, addr);
     }
 
+    /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three
+    /// quarters of them, unless consumes in flight have no limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_connections(&self, connections: u32) -> Self {
+        let share = (connections - connections.div_ceil(4)).max(1);
+        let is_stricter = share < self.0.shards.common.settings.max_consumes_in_flight;
+        Self(Arc::clone(&self.0), is_stricter.then(|| Arc::new(InFlightLimit::new(share))))
+    }
+
     /// Returns a session for `caller`.
     pub fn session(&self, caller: Caller) -> Session {
-        Session::new(Arc::clone(&self.0), caller)
+        Session::new(Arc::clone(&self.0), caller, self.1.clone())
     }
 
     /// The name of this node.

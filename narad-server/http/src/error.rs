@@ -67,7 +67,9 @@ impl From<BrokerError> for ApiError {
             tracing::error!(%error, "a request failed");
         }
         let retry_after = error.retry_after().map(|after| u32::try_from(after.as_secs()).unwrap_or(u32::MAX));
-        Self { status: status_of(kind), message: error.to_string(), retry_after, close: false }
+        // A client that kept the connection for its next try would still take it from others.
+        let close = matches!(error, BrokerError::TooManyInFlight { .. });
+        Self { status: status_of(kind), message: error.to_string(), retry_after, close }
     }
 }
 

@@ -141,7 +141,8 @@ impl Bound {
                     if !["http", "metrics"].contains(&&*name) {
                         broker.advertise(&name, &advertise.unwrap_or_else(|| reached_at(addr, host)));
                     }
-                    Ok(Listening { name, addr, serving: serve(listener, broker.clone(), stop.clone()) })
+                    let serving = serve(listener, broker.for_connections(connections), stop.clone());
+                    Ok(Listening { name, addr, serving })
                 }
                 Err(source) => Err(ServeError::Listen { front_end: name, source }),
             }

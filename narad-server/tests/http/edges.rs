@@ -204,6 +204,31 @@ async fn consumes_in_flight_are_limited_for_each_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_waiting_consumes_of_one_client_leave_a_quarter_of_the_connections() {
+    let narad = Narad::start_with(|config| {
+        config.http.max_connections = 8;
+        config.http.max_consume_wait.0 = Duration::from_secs(600);
+    })
+    .await;
+    narad.create("t").await;
+    let (consume, mut workers) =
+        ("GET /v1/topics/t/consume?wait=10m HTTP/1.1\r\nhost: localhost\r\n\r\n", Vec::new());
+    for _ in 0..6 {
+        let mut worker = TcpStream::connect(narad.server.addr()).await.unwrap();
+        worker.write_all(consume.as_bytes()).await.unwrap();
+        workers.push(worker);
+    }
+    narad.until("/metrics", |metrics| metrics.text.contains("narad_http_requests_in_flight 7\n")).await;
+    narad.until("/v1/topics/t/consume", |answer| answer.status == 429).await;
+
+    let refused = raw(&narad, consume).await;
+
+    assert!(refused.starts_with("HTTP/1.1 429") && refused.contains("6 requests"), "{refused}");
+    narad.post("/v1/topics/t/produce", "x").await.is(202);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_node_is_the_clusters_one_member() {
     let narad = Narad::start().await;
     let members = narad.get("/v1/cluster/members").await.is(200).json();

@@ -7,7 +7,10 @@ use std::{
 
 use bytes::Bytes;
 use narad_meta::Action;
-use narad_security::{Caller, quotas::Identity};
+use narad_security::{
+    Caller,
+    quotas::{Identity, InFlightLimit},
+};
 
 use crate::{BrokerError, messages::Payer, parts::Parts};
 
@@ -20,11 +23,13 @@ pub struct Session {
     pub(super) parts: Arc<Parts>,
     pub(super) caller: Caller,
     pub(super) address: IpAddr,
+    /// The front end's own limit of consumes in flight.
+    pub(super) consumes: Option<Arc<InFlightLimit>>,
 }
 
 impl Session {
-    pub(crate) fn new(parts: Arc<Parts>, caller: Caller) -> Self {
-        Self { parts, caller, address: Ipv4Addr::UNSPECIFIED.into() }
+    pub(crate) fn new(parts: Arc<Parts>, caller: Caller, consumes: Option<Arc<InFlightLimit>>) -> Self {
+        Self { parts, caller, address: Ipv4Addr::UNSPECIFIED.into(), consumes }
     }
 
     /// Sets the caller's address. While security is off, requests in flight are counted by address.

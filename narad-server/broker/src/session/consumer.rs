@@ -29,7 +29,8 @@ pub struct Consumer<'a> {
     pub(super) topic: &'a str,
     /// The group, and its start position in case it must be created. `None` for the default group.
     pub(super) group: Option<(&'a str, GroupStart)>,
-    slot: OnceLock<Slot>,
+    /// Its places in the limits of the broker and of the front end.
+    slot: OnceLock<(Slot, Option<Box<Slot>>)>,
 }
 
 impl Session {
@@ -257,8 +258,12 @@ impl<'a> Consumer<'a> {
     pub(super) fn take_slot(&self) -> Result<(), BrokerError> {
         if self.slot.get().is_none() {
             let slot = self.session.parts.users.consumes.take(self.session.identity())?;
+            let of_front_end = match &self.session.consumes {
+                Some(limit) => Some(Box::new(limit.take(self.session.identity())?)),
+                None => None,
+            };
             // Another call may have set a slot meanwhile; this one is then released.
-            drop(self.slot.set(slot));
+            drop(self.slot.set((slot, of_front_end)));
         }
         Ok(())
     }
