@@ -26,7 +26,7 @@ use tracing::{Instrument, Span};
 
 use crate::{
     actions::{self, Action, Context, State},
-    fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, UNKNOWN_KEY},
+    fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, THROTTLED, UNKNOWN_KEY},
     message::MAX_BYTES,
     signature::Signature,
     wire::{self, Dialect, Output},
@@ -174,8 +174,8 @@ impl Protocol for Service {
         let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");
         *self.counts.lock().entry((action, code)).or_default() += 1;
         let mut response = wire::write(dialect, action, outcome);
-        if session.is_none() {
-            // The body may not have been read.
+        if session.is_none() || code == THROTTLED.query {
+            // The body may not have been read. Or the client has too many receives, and must leave connections to others.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         spans::answered(&span, response.status().as_u16());
