@@ -168,6 +168,13 @@ impl Broker {
         let _ = blocking(move || runtime.spare_descriptors()).await;
     }
 
+    /// Makes [`readiness`](Self::readiness) fail from now on, so that load balancers send no more clients. The broker
+    /// goes on serving.
+    #[doc(hidden)]
+    pub fn announce_stop(&self) {
+        self.0.observer.announce_stop();
+    }
+
     /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted, and
     /// leases can still be settled. Those that are open at the [`close`](Self::close) go on after the next start.
     pub fn stop_consumes(&self) {
@@ -264,7 +271,7 @@ impl Broker {
 
 /// Reports.
 impl Broker {
-    /// Returns whether the startup has finished, and what does not work.
+    /// Returns whether the broker should get clients, and what does not work.
     pub async fn readiness(&self) -> Readiness {
         self.0.observer.readiness().await
     }

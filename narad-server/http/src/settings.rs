@@ -27,7 +27,10 @@ pub struct Http {
     pub read_timeout: WithUnits,
     /// A connection without a request is closed after this time. Keep it above the idle timeout of a load balancer.
     pub idle_timeout: WithUnits,
-    /// How long a shutdown may take. At least `max_consume_wait`.
+    /// How long all listeners still serve at a stop, while `/readyz` fails. Keep it above the time that a load balancer
+    /// needs to notice that.
+    pub shutdown_delay: WithUnits,
+    /// How long a shutdown may take after `shutdown_delay`. At least `max_consume_wait`.
     pub shutdown_grace: WithUnits,
     /// The longest `wait` of a consume; longer ones are clamped to it.
     pub max_consume_wait: WithUnits,
@@ -60,6 +63,7 @@ impl Default for Http {
             read_header_timeout: WithUnits::seconds(10),
             read_timeout: WithUnits::seconds(30),
             idle_timeout: WithUnits::seconds(75),
+            shutdown_delay: WithUnits::seconds(0),
             shutdown_grace: WithUnits::seconds(10),
             max_consume_wait: WithUnits::seconds(10),
             max_header_bytes: 65_536,

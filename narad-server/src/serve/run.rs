@@ -11,7 +11,7 @@ use std::{
 
 use narad_broker::{check_plugins, security::Access};
 use narad_core::units::secret::Secret;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{Builder, ServeError, Server, bucket::is_replaced, limits, service_manager, signals};
 use crate::{
@@ -126,9 +126,15 @@ pub(crate) async fn run_built(
         () = server.replaced() => return Err(start_over(program)),
         error = server.failed() => outcome = Err(error),
     }
-    service_manager::stops(grace);
+    let delay = server.announce_stop();
+    service_manager::stops(delay + grace);
+    // A node that has failed cannot serve.
+    if outcome.is_ok() && !delay.is_zero() {
+        tracing::info!(?delay, "serving until load balancers have noticed; a second signal ends this wait");
+        _ = timeout(delay, signals.first()).await;
+    }
     let end = Instant::now() + grace;
-    match server.shutdown().await {
+    match server.stop().await {
         Ok(()) => tracing::info!("ended"),
         // This is not a failure of the process. For example, a full disk may prevent saving exact positions, and the
         // next start recovers them.

@@ -49,6 +49,7 @@ pub struct Server {
     broker: Broker,
     bucket: Option<Bucket>,
     node: Option<Node>,
+    delay: Duration,
     grace: Duration,
 }
 
@@ -166,6 +167,7 @@ impl Server {
                     broker,
                     bucket: None,
                     node: None,
+                    delay: config.http.shutdown_delay.0,
                     grace,
                 })
             }
@@ -226,14 +228,28 @@ impl Server {
         Arc::new(self.broker.clone())
     }
 
-    /// Shuts the server down within `http.shutdown_grace`. Waiting consume requests get an empty answer, running
-    /// requests are finished, and everything is closed. A node hands its shards over first.
+    /// Fails `/readyz`, and serves for `http.shutdown_delay`. Then shuts the server down within `http.shutdown_grace`:
+    /// waiting consume requests get an empty answer, running requests are finished, and everything is closed. A node
+    /// hands its shards over first.
     ///
     /// If the time is too short, this is logged, and the next start does the rest.
     ///
     /// # Errors
     /// Something could not be closed. All acknowledged messages are still on disk.
-    pub async fn shutdown(mut self) -> Result<(), ServeError> {
+    pub async fn shutdown(self) -> Result<(), ServeError> {
+        tokio::time::sleep(self.announce_stop()).await;
+        self.stop().await
+    }
+
+    /// Tells load balancers and clients to go elsewhere. Returns how long to serve until they have noticed.
+    pub(super) fn announce_stop(&self) -> Duration {
+        self.broker.announce_stop();
+        self.stopper.announce();
+        self.delay
+    }
+
+    /// The part of [`shutdown`](Self::shutdown) after the delay.
+    pub(super) async fn stop(mut self) -> Result<(), ServeError> {
         let end = Instant::now() + self.grace;
         let Some(mut node) = self.node.take() else { return self.close(end).await };
         node.leave(self.grace * 3 / 4).await;

@@ -13,8 +13,14 @@ use serde_json::json;
 use crate::http_support::Narad;
 
 /// Settings with a unit in the value.
-const WITH_UNITS: [&str; 5] =
-    ["read_header_timeout", "read_timeout", "idle_timeout", "shutdown_grace", "max_consume_wait"];
+const WITH_UNITS: [&str; 6] = [
+    "read_header_timeout",
+    "read_timeout",
+    "idle_timeout",
+    "shutdown_delay",
+    "shutdown_grace",
+    "max_consume_wait",
+];
 
 /// Settings in milliseconds, by section.
 const IN_MS: [(&str, &str); 5] = [

@@ -35,6 +35,7 @@ mod releases;
 mod repeated_requests;
 mod serve_secured;
 mod service_manager;
+mod signals;
 #[cfg(target_os = "linux")]
 mod slow_bodies;
 mod st_06_descriptor_limit;

@@ -8,7 +8,7 @@ use std::{
 use narad_bucket::testkit::Faults;
 use narad_cluster::{Coordinator, Network};
 use narad_core::{disk::DiskExt, testkit::SimDisk};
-use narad_server::broker::{Consume, ErrorKind, PartitionId, Settle, cluster::Order};
+use narad_server::broker::{Consume, ErrorKind, PartitionId, Readiness, Settle, cluster::Order};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -47,6 +47,27 @@ async fn cl_13_the_leader_keeps_shard_0_while_another_node_opens_a_shard() {
     assert_eq!(cluster.owners()[0], "a");
     drop(opening);
     until("shard 0 follows", async || ["b", "c"].contains(&cluster.owners()[0])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_node_is_not_ready_while_another_can_take_its_clients() {
+    let mut cluster = start(calm()).await;
+    let (session, broker) = (cluster.session("b"), cluster.nodes["b"].broker.clone());
+    let is_ready = async || matches!(broker.readiness().await, Readiness::Ready { .. });
+
+    for (order, ready) in [
+        (Order::Drain("b".to_owned()), false),
+        (Order::CancelDrain("b".to_owned()), true),
+        (Order::Drain("b".to_owned()), false),
+    ] {
+        session.order(order).await.unwrap();
+        until("the readiness follows the order", async || is_ready().await == ready).await;
+    }
+    cluster.settle().await;
+    cluster.stop("c").await;
+    cluster.stop("a").await;
+
+    until("the last node is ready", is_ready).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

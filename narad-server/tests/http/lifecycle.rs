@@ -51,6 +51,17 @@ async fn parked_consumers_are_answered_at_once_when_it_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_shutdown_ends_by_itself_after_its_delay() {
+    let delay = Duration::from_millis(500);
+    let narad = Narad::start_with(|config| config.http.shutdown_delay.0 = delay).await;
+    let start = Instant::now();
+
+    narad.stop().await;
+
+    assert!(start.elapsed() >= delay);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn produces_under_way_are_finished_or_refused_never_lost() {
     let narad = Arc::new(Narad::start().await);
     narad.create("t").await;

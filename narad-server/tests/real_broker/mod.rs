@@ -168,10 +168,25 @@ impl Broker {
         self.child.wait().unwrap();
     }
 
+    /// Sends a signal, such as `-HUP`.
+    pub fn signal(&self, signal: &str) {
+        assert!(Command::new("kill").args([signal, &self.pid().to_string()]).status().unwrap().success());
+    }
+
+    /// Waits until the broker has written `text` to standard error.
+    pub async fn until_said(&self, text: &str) {
+        for _ in 0..3000 {
+            if self.said().contains(text) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        panic!("the broker never said {text:?}: {}", self.said());
+    }
+
     /// Sends SIGTERM and returns the exit status.
     pub async fn terminate(mut self) -> ExitStatus {
-        let kill = Command::new("kill").arg(self.child.id().to_string()).status().unwrap();
-        assert!(kill.success());
+        self.signal("-TERM");
         for _ in 0..1500 {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;

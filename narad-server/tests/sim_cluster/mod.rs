@@ -197,6 +197,10 @@ impl SimCluster {
             match broker.readiness().await {
                 Readiness::Ready { degraded }
                     if !degraded.iter().any(is_of_cluster) && broker.cluster() == Some(view.clone()) => {}
+                Readiness::Starting { reason }
+                    if reason.starts_with("this node is drained")
+                        && !reason.split("; ").any(|trouble| is_of_cluster(&trouble.to_owned()))
+                        && broker.cluster() == Some(view.clone()) => {}
                 other => return Some(format!("{name} is {other:?}, and sees {:?}", broker.cluster())),
             }
         }

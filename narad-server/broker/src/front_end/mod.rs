@@ -8,9 +8,9 @@
 //! 1. It binds the address of each front end. If one is taken, the start fails before the data directory is touched.
 //! 2. It opens the data directory, listens, calls [`FrontEnd::serve`], and creates the first user if there is none.
 //! 3. It runs the future that `serve` has returned, until the server shuts down.
-//! 4. At a shutdown, [`Stop`] begins and waiting consumes return without messages. Requests can finish until the
-//!    deadline.
-//! 5. It closes the broker.
+//! 4. It [announces](Stop::is_announced) a shutdown. The broker is not ready any more, and serves for a set time.
+//! 5. [`Stop`] begins and waiting consumes return without messages. Requests can finish until the deadline.
+//! 6. It closes the broker.
 //!
 //! What the parts of a front end call:
 //!

@@ -10,24 +10,53 @@ use tokio::{sync::watch, task::unconstrained, time::Instant};
 
 /// Tells a front end when the server shuts down. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Stop(watch::Receiver<Option<Instant>>);
+pub struct Stop(watch::Receiver<Stage>);
 
 /// Signals the shutdown to every [`Stop`] that it created. If it is dropped first, they never see a shutdown.
 #[derive(Debug)]
-pub struct Stopper(watch::Sender<Option<Instant>>);
+pub struct Stopper(watch::Sender<Stage>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Serving,
+    Announced,
+    /// Requests may finish until this time.
+    Begun(Instant),
+}
+
+impl Stage {
+    fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::Begun(deadline) => Some(deadline),
+            Self::Serving | Self::Announced => None,
+        }
+    }
+}
 
 impl Stop {
+    /// Returns true once a shutdown is announced, or has begun. Serve as usual, but tell clients not to keep their
+    /// connections: a load balancer can send only new ones elsewhere.
+    pub fn is_announced(&self) -> bool {
+        self.stage() != Stage::Serving
+    }
+
     /// Returns true once the shutdown has begun.
     pub fn has_begun(&self) -> bool {
+        self.stage().deadline().is_some()
+    }
+
+    fn stage(&self) -> Stage {
         // Each request asks, and `borrow` takes a lock that all of them share.
-        !matches!(self.0.has_changed(), Ok(false)) && self.0.borrow().is_some()
+        if matches!(self.0.has_changed(), Ok(false)) { Stage::Serving } else { *self.0.borrow() }
     }
 
     /// Waits for the shutdown. Returns its deadline: requests that are not finished by then are cut off.
     pub async fn begun(&self) -> Instant {
-        let mut deadline = self.0.clone();
+        let mut stage = self.0.clone();
         // Unconstrained, so that `Pending` always means that the channel has the waker.
-        let mut waiting = pin!(unconstrained(async move { *deadline.wait_for(Option::is_some).await.ok()? }));
+        let mut waiting = pin!(unconstrained(async move {
+            stage.wait_for(|stage| stage.deadline().is_some()).await.ok()?.deadline()
+        }));
         let mut registered: Option<Waker> = None;
         let changed = poll_fn(|cx| {
             // Each event of a connection polls this future, and polling `waiting` takes a lock that all of them share.
@@ -47,24 +76,29 @@ impl Stop {
 
 impl Default for Stopper {
     fn default() -> Self {
-        Self(watch::Sender::new(None))
+        Self(watch::Sender::new(Stage::Serving))
     }
 }
 
 impl Stopper {
     /// Returns a `Stop` for a front end.
     pub fn stop(&self) -> Stop {
-        let mut deadline = self.0.subscribe();
-        // `has_begun` looks only at a deadline that counts as unseen.
-        if deadline.borrow().is_some() {
-            deadline.mark_changed();
+        let mut stage = self.0.subscribe();
+        // A `Stop` looks only at a stage that counts as unseen.
+        if *stage.borrow() != Stage::Serving {
+            stage.mark_changed();
         }
-        Stop(deadline)
+        Stop(stage)
+    }
+
+    /// Announces the shutdown, unless it has begun: see [`Stop::is_announced`].
+    pub fn announce(&self) {
+        self.0.send_modify(|stage| *stage = stage.deadline().map_or(Stage::Announced, Stage::Begun));
     }
 
     /// Begins the shutdown. Requests may finish until `deadline`.
     pub fn begin(&self, deadline: Instant) {
-        self.0.send_replace(Some(deadline));
+        self.0.send_replace(Stage::Begun(deadline));
     }
 }
 
@@ -76,7 +110,9 @@ mod tests {
     fn every_stop_sees_the_shutdown_and_a_dropped_stopper_is_none() {
         let stopper = Stopper::default();
         let early = stopper.stop();
-        assert!(!early.has_begun());
+        assert!(!early.has_begun() && !early.is_announced());
+        stopper.announce();
+        assert!(!early.has_begun() && early.is_announced() && stopper.stop().is_announced());
 
         stopper.begin(Instant::now());
         let late = stopper.stop();

@@ -1,6 +1,9 @@
 //! Reports whether the broker is ready, and what does not work.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use super::Observer;
 use crate::{BrokerError, shard::Readiness, topics::TopicEntry};
@@ -9,10 +12,22 @@ use crate::{BrokerError, shard::Readiness, topics::TopicEntry};
 const FULL_FOR: Duration = Duration::from_secs(120);
 
 impl Observer {
+    /// Makes the broker not ready, for good.
+    pub(crate) fn announce_stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the readiness of the shard, and adds what is wrong with topics.
     pub(crate) async fn readiness(&self) -> Readiness {
+        if self.is_stopping.load(Ordering::Relaxed) {
+            return Readiness::Starting { reason: "the server is shutting down".to_owned() };
+        }
         let mut readiness = self.shards.readiness().await;
         if let Readiness::Ready { degraded } = &mut readiness {
+            if self.shards.is_drained() {
+                degraded.insert(0, "this node is drained".to_owned());
+                return Readiness::Starting { reason: degraded.join("; ") };
+            }
             let topics = self.topics.all();
             for entry in &topics {
                 degraded.extend(self.missing_dead_letter_topic(entry).await);

@@ -1,6 +1,6 @@
 //! What the broker keeps for its reports.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use narad_core::runtime::Runtime;
 
@@ -14,13 +14,21 @@ pub(crate) struct Observer {
     pub(super) shards: Arc<Shards>,
     pub(super) activity: ActivityLog,
     pub(super) extra_series: ExtraSeries,
+    pub(super) is_stopping: AtomicBool,
 }
 
 impl Observer {
     /// Creates the observer. It samples the activity of the topics until it is dropped.
     pub(crate) fn start(runtime: &Runtime, topics: Arc<Topics>, shards: Arc<Shards>) -> Arc<Self> {
         let (activity, extra_series) = (ActivityLog::default(), ExtraSeries::default());
-        let observer = Arc::new(Self { runtime: runtime.clone(), topics, shards, activity, extra_series });
+        let observer = Arc::new(Self {
+            runtime: runtime.clone(),
+            topics,
+            shards,
+            activity,
+            extra_series,
+            is_stopping: AtomicBool::new(false),
+        });
         observer.shards.set_counts(Arc::<Self>::downgrade(&observer));
         observer.sample_periodically();
         observer

@@ -250,6 +250,14 @@ impl Shards {
         self.node.as_ref().map(|node| Arc::clone(&node.view.borrow()))
     }
 
+    /// Returns true if this node is drained, and another one can take its clients.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.view().is_some_and(|view| {
+            view.member(self.node_id()).is_some_and(|own| own.is_draining)
+                && view.members.iter().any(|other| !other.is_draining)
+        })
+    }
+
     pub(crate) async fn cluster_report(&self) -> Result<ClusterReport, BrokerError> {
         let view = View::clone(&*self.view().ok_or(BrokerError::NoCluster)?);
         let topics = self.meta.all_topics().await?;

@@ -4,7 +4,10 @@
 
 use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use axum::response::{IntoResponse, Response};
+use axum::{
+    http::{HeaderValue, header},
+    response::{IntoResponse, Response},
+};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use narad_broker::front_end::Stop;
@@ -111,8 +114,8 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
                     let request = request.map(RequestBody::Arrived);
                     io.run(pin!(protocol.answer(request, *client, link.clone()))).await?
                 };
-                // The last response before a stop must say that the connection closes.
-                let body = if stop.has_begun() { None } else { simple::take_body(&mut response) };
+                // A response before a stop must say that the connection closes.
+                let body = if stop.is_announced() { None } else { simple::take_body(&mut response) };
                 let Some(body) = body else { break Rest::Response(response) };
                 writer.encode(&response, body)
             };
@@ -130,6 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
             io.put_back(STAND_IN);
         }
         let rest = &Mutex::new(Some(rest));
+        let stop = &stop;
         let service = service_fn(move |request: Request<Incoming>| {
             let ready = match rest.lock().take() {
                 Some(Rest::Response(response)) => Some(response),
@@ -141,10 +145,13 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin + Send, P: Protocol> Connection<
             let request = request.map(|body| Arriving::new(body, Arc::clone(&activity)));
             let (protocol, link, activity) = (Arc::clone(&protocol), link.clone(), Arc::clone(&activity));
             async move {
-                let response = match ready {
+                let mut response = match ready {
                     Some(response) => response,
                     None => protocol.answer(request.map(RequestBody::Arriving), client, link).await,
                 };
+                if stop.is_announced() {
+                    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                }
                 Ok::<_, Infallible>(response.map(|body| ResponseBody { body, activity }))
             }
         });

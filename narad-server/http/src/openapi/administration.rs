@@ -435,7 +435,7 @@ pub(super) static ROUTES: &[Route] = &[
         handlers: || get(health::ready),
         operations: &[Operation {
             id: "ready",
-            summary: "Whether every partition was opened",
+            summary: "Whether every partition was opened, and the server is neither drained nor stopping",
             answers: &[Answer::json(200, "It is", |answers| answers.subschema_for::<health::Ready>())],
             errors: &[503],
             open: true,
