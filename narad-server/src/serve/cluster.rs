@@ -76,7 +76,7 @@ impl Node {
         };
         let on_wait = |reason: String| {
             tracing::warn!(reason, "this node waits for its cluster");
-            service_manager::stands_by();
+            service_manager::waits_for_cluster(&reason);
         };
         let (node, broker) =
             Box::pin(narad_cluster::Node::join(services, options, open, on_wait)).await.map_err(failure)?;

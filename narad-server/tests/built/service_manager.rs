@@ -101,6 +101,33 @@ async fn for_the_manager_a_standby_has_started() {
     assert!(active.terminate().await.success());
 }
 
+#[cfg(feature = "cluster")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_manager_hears_why_a_node_waits() {
+    use crate::simulated_s3::{SimulatedS3, URL};
+
+    let (store, dir) = (SimulatedS3::start(Duration::ZERO).await, tempfile::tempdir().unwrap());
+    // Bound, so that no other server gets the port. It does not listen.
+    let etcd = tokio::net::TcpSocket::new_v4().unwrap();
+    etcd.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let mut command = serve(&dir.path().join("data"));
+    store.give_to(&mut command).args(["--bucket", URL, "--advertise", "http://127.0.0.1:7942"]);
+    command.arg("--etcd").arg(format!("http://{}", etcd.local_addr().unwrap()));
+    command.env("NARAD_CLUSTER_ADDR", "127.0.0.1:0").env("NARAD_CLUSTER_SECRET", "x".repeat(32));
+    let manager = Manager::of(&mut command, dir.path());
+
+    let mut node = command.spawn().unwrap();
+    let report = manager.next();
+
+    node.kill().unwrap();
+    node.wait().unwrap();
+    let report = report.unwrap();
+    assert!(
+        report.contains("READY=1") && report.contains("STATUS=waiting for the cluster: etcd: "),
+        "{report}"
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_watchdog_hears_of_a_broker_whose_disk_hangs() {
     if !can_trace() {
