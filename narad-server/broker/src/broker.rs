@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use narad_core::{
     metrics::series::{Families, Source},
     plugin::Registry,
@@ -166,6 +167,16 @@ impl Broker {
         let runtime = self.0.runtime.clone();
         // There is nothing to do if this fails.
         let _ = blocking(move || runtime.spare_descriptors()).await;
+    }
+
+    /// Reads the keys of encrypted topics again. If new keys cannot be used, that is logged, and the old ones stay.
+    #[doc(hidden)]
+    pub fn reload_keys(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            for shard in self.0.shards.here() {
+                shard.reload_keys().await;
+            }
+        })
     }
 
     /// Makes [`readiness`](Self::readiness) fail from now on, so that load balancers send no more clients. The broker

@@ -3,7 +3,7 @@
 use std::{
     fmt, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -18,7 +18,7 @@ use rustls::{ServerConfig, crypto::ring};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::Mutex,
+    sync::{Mutex, OwnedMutexGuard},
     time::Instant,
 };
 use tokio_rustls::TlsAcceptor;
@@ -33,6 +33,9 @@ type Setting<'a> = (&'static str, Option<&'a Path>);
 
 /// The minimum interval between checks for changed files.
 const LOOK: Duration = Duration::from_secs(1);
+
+/// The certificates of all front ends. A signal is for the whole process.
+static ALL: RwLock<Vec<Weak<Tls>>> = RwLock::new(Vec::new());
 
 /// A configured TLS file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -129,7 +132,24 @@ impl Tls {
             tracing::warn!(file = %files.cert.display(), reason, "clients will refuse the TLS certificate");
         }
         let current = RwLock::new(current);
-        Ok(Some(Arc::new(Self { files, current, looked: Arc::new(Mutex::new(Instant::now())) })))
+        let tls = Arc::new(Self { files, current, looked: Arc::new(Mutex::new(Instant::now())) });
+        let mut all = ALL.write();
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(&tls));
+        Ok(Some(tls))
+    }
+
+    /// Reads the files of every listener of this process again. If new files cannot be used, that is logged, and the old
+    /// ones stay in use.
+    #[doc(hidden)]
+    pub async fn reload_all() {
+        let all: Vec<_> = ALL.read().iter().filter_map(Weak::upgrade).collect();
+        for tls in all {
+            match tokio::time::timeout(LOOK, Arc::clone(&tls.looked).lock_owned()).await {
+                Ok(looked) => tls.reload(looked).await,
+                Err(_) => tracing::warn!(file = %tls.files.cert.display(), "reading the TLS files hangs"),
+            }
+        }
     }
 
     /// Performs the TLS handshake on a connection.
@@ -169,10 +189,14 @@ impl Tls {
     /// Reloads the files if a check is due. If the new files cannot be used, the old ones stay in use.
     async fn look(self: &Arc<Self>) {
         // Another connection may already be checking.
-        let Ok(mut looked) = Arc::clone(&self.looked).try_lock_owned() else { return };
-        if looked.elapsed() < LOOK {
-            return;
+        if let Ok(looked) = Arc::clone(&self.looked).try_lock_owned()
+            && looked.elapsed() >= LOOK
+        {
+            self.reload(looked).await;
         }
+    }
+
+    async fn reload(self: &Arc<Self>, mut looked: OwnedMutexGuard<Instant>) {
         let tls = Arc::clone(self);
         // The thread keeps the lock. So if the files hang, for example on a dead mount, no second thread hangs too.
         let look = tokio::task::spawn_blocking(move || {

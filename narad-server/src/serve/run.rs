@@ -24,6 +24,7 @@ const FLUSH: Duration = Duration::from_secs(5);
 
 /// Runs the server until SIGTERM or SIGINT. Once it listens, it writes a line to standard error: `listening on
 /// http://HOST:PORT`, or `https://` with TLS. Each other front end has a line `NAME: listening on HOST:PORT`.
+/// SIGHUP makes it read certificates and keys again.
 ///
 /// If the shutdown cannot write everything to disk, this is logged and is not an error: all acknowledged messages are
 /// there.
@@ -31,7 +32,7 @@ const FLUSH: Duration = Duration::from_secs(5);
 /// # Errors
 /// The server could not start.
 pub async fn run(overrides: Overrides) -> Result<(), ServeError> {
-    Builder::new()?.run(overrides).await
+    Box::pin(Builder::new()?.run(overrides)).await
 }
 
 /// Replaces this process with a new one that starts as a standby. Returns only if that fails.
@@ -71,6 +72,7 @@ pub(crate) async fn run_built(
     flags: &[Flag],
     builder: Builder,
 ) -> Result<(), ServeError> {
+    let mut hangups = signals::Hangups::new().map_err(ServeError::Signals)?;
     let settings =
         config::read_with(&overrides, flags, &builder.sections().all(), config::environment()?, |storage| {
             check_plugins(builder.registry(), storage)
@@ -125,6 +127,7 @@ pub(crate) async fn run_built(
         signal = signals.first() => tracing::info!(signal, "shutting down"),
         () = server.replaced() => return Err(start_over(program)),
         error = server.failed() => outcome = Err(error),
+        never = hangups.reload_keys(server.broker()) => match never {},
     }
     let delay = server.announce_stop();
     service_manager::stops(delay + grace);

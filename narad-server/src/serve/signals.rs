@@ -1,8 +1,13 @@
-//! The signals that stop the server.
+//! The signals that stop the server, and SIGHUP, which makes it read certificates and keys again.
 
-use std::io;
+use std::{convert::Infallible, future::pending, io};
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use narad_broker::Broker;
+use narad_http::Tls;
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    task::JoinSet,
+};
 
 pub(super) struct Signals {
     terminate: Signal,
@@ -21,5 +26,34 @@ impl Signals {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",
         }
+    }
+}
+
+/// Handles SIGHUP.
+pub(super) struct Hangups {
+    /// Remembers a signal that comes before the broker is open.
+    for_keys: Signal,
+    _for_certificates: JoinSet<()>,
+}
+
+impl Hangups {
+    /// Installs the handler. From here on, each SIGHUP reads the certificates again, also those of a standby.
+    pub(super) fn new() -> io::Result<Self> {
+        let (mut hangup, mut task) = (signal(SignalKind::hangup())?, JoinSet::new());
+        task.spawn(async move {
+            while hangup.recv().await.is_some() {
+                tracing::info!(signal = "SIGHUP", "reading certificates and keys again");
+                Tls::reload_all().await;
+            }
+        });
+        Ok(Self { for_keys: signal(SignalKind::hangup())?, _for_certificates: task })
+    }
+
+    /// Reads the keys of encrypted topics again at each SIGHUP.
+    pub(super) async fn reload_keys(&mut self, broker: &Broker) -> Infallible {
+        while self.for_keys.recv().await.is_some() {
+            broker.reload_keys().await;
+        }
+        pending().await
     }
 }

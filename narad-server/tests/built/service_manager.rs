@@ -95,8 +95,10 @@ async fn for_the_manager_a_standby_has_started() {
     let mut standby = command.spawn().unwrap();
     let report = manager.hears("READY=1");
 
-    standby.kill().unwrap();
-    standby.wait().unwrap();
+    for signal in ["-HUP", "-TERM"] {
+        Command::new("kill").args([signal, &standby.id().to_string()]).status().unwrap();
+    }
+    assert!(standby.wait().unwrap().success(), "SIGHUP does not kill a standby");
     assert!(report.contains("STATUS=standby"), "{report}");
     assert!(active.terminate().await.success());
 }

@@ -325,6 +325,34 @@ fn files_that_cannot_be_used_are_named_at_the_start() {
     assert!(said.contains("http.tls_key_file"), "{said}");
 }
 
+#[cfg(feature = "sqs")]
+#[tokio::test(flavor = "multi_thread")]
+async fn sighup_reads_the_certificates_of_all_listeners_and_a_bad_one_keeps_the_old() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let (old, new) = (Authority::new(dir, "old"), Authority::new(dir, "new"));
+    old.issue(dir, "server");
+    old.issue(dir, "sqs");
+    let mut command = secured(dir);
+    command.args(["--sqs-addr", "127.0.0.1:0"]);
+    command
+        .env("NARAD_SQS_TLS_CERT_FILE", dir.join("sqs.pem"))
+        .env("NARAD_SQS_TLS_KEY_FILE", dir.join("sqs.key"));
+    let broker = Broker::spawn(command).unwrap();
+    broker.until_said("sqs: listening on ").await;
+
+    new.issue(dir, "server");
+    fs::write(dir.join("sqs.key"), "nonsense").unwrap();
+    broker.signal("-HUP");
+
+    broker.until_said("a new TLS certificate is in use").await;
+    broker.until_said("sqs.tls_key_file").await;
+    list_topics(&broker.url(), &[&dir.join("new-ca.pem")]).unwrap();
+    let said = broker.said();
+    let sqs = said.lines().find_map(|line| line.strip_prefix("sqs: listening on ")).unwrap();
+    assert!(ask_over_tls(sqs, &dir.join("old-ca.pem"), "/").starts_with("HTTP/1.1 "));
+}
+
 #[test]
 fn a_client_that_makes_no_handshake_is_cut_off() {
     let dir = tempfile::tempdir().unwrap();

@@ -188,7 +188,8 @@ impl Catalog {
         }
         let is_known = before.as_ref().is_some_and(|before| before.topic.id == topic.id);
         let history = self.recall(&topic, is_known).await;
-        let built = self.build(&topic, before).await?;
+        let base = before.clone();
+        let mut built = self.build(&topic, before).await?;
         // Locked until the new entry is in its place.
         let place = self.entries.entry(Arc::clone(&topic.name));
         let cached = match &place {
@@ -200,6 +201,14 @@ impl Catalog {
             Ok(entry) => return Ok(entry),
             Err(before) => before.filter(|before| before.topic.id == topic.id),
         };
+        if let (Ok(spec), Some(base), Some(before)) = (&mut built, &base, &before)
+            && base.topic.version == before.topic.version
+            && let (Ok(old), Ok(now)) = (base.spec(), before.spec())
+            && Arc::ptr_eq(&spec.codec, &old.codec)
+        {
+            // The topic may have got new keys during the build.
+            (spec.codec, spec.readable) = (Arc::clone(&now.codec), now.readable.clone());
+        }
         let built = built.map_err(|why| {
             if before.as_ref().is_none_or(|before| before.check_served().is_ok()) {
                 tracing::error!(topic = %topic.name, %why, "the topic is not served, and nothing of it touched");
@@ -216,6 +225,20 @@ impl Catalog {
         }
         place.insert(Arc::clone(&entry));
         Ok(entry)
+    }
+
+    /// Gives the topic and its open logs other plugins. Returns false if `before` is not its latest entry.
+    pub(super) fn replace_spec(&self, before: &Arc<Hosted>, spec: TopicSpec) -> bool {
+        let place = self.entries.get_mut(&before.topic.name);
+        let Some(mut place) = place.filter(|place| Arc::ptr_eq(place, before)) else { return false };
+        let version = before.checked.swap(u64::MAX, Ordering::AcqRel);
+        let (topic, history) = (Topic::clone(&before.topic), Arc::clone(&before.history));
+        *place = Arc::new(Hosted::new(topic, self.role, version, Ok(spec), history, Some(before)));
+        if let Ok(spec) = place.spec() {
+            self.store.prefer(spec);
+            self.change_open_logs(spec, before);
+        }
+        true
     }
 
     /// Returns the cached entry if it is as new as `topic` and its plugins need not be built again. Otherwise returns

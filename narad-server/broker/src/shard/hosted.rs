@@ -31,7 +31,8 @@ const TRY_AGAIN: Duration = Duration::from_secs(1);
 pub(crate) struct Hosted {
     pub(crate) topic: Arc<Topic>,
     role: Role,
-    /// The version of the metadata at which `topic` was last known to be current.
+    /// The version of the metadata at which `topic` was last known to be current. `u64::MAX` once the topic has
+    /// got new keys, so that all who keep this one look it up again.
     pub(super) checked: AtomicU64,
     served: Result<QueueTopic, Unserved>,
     /// The recorded history of its partitions, shared with the store.

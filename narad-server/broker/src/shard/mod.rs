@@ -25,6 +25,7 @@ mod leases;
 mod local;
 mod loss;
 mod metadata;
+mod new_keys;
 mod once;
 mod open;
 mod others;

@@ -115,8 +115,8 @@ impl Plugins {
         &self,
         topic: &Topic,
         check_keys: impl FnOnce(&Store, &TopicSpec) -> Result<(), RegistryError>,
-    ) -> Result<(), RegistryError> {
-        self.build(topic, None, |place| Arc::new(Unchanged(place)), check_keys).map(drop)
+    ) -> Result<TopicSpec, RegistryError> {
+        self.build(topic, None, |place| Arc::new(Unchanged(place)), check_keys)
     }
 
     fn build(
