@@ -113,3 +113,21 @@ async fn a_web_page_cannot_use_a_broker_without_security() {
     }
     assert_eq!(bed.call("ListQueues", json!({})).await, Ok(json!({})));
 }
+
+#[tokio::test]
+async fn sq_01_a_form_stays_a_form_with_a_target_and_json_stays_json_whatever_its_type() {
+    let bed = Bed::start().await;
+    let post = async |path: &str, target: &str, body: &'static str| {
+        let request = bed.http.post(bed.url(path)).header("x-amz-target", target).body(body);
+        let request = request.header("content-type", "application/x-www-form-urlencoded;charset=utf-8");
+        request.send().await.unwrap().text().await.unwrap()
+    };
+
+    for target in ["AmazonSQSv20121105.CreateQueue", "AmazonSQS.CreateQueue"] {
+        assert!(post("/", target, "Action=CreateQueue&QueueName=q").await.contains("<QueueUrl>"));
+        assert!(post("/?Action=CreateQueue&QueueName=q", target, "").await.contains("<QueueUrl>"));
+    }
+    for body in ["", r#"{"Note":"&Action=DeleteQueue&QueueUrl=q&"}"#] {
+        assert!(post("/", "AmazonSQS.ListQueues", body).await.starts_with(r#"{"QueueUrls""#));
+    }
+}

@@ -157,15 +157,17 @@ impl Protocol for Service {
     where
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
     {
-        let (method, dialect) = (method_name(request.method()), Dialect::of(request.headers()));
+        let method = method_name(request.method());
         let span = spans::request(method, None, self.scheme, request.uri().path(), request.headers());
         let (mut action, mut session) = (None, None);
         let guest = self.guest(&request);
         let (parts, body) = request.into_parts();
+        let mut dialect = None;
         // Pinned, because the future is large and would be copied into its span.
         let outcome = pin!(async {
             let admitted = self.admit(&parts, body, guest?, peer).await?;
             session = Some(admitted.session.clone());
+            dialect = Some(Dialect::of(&parts, Some(&admitted.body)));
             self.run(&parts, admitted, link, &mut action).await
         })
         .instrument(span.clone())
@@ -173,6 +175,7 @@ impl Protocol for Service {
         let action = action.map_or("none", Action::name);
         let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");
         *self.counts.lock().entry((action, code)).or_default() += 1;
+        let dialect = dialect.unwrap_or_else(|| Dialect::of(&parts, None));
         let mut response = wire::write(dialect, action, outcome);
         if session.is_none() || code == THROTTLED.query {
             // The body may not have been read. Or the client has too many receives, and must leave connections to others.

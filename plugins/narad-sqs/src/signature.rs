@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     fault::{BAD_SIGNATURE, Fault, INCOMPLETE_SIGNATURE, NO_SIGNATURE, Result},
-    wire::{TARGET, pairs},
+    wire::{Dialect, pairs},
 };
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -131,7 +131,8 @@ impl Signature {
             return Err(BAD_SIGNATURE.says("The SignedHeaders must be sorted, and none may repeat."));
         }
         // Otherwise the signature of one action would do for another.
-        for name in ["host", TARGET.as_str()].into_iter().filter(|name| request.headers.contains_key(*name)) {
+        let target = (Dialect::of(request, Some(body)) == Dialect::Json).then_some("x-amz-target");
+        for name in ["host"].into_iter().chain(target).filter(|name| request.headers.contains_key(*name)) {
             if !self.headers.split(';').any(|signed| signed == name) {
                 return Err(BAD_SIGNATURE
                     .says(format!("'{name}' must be a 'SignedHeader' in the AWS Authorization.")));

@@ -2,7 +2,11 @@
 
 use std::borrow::Cow;
 
-use axum::http::{HeaderMap, HeaderName, header::ACCEPT, request::Parts};
+use axum::http::{
+    HeaderName,
+    header::{ACCEPT, CONTENT_TYPE},
+    request::Parts,
+};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -12,6 +16,7 @@ use crate::fault::{MALFORMED, NO_ACTION, Result};
 
 /// The header that names the action in the JSON protocol.
 pub(crate) const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+const FORM: &[u8] = b"application/x-www-form-urlencoded";
 
 /// How a request wants its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,8 +29,22 @@ pub(crate) enum Dialect {
 }
 
 impl Dialect {
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
-        if headers.contains_key(TARGET) {
+    /// Returns the protocol of a request. `body` is `None` until it is read.
+    ///
+    /// Some clients send [`TARGET`] with a form, and curl calls each body a form. A JSON object is never read as a form:
+    /// its `Content-Type` may not be signed, and a text in it can look like parameters.
+    pub(crate) fn of(request: &Parts, body: Option<&[u8]>) -> Self {
+        let headers = &request.headers;
+        let is_form = || {
+            let essence = headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().get(..FORM.len()));
+            essence.is_some_and(|essence| essence.eq_ignore_ascii_case(FORM))
+        };
+        let is_json = || match body.map(<[u8]>::trim_ascii_start) {
+            Some([b'{', ..]) => true,
+            Some([]) => !has_action_in_url(request),
+            _ => !is_form() && !has_action_in_url(request),
+        };
+        if headers.contains_key(TARGET) && is_json() {
             Self::Json
         } else if headers.get(ACCEPT).is_some_and(|accept| accept == "application/json") {
             Self::QueryAsJson
@@ -33,6 +52,11 @@ impl Dialect {
             Self::Query
         }
     }
+}
+
+/// Returns true if the query of the request names an action.
+pub(crate) fn has_action_in_url(request: &Parts) -> bool {
+    request.uri.query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("Action=")))
 }
 
 /// The parameters of a request.
@@ -80,7 +104,7 @@ fn commas(json: &[u8]) -> usize {
 
 /// Returns the name of the action, and its parameters.
 pub(crate) fn read(request: &Parts, body: Bytes) -> Result<(Cow<'_, str>, Input)> {
-    if let Some(target) = request.headers.get(TARGET) {
+    if let (Dialect::Json, Some(target)) = (Dialect::of(request, Some(&body)), request.headers.get(TARGET)) {
         let name = target.as_bytes().strip_prefix(b"AmazonSQS.").unwrap_or(target.as_bytes());
         return Ok((String::from_utf8_lossy(name), Input::Json(body)));
     }
