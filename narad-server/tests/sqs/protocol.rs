@@ -131,3 +131,33 @@ async fn sq_01_a_form_stays_a_form_with_a_target_and_json_stays_json_whatever_it
         assert!(post("/", "AmazonSQS.ListQueues", body).await.starts_with(r#"{"QueueUrls""#));
     }
 }
+
+#[tokio::test]
+async fn half_of_a_character_fails_only_its_own_message() {
+    let bed = Bed::start().await;
+    bed.create("q", json!({})).await;
+    let call = async |action: &str, body: &str| {
+        outcome(bed.request(action, &json!({})).body(body.to_owned()).send().await.unwrap()).await
+    };
+    let batch = r#"{"QueueUrl": "q", "Entries": [
+        {"Id": "0", "MessageBody": "\ud83d\ude00 \\ud83d"},
+        {"Id": "1", "MessageBody": "cut \ud83d"},
+        {"Id": "2", "MessageBody": "\uDE00 cut"},
+        {"Id": "3", "MessageBody": "\ud83d\ud83d\ude00"},
+        {"Id": "4", "MessageBody": "x", "MessageAttributes": {"a": {"DataType": "String", "StringValue": "\ud83d"}}}]}"#;
+    let form = "/?Action=SendMessageBatch&QueueUrl=q&E.1.Id=0&E.1.MessageBody=%ED%A0%BD&E.2.Id=1&E.2.MessageBody=whole";
+
+    let alone = call("SendMessage", r#"{"QueueUrl": "q", "MessageBody": "cut \ud83d"}"#).await;
+    let answer = call("SendMessageBatch", batch).await.unwrap();
+    let xml =
+        bed.http.post(bed.url(&form.replace("E.", "SendMessageBatchRequestEntry."))).send().await.unwrap();
+    let tagged = call("TagQueue", r#"{"QueueUrl": "q", "Tags": {"a": "\ud83d"}}"#).await;
+
+    let contents = "InvalidMessageContents";
+    let codes = Vec::from_iter(answer["Failed"].as_array().unwrap().iter().map(|one| one["Code"].clone()));
+    assert_eq!(alone.unwrap_err().code, contents);
+    assert_eq!(codes, [contents, contents, contents, "InvalidParameterValue"]);
+    assert!(xml.text().await.unwrap().contains(contents));
+    assert_eq!(tagged.unwrap_err().code, "MalformedInput");
+    assert_eq!(bodies(&bed.receive("q").await), ["\u{1F600} \\ud83d", "whole"]);
+}

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     fault::{BAD_SIGNATURE, Fault, INCOMPLETE_SIGNATURE, NO_SIGNATURE, Result},
-    wire::{Dialect, pairs},
+    wire::{Dialect, byte_pairs, pairs},
 };
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -141,7 +141,7 @@ impl Signature {
         let key = self.scope.split('/').try_fold([b"AWS4", secret.expose()].concat(), |key, part| {
             Ok::<_, Fault>(mac(&key, part)?.finalize().into_bytes().to_vec())
         })?;
-        let (head, digits) = (self.canonical_head(request)?, hex::decode(&self.digits).unwrap_or_default());
+        let (head, digits) = (self.canonical_head(request), hex::decode(&self.digits).unwrap_or_default());
         let unsigned = body.is_empty().then(|| "UNSIGNED-PAYLOAD".to_owned());
         for payload in [hex::encode(Sha256::digest(body))].into_iter().chain(unsigned) {
             let hash = hex::encode(Sha256::new().chain_update(&head).chain_update(payload).finalize());
@@ -159,22 +159,18 @@ impl Signature {
     }
 
     /// Returns the canonical request without its last line, the hash of the body.
-    fn canonical_head(&self, request: &Parts) -> Result<String> {
+    fn canonical_head(&self, request: &Parts) -> String {
         let path: Vec<_> = request
             .uri
             .path()
             .split('/')
             .map(|part| utf8_percent_encode(part, ENCODED).to_string())
             .collect();
-        let encoded = |text: &str| percent_encode(text.as_bytes(), ENCODED).to_string();
-        let mut query = Vec::new();
-        for pair in pairs(request.uri.query().unwrap_or_default().as_bytes()) {
-            query.extend(
-                Some(pair?)
-                    .filter(|(key, _)| key != SIGNATURE)
-                    .map(|(key, value)| (encoded(&key), encoded(&value))),
-            );
-        }
+        let encoded = |text: &[u8]| percent_encode(text, ENCODED).to_string();
+        let mut query: Vec<_> = byte_pairs(request.uri.query().unwrap_or_default().as_bytes())
+            .filter(|(key, _)| key != SIGNATURE.as_bytes())
+            .map(|(key, value)| (encoded(&key), encoded(&value)))
+            .collect();
         query.sort_unstable();
         let query: Vec<_> = query.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
         let mut head = format!("{}\n{}\n{}\n", request.method, path.join("/"), query.join("&"));
@@ -187,7 +183,7 @@ impl Signature {
             });
             head += &format!("{name}:{}\n", values.collect::<Vec<_>>().join(","));
         }
-        Ok(format!("{head}\n{}\n", self.headers))
+        format!("{head}\n{}\n", self.headers)
     }
 }
 

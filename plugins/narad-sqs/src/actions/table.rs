@@ -1,6 +1,6 @@
 //! Names each action, and the function that runs it.
 
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::{Context, listing, moves, queues, receive, send, settle, tags};
@@ -42,9 +42,9 @@ macro_rules! actions {
                 return Err(not_here(action.name()));
             }
             match action {
-                $(Action::$frequent => $inline(context, input.parse()?).await.map(Output::from),)*
+                $(Action::$frequent => $inline(context, parameters(action, input)?).await.map(Output::from),)*
                 // Boxed, or each connection would have room for the largest of these futures.
-                $(Action::$name => Box::pin($run(context, input.parse()?)).await.map(Output::from),)*
+                $(Action::$name => Box::pin($run(context, parameters(action, input)?)).await.map(Output::from),)*
             }
         }
     };
@@ -77,6 +77,13 @@ actions! {
         CancelMessageMoveTask => moves::cancel,
         AddPermission => permissions,
         RemovePermission => permissions,
+    }
+}
+
+fn parameters<T: DeserializeOwned>(action: Action, input: Input) -> Result<T> {
+    match action {
+        Action::SendMessage | Action::SendMessageBatch => input.parse_messages(),
+        _ => input.parse(),
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode;
 use serde_json::{Map, Value};
 
+use super::surrogates;
 use crate::fault::{Fault, MALFORMED, Result, bad_value};
 
 /// A batch of ten messages with ten attributes each has about 400 parameters.
@@ -20,17 +21,27 @@ const NUMBERS: [&str; 6] = [
     "WaitTimeSeconds",
 ];
 
-/// Decodes the names and values of a form. Refuses bytes that are not UTF-8, because replacing them would change a
-/// message.
-pub(crate) fn pairs(form: &[u8]) -> impl Iterator<Item = Result<(String, String)>> {
-    let decode = |text: &[u8]| {
+/// Decodes the names and values of a form.
+pub(crate) fn byte_pairs(form: &[u8]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    let decode = |text: &[u8]| -> Vec<u8> {
         let spaced: Vec<u8> = text.iter().map(|&byte| if byte == b'+' { b' ' } else { byte }).collect();
-        String::from_utf8(percent_decode(&spaced).collect())
-            .map_err(|_| MALFORMED.says("A parameter is not UTF-8."))
+        percent_decode(&spaced).collect()
     };
     form.split(|&byte| byte == b'&').filter(|pair| !pair.is_empty()).map(move |pair| {
         let mut parts = pair.splitn(2, |&byte| byte == b'=');
-        Ok((decode(parts.next().unwrap_or_default())?, decode(parts.next().unwrap_or_default())?))
+        (decode(parts.next().unwrap_or_default()), decode(parts.next().unwrap_or_default()))
+    })
+}
+
+/// Like [`byte_pairs`], as text. Refuses bytes that are not UTF-8, because replacing them would change a message.
+pub(crate) fn pairs(form: &[u8]) -> impl Iterator<Item = Result<(String, String)>> {
+    let text = |bytes| String::from_utf8(bytes).map_err(|_| MALFORMED.says("A parameter is not UTF-8."));
+    byte_pairs(form).map(move |(name, mut value)| {
+        let name = text(name)?;
+        if name.contains("Message") && value.contains(&0xED) {
+            surrogates::mark_encoded(&mut value);
+        }
+        Ok((name, text(value)?))
     })
 }
 

@@ -3,6 +3,7 @@
 mod answer;
 mod form;
 mod request;
+mod surrogates;
 mod xml;
 
 #[cfg(test)]
@@ -10,7 +11,7 @@ mod tests;
 
 pub(crate) use self::{
     answer::{Output, write},
-    form::pairs,
+    form::{byte_pairs, pairs},
     request::{Dialect, Input, TARGET, read},
     xml::is_all_text,
 };

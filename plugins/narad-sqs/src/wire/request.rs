@@ -11,7 +11,10 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::form::{self, MAX_PARAMETERS};
+use super::{
+    form::{self, MAX_PARAMETERS},
+    surrogates,
+};
 use crate::fault::{MALFORMED, NO_ACTION, Result};
 
 /// The header that names the action in the JSON protocol.
@@ -85,6 +88,14 @@ impl Input {
             Self::Form(parameters) => serde_json::from_value(parameters),
         };
         parsed.map_err(|error| MALFORMED.says(format!("The parameters cannot be read: {error}")))
+    }
+
+    /// Like [`parse`](Self::parse), for messages. Half of a character fails only the message that has it.
+    pub(crate) fn parse_messages<T: DeserializeOwned>(self) -> Result<T> {
+        let Self::Json(body) = self else { return self.parse() };
+        Self::Json(body.clone())
+            .parse()
+            .or_else(|_| Self::Json(surrogates::mark_in_json(&body).into()).parse())
     }
 }
 
