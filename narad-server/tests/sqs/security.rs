@@ -19,7 +19,7 @@ use narad_server::{
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use serde_json::{Value, json};
 
-use crate::support::{Bed, Refused, config, front_end, outcome};
+use crate::support::{Bed, Refused, config, front_end, outcome, redrive};
 
 type Key = (String, Secret);
 
@@ -36,7 +36,11 @@ async fn user(bed: &Bed, name: &str, actions: &[Action]) -> Key {
 
 /// Creates a user with these grants for all topics, and returns a key of it.
 pub(crate) async fn user_of(session: &Session, name: &str, actions: &[Action]) -> Key {
-    let grants = actions.iter().map(|&action| Grant { action, patterns: vec!["*".into()] }).collect();
+    user_for(session, name, actions, "*").await
+}
+
+async fn user_for(session: &Session, name: &str, actions: &[Action], pattern: &str) -> Key {
+    let grants = actions.iter().map(|&action| Grant { action, patterns: vec![pattern.into()] }).collect();
     session
         .create_user(NewUser {
             name: name.into(),
@@ -144,6 +148,25 @@ async fn sq_02_each_action_needs_its_grant() {
         }
         call(bed.addr, Some(allowed), action, parameters.clone()).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_worker_declares_its_queue_without_a_grant_for_the_dead_letter_queue() {
+    let bed = secured().await;
+    let admin = user(&bed, "ann", &[Action::Create, Action::Produce]).await;
+    let worker = user_for(&bed.session, "worker", &[Action::Create, Action::Consume], "jobs*").await;
+    let declare = async |key: &Key, name: &str, count| {
+        let queue = json!({ "QueueName": name, "Attributes": { "RedrivePolicy": redrive("dead", count) } });
+        call(bed.addr, Some(key), "CreateQueue", queue).await.map(drop).map_err(|refused| refused.code)
+    };
+    call(bed.addr, Some(&admin), "CreateQueue", json!({ "QueueName": "dead" })).await.unwrap();
+    declare(&admin, "jobs", 5).await.unwrap();
+
+    assert_eq!(declare(&worker, "jobs", 5).await, Ok(()));
+    assert_eq!(declare(&worker, "jobs", 6).await.unwrap_err(), "QueueAlreadyExists");
+    assert_eq!(declare(&worker, "jobs-new", 5).await.unwrap_err(), "AccessDenied");
+    call(bed.addr, Some(&admin), "DeleteQueue", json!({ "QueueUrl": "dead" })).await.unwrap();
+    assert_eq!(declare(&worker, "jobs", 5).await, Ok(()));
 }
 
 struct SqsClient;

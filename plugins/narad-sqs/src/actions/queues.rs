@@ -31,7 +31,7 @@ pub(super) async fn create(context: &Context<'_>, request: Request) -> Result<Va
     check_name(&name, is_fifo)?;
     let tags = request.tags.unwrap_or_default();
     loop {
-        let edit = Edit::check(given.clone(), &name, is_fifo, context).await?;
+        let edit = Edit::check(given.clone(), &name, is_fifo)?;
         match context.queue_named(&name).await {
             Ok(queue) => match edit.differs_from(&queue, context) {
                 Some(attribute) => {
@@ -45,6 +45,8 @@ pub(super) async fn create(context: &Context<'_>, request: Request) -> Result<Va
             Err(fault) if fault.code == NO_QUEUE => {}
             Err(fault) => return Err(fault),
         }
+        // Only for a new queue: a worker that declares its queue may have no grant for the dead-letter queue.
+        edit.check_dead_letter_queue(&name, context).await?;
         edit.check_throughput_limit(None)?;
         let (settings, mut table) = edit.for_new(context.state.broker.unix_ms());
         tags::put(&mut table, &name, std::iter::empty(), &tags)?;
@@ -98,7 +100,8 @@ pub(super) async fn set_attributes(context: &Context<'_>, request: Request) -> R
     let queue = context.queue(request.queue_url.as_deref()).await?;
     let given =
         request.attributes.filter(|given| !given.is_empty()).ok_or_else(|| missing("Attribute.Name"))?;
-    let edit = Edit::check(given, queue.name(), queue.is_fifo(), context).await?;
+    let edit = Edit::check(given, queue.name(), queue.is_fifo())?;
+    edit.check_dead_letter_queue(queue.name(), context).await?;
     edit.check_throughput_limit(Some(&queue))?;
     let (settings, table) = edit.for_existing(&queue, context.state.broker.unix_ms());
     context.session.update_table(&queue.topic, table, TopicEdit { settings, ..TopicEdit::default() }).await?;

@@ -47,17 +47,15 @@ pub(crate) struct Edit {
     is_fifo: bool,
     /// Each as it is answered back. `None` removes it.
     values: BTreeMap<String, Option<String>>,
+    /// The `RedrivePolicy` as it was given, for errors.
+    given_redrive: String,
+    /// The `RedrivePolicy`, unless it has no effect.
     redrive: Option<Redrive>,
 }
 
 impl Edit {
-    /// Checks the attributes that are given for the queue `name`.
-    pub(crate) async fn check(
-        given: BTreeMap<String, String>,
-        name: &str,
-        is_fifo: bool,
-        context: &Context<'_>,
-    ) -> Result<Self> {
+    /// Checks the form of the attributes that are given for the queue `name`.
+    pub(crate) fn check(given: BTreeMap<String, String>, name: &str, is_fifo: bool) -> Result<Self> {
         let mut edit = Self { is_fifo, ..Self::default() };
         for (attribute, text) in given {
             check_field_names(text.as_bytes()).map_err(|why| {
@@ -67,9 +65,9 @@ impl Edit {
             let value = match &*attribute {
                 "RedrivePolicy" if !["", "{}"].contains(&text.trim()) => {
                     let (redrive, answer) = Redrive::parse(&text)?;
-                    redrive.check_target(&text, name, is_fifo, context).await?;
                     // AWS lets a queue be its own target. Its messages then stay, as they do without a policy.
                     edit.redrive = (redrive.target != name).then_some(redrive);
+                    edit.given_redrive = text;
                     Some(answer)
                 }
                 _ => checked(&attribute, text, is_fifo)?,
@@ -82,6 +80,13 @@ impl Edit {
             ));
         }
         Ok(edit)
+    }
+
+    /// Checks that the dead-letter queue takes the dead letters of the queue `name`. The caller needs a grant for it.
+    pub(crate) async fn check_dead_letter_queue(&self, name: &str, context: &Context<'_>) -> Result<()> {
+        let Some(text) = self.value("RedrivePolicy") else { return Ok(()) };
+        let (redrive, _) = Redrive::parse(text)?;
+        redrive.check_target(&self.given_redrive, name, self.is_fifo, context).await
     }
 
     /// Checks that the throughput limit fits the deduplication scope. `queue` has the values that are not given.
