@@ -13,6 +13,7 @@ mod protocol;
 mod queues;
 mod sections;
 mod security;
+mod sent_on;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod support;

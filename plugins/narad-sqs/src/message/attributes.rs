@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use md5::{Digest, Md5};
-use narad_broker::Headers;
+use narad_broker::Record;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    TYPE_OF,
+    MAX_BYTES, TYPE_OF,
     checksum::Checksum,
     number::{self, MAX_DIGITS},
 };
@@ -23,6 +23,10 @@ const MAX_ATTRIBUTES: usize = 10;
 const MAX_NAME: usize = 256;
 pub(super) const STRING: &str = "String";
 const BINARY: &str = "Binary";
+/// The attribute that says that a body is base64. It is not stored: the payload is the decoded body.
+pub(super) const ENCODING: &str = "narad-encoding";
+const BASE64: &str = "base64";
+const TRACE_CONTEXT: [&str; 2] = ["traceparent", "tracestate"];
 
 /// An attribute, as a client sends it.
 #[derive(Debug, Default, Deserialize)]
@@ -39,8 +43,7 @@ impl Given {
     /// Returns how much of a message's size it takes, without its name.
     pub(super) fn size(&self) -> usize {
         let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
-        let binary =
-            self.binary_value.as_ref().map_or(0, |base64| base64.trim_end_matches('=').len() * 3 / 4);
+        let binary = self.binary_value.as_deref().map_or(0, decoded_size);
         length(&self.data_type) + length(&self.string_value) + binary
     }
 }
@@ -64,23 +67,69 @@ impl Attributes {
         checked.collect::<std::result::Result<_, _>>().map(Self).map_err(|why| BAD_VALUE.says(why))
     }
 
-    /// Returns the attributes of a record whose names `is_wanted` selects. Of several headers with one name, the first
-    /// counts. SQS has no empty values, so such headers are left out.
-    pub(super) fn of_headers(headers: &Headers, is_wanted: impl Fn(&str) -> bool) -> Self {
-        let mut attributes = BTreeMap::new();
-        for (name, value) in
-            headers.iter().filter(|(name, _)| !is_reserved(name, "narad-") && is_wanted(name))
-        {
+    /// Returns the attributes of a record whose names `is_wanted` selects, as far as a send takes them back: some headers
+    /// break the rules of SQS, and a record can have too many. `limit` returns the size of the queue's largest message.
+    pub(super) fn of_record(
+        record: &Record,
+        is_base64: bool,
+        limit: impl Fn() -> usize,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Self {
+        let (headers, mut attributes) = (&record.headers, BTreeMap::new());
+        if is_base64 {
+            // Also if the client has not asked for it: it would take the body for the text that was sent.
+            attributes.insert(ENCODING.to_owned(), (STRING.to_owned(), BASE64.into()));
+        }
+        let is_attribute =
+            |name: &str| !is_reserved(name, "narad-") && is_wanted(name) && check_name(name).is_ok();
+        let mut found: Vec<_> = headers.iter().filter(|(name, _)| is_attribute(name)).collect();
+        // The trace context may come from the request, not from the sender, so it gets the room that is left.
+        let trace_rank = |name: &str| TRACE_CONTEXT.iter().position(|trace| *trace == name);
+        found.sort_by_key(|(name, _)| trace_rank(name));
+        let mut size = record.payload.len();
+        for (name, value) in found {
             let Some(value) = value.filter(|value| !value.is_empty()) else { continue };
             let stored = headers.iter().find(|(header, _)| header.strip_prefix(TYPE_OF) == Some(name));
             let data_type = stored.and_then(|(_, data_type)| str::from_utf8(data_type?).ok());
             let data_type = data_type.unwrap_or(if as_text(value).is_some() { STRING } else { BINARY });
+            let grown = size + name.len() + data_type.len() + value.len();
+            let room = if trace_rank(name).is_some() { limit() } else { MAX_BYTES };
+            if attributes.len() == MAX_ATTRIBUTES || grown > room || attributes.contains_key(name) {
+                continue;
+            }
+            size = grown;
             let trimmed =
                 if data_type.starts_with("Number") { as_text(value).and_then(number::trimmed) } else { None };
             let value = trimmed.map_or_else(|| value.to_vec(), String::into_bytes);
-            attributes.entry(name.to_owned()).or_insert_with(|| (data_type.to_owned(), value));
+            attributes.insert(name.to_owned(), (data_type.to_owned(), value));
         }
         Self(attributes)
+    }
+
+    /// Returns the payload of a message with these attributes and this body.
+    pub(super) fn payload(&self, body: String) -> Result<Vec<u8>> {
+        match self.0.get(ENCODING) {
+            None => Ok(body.into()),
+            Some((data_type, value)) if data_type == STRING && value == BASE64.as_bytes() => {
+                STANDARD.decode(body).map_err(|_| {
+                    BAD_VALUE.says(format!("The body is not base64, although '{ENCODING}' says so."))
+                })
+            }
+            Some(_) => {
+                Err(BAD_VALUE.says(format!("The attribute '{ENCODING}' must be the String '{BASE64}'.")))
+            }
+        }
+    }
+
+    /// Returns the names and values of the headers that hold the attributes.
+    pub(super) fn values(&self) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
+        let stored = self.0.iter().filter(|(name, _)| *name != ENCODING);
+        stored.map(|(name, (_, value))| (&**name, Some(&**value)))
+    }
+
+    /// Returns true if the sender has given a part of a trace context.
+    pub(super) fn has_trace(&self) -> bool {
+        self.0.keys().any(|name| TRACE_CONTEXT.iter().any(|trace| trace.eq_ignore_ascii_case(name)))
     }
 
     /// Returns the names and values of the headers that hold the data types.
@@ -114,6 +163,11 @@ impl Attributes {
     }
 }
 
+/// Returns how many bytes a text in base64 stands for.
+pub(super) fn decoded_size(base64: &str) -> usize {
+    base64.trim_end_matches('=').len() * 3 / 4
+}
+
 /// Returns the bytes as text, if SQS can carry them so.
 pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| is_all_text(text))
@@ -130,7 +184,8 @@ fn check_name(name: &str) -> std::result::Result<(), String> {
         "It can only contain alphanumeric characters, hyphens, underscores and dots."
     } else if name.split('.').any(str::is_empty) {
         "It cannot begin or end with a dot, or have two in a row."
-    } else if ["aws.", "amazon.", "narad-"].iter().any(|prefix| is_reserved(name, prefix)) {
+    } else if name != ENCODING && ["aws.", "amazon.", "narad-"].iter().any(|prefix| is_reserved(name, prefix))
+    {
         "Names that begin with 'AWS.', 'Amazon.' or 'narad-' are reserved."
     } else {
         return Ok(());

@@ -10,17 +10,15 @@ use serde_json::Value;
 
 use super::{
     DEDUPLICATION_ID, Handle, ID, Id, SENDER, SENT, TRACE,
-    attributes::{Attributes, STRING, as_text},
+    attributes::{Attributes, as_text},
     checksum::Checksum,
     id::sequence_number_at,
 };
 use crate::{
     actions::Context,
-    queue::{ACCOUNT, Queue},
+    queue::{ACCOUNT, MAX_SIZE, Queue},
 };
 
-/// The attribute that says that a body is base64.
-const ENCODING: &str = "narad-encoding";
 /// How long a client can repeat a receive with its `ReceiveRequestAttemptId`.
 const ATTEMPT_MS: i64 = 300_000;
 
@@ -78,15 +76,10 @@ pub(crate) fn describe(
     now_ms: i64,
 ) -> Described {
     let record = &delivery.record;
-    let mut attributes = Attributes::of_headers(&record.headers, |name| wanted.has_of_message(name));
-    let body = as_text(&record.payload).map_or_else(
-        || {
-            // Also if the client has not asked for it: it would take the body for the text that was sent.
-            attributes.0.insert(ENCODING.to_owned(), (STRING.to_owned(), b"base64".to_vec()));
-            STANDARD.encode(&record.payload)
-        },
-        str::to_owned,
-    );
+    let text = as_text(&record.payload);
+    let limit = || queue.number(MAX_SIZE) as usize;
+    let attributes = Attributes::of_record(record, text.is_none(), limit, |name| wanted.has_of_message(name));
+    let body = text.map_or_else(|| STANDARD.encode(&record.payload), str::to_owned);
     let of_body = Checksum::of(&body);
     let first_ms = context.state.first_receives.note(&queue.topic, delivery, now_ms);
     let mut system = BTreeMap::new();
@@ -146,7 +139,7 @@ fn system_attributes(
         ("MessageGroupId", as_text(&record.key).filter(|key| !key.is_empty()).map(str::to_owned)),
         ("MessageDeduplicationId", text(DEDUPLICATION_ID)),
         ("SequenceNumber", queue.is_fifo().then(sequence_number)),
-        ("AWSTraceHeader", text(TRACE)),
+        ("AWSTraceHeader", text(TRACE).filter(|trace| !trace.is_empty())),
         ("DeadLetterQueueSourceArn", header(record, "narad-dead-topic").map(|topic| context.arn(topic))),
     ]
 }

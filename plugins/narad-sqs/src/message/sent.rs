@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     DEDUPLICATION_ID, ID, Id, SENDER, SENT, TRACE,
-    attributes::{Attributes, Given, STRING, as_text, check_value},
+    attributes::{Attributes, ENCODING, Given, STRING, as_text, check_value, decoded_size},
     checksum::Checksum,
 };
 use crate::{
@@ -95,9 +95,15 @@ pub(crate) fn check_id(name: &str, id: Option<&str>) -> Result<()> {
 impl Draft {
     /// Returns the bytes that count against the limits.
     pub(crate) fn size(&self) -> usize {
-        let attributes =
-            self.message_attributes.iter().flatten().map(|(name, value)| name.len() + value.size());
-        self.message_body.as_ref().map_or(0, String::len) + attributes.sum::<usize>()
+        let body = self.message_body.as_deref().unwrap_or_default();
+        let (mut of_body, mut of_attributes) = (body.len(), 0);
+        for (name, value) in self.message_attributes.iter().flatten() {
+            match &**name {
+                ENCODING => of_body = decoded_size(body),
+                _ => of_attributes += name.len() + value.size(),
+            }
+        }
+        of_body + of_attributes
     }
 
     /// Checks that the message has what a FIFO queue needs.
@@ -161,8 +167,7 @@ impl Draft {
         // These fail only for empty names, which were refused.
         let own = Headers::new(own.into_iter().filter(|(_, value)| value.is_some()).chain(types))
             .unwrap_or_default();
-        let headers = Headers::new(attributes.0.iter().map(|(name, (_, value))| (&**name, Some(&**value))))
-            .unwrap_or_default();
+        let headers = Headers::new(attributes.values()).unwrap_or_default();
 
         let answer = Sent {
             of_attributes: attributes.md5(),
@@ -173,11 +178,14 @@ impl Draft {
         };
         let mut envelope = Envelope::from(Message {
             key: group.into(),
-            payload: body.into(),
+            payload: attributes.payload(body)?.into(),
             partition: None,
             deliver: (delay > 0).then(|| DeliverTime::After(Duration::from_secs(delay))),
             headers,
-            trace: narad_http::protocol::trace_of(&context.request.headers),
+            trace: match attributes.has_trace() {
+                true => Headers::default(),
+                false => narad_http::protocol::trace_of(&context.request.headers),
+            },
         });
         (envelope.own, envelope.once) = (own, once);
         Ok(Outgoing { envelope, answer })
