@@ -29,6 +29,14 @@ impl Listener {
         Self { listener, broker, max_connections }
     }
 
+    /// Returns the address that it listens on, with the actual port.
+    ///
+    /// # Errors
+    /// The system does not tell it.
+    pub fn addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+
     /// Runs `serve` in a task for each connection, passing the stream and the client's address.
     ///
     /// When `stop` begins, `serve` should return as soon as no request is running: see [`Stop::begun`]. New clients are
