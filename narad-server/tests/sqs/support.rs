@@ -37,6 +37,13 @@ pub(crate) fn front_end() -> narad_sqs::Sqs {
     settings.front_end().unwrap().unwrap()
 }
 
+/// Returns the front end with the setting `sqs.public_url`, or `None` if that is refused.
+pub(crate) fn front_end_at(url: &str) -> Option<narad_sqs::Sqs> {
+    let mut settings = narad_sqs::Settings::default();
+    (settings.addr, settings.public_url) = (Some(Address::loopback(0)), Some(url.to_owned()));
+    settings.front_end().ok().flatten()
+}
+
 pub(crate) fn arn(queue: &str) -> String {
     format!("arn:aws:sqs:us-east-1:000000000000:{queue}")
 }
@@ -75,10 +82,14 @@ pub(crate) async fn outcome(response: reqwest::Response) -> Result<Value, Refuse
 
 impl Sqs {
     pub(crate) async fn on(broker: &Broker) -> Self {
+        Self::serve(broker, front_end()).await
+    }
+
+    pub(crate) async fn serve(broker: &Broker, front_end: narad_sqs::Sqs) -> Self {
         let (socket, stopper) =
             (Socket::bind(&Address::loopback(0), true).await.unwrap(), Stopper::default());
         let (addr, listener) = (socket.addr(), socket.listen(broker, 100).unwrap());
-        let serving = tokio::spawn(front_end().serve(listener, broker.clone(), stopper.stop()));
+        let serving = tokio::spawn(front_end.serve(listener, broker.clone(), stopper.stop()));
         Self {
             addr,
             http: crate::clean_env::client_builder().timeout(PATIENCE).build().unwrap(),

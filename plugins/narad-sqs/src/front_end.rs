@@ -11,7 +11,11 @@ use narad_http::{Tls, protocol, settings::Http};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{actions::State, service::Service};
+use crate::{
+    actions::State,
+    endpoint::{Endpoint, Endpoints},
+    service::Service,
+};
 
 const TLS_EXPIRY: Metric = Metric {
     name: "narad_sqs_tls_certificate_expiry_timestamp_seconds",
@@ -33,11 +37,14 @@ pub struct Settings {
     pub tls_key_file: Option<PathBuf>,
     /// The most connections that are open at a time.
     pub max_connections: u32,
+    /// The endpoint that clients use, such as `https://example.org/sqs`. The URLs of queues begin with it. Without it,
+    /// they have the endpoint of the request.
+    pub public_url: Option<String>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { addr: None, tls_cert_file: None, tls_key_file: None, max_connections: 4096 }
+        Self { addr: None, tls_cert_file: None, tls_key_file: None, max_connections: 4096, public_url: None }
     }
 }
 
@@ -52,7 +59,9 @@ impl Section for Settings {
         }
         let cert = ("sqs.tls_cert_file", self.tls_cert_file.as_deref());
         let tls = Tls::from_settings(cert, ("sqs.tls_key_file", self.tls_key_file.as_deref()))?;
-        Ok(Some(Sqs { addr, max_connections: self.max_connections, tls }))
+        let refusal = "sqs.public_url: must be http://HOST or https://HOST, with at most a port and a path";
+        let public = self.public_url.map(|url| Endpoint::parse(&url).ok_or(refusal)).transpose()?;
+        Ok(Some(Sqs { addr, max_connections: self.max_connections, tls, public }))
     }
 }
 
@@ -62,6 +71,7 @@ pub struct Sqs {
     addr: Address,
     max_connections: u32,
     tls: Option<Arc<Tls>>,
+    public: Option<Endpoint>,
 }
 
 impl FrontEnd for Sqs {
@@ -82,7 +92,9 @@ impl FrontEnd for Sqs {
             tls.publish(&broker, TLS_EXPIRY);
         }
         let state = Arc::new(State::new(broker, stop.clone()));
-        let service = Service::new(Arc::clone(&state), self.tls.is_some());
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let endpoints = Endpoints { scheme, listener: listener.addr().ok(), public: self.public };
+        let service = Service::new(Arc::clone(&state), endpoints);
         protocol::serve(listener, service, Http::default(), self.tls, stop).await;
         state.finish().await;
     }

@@ -6,12 +6,14 @@
 //! | module | what it does |
 //! | --- | --- |
 //! | `service` | takes a request through the steps below, and counts it |
+//! | `endpoint` | finds the URL by which a client has reached the broker |
 //! | `signature` | checks signatures of version 4 |
 //! | `wire` | reads and writes the JSON and the query protocol |
 //! | `actions` | one function for each action |
 //! | `queue`, `message` | what a queue and a message are in a topic |
 
 mod actions;
+mod endpoint;
 mod fault;
 mod front_end;
 mod message;

@@ -26,6 +26,7 @@ use tracing::{Instrument, Span};
 
 use crate::{
     actions::{self, Action, Context, State},
+    endpoint::Endpoints,
     fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, THROTTLED, UNKNOWN_KEY},
     message::MAX_BYTES,
     signature::Signature,
@@ -46,7 +47,7 @@ type Counts = Mutex<BTreeMap<(&'static str, &'static str), u64>>;
 /// Answers the requests of SQS clients.
 pub(crate) struct Service {
     state: Arc<State>,
-    scheme: &'static str,
+    endpoints: Endpoints,
     limits: Http,
     counts: Arc<Counts>,
 }
@@ -59,7 +60,7 @@ struct Admitted {
 }
 
 impl Service {
-    pub(crate) fn new(state: Arc<State>, has_tls: bool) -> Self {
+    pub(crate) fn new(state: Arc<State>, endpoints: Endpoints) -> Self {
         let counts = Arc::<Counts>::default();
         let published = Arc::clone(&counts);
         state.broker.add_series(move |out| {
@@ -67,7 +68,7 @@ impl Service {
                 out.add(REQUESTS, &Labels::new([("action", action), ("code", code)]), count);
             }
         });
-        Self { state, scheme: if has_tls { "https" } else { "http" }, limits: Http::default(), counts }
+        Self { state, endpoints, limits: Http::default(), counts }
     }
 
     /// Returns the caller if the request needs no signature.
@@ -118,6 +119,7 @@ impl Service {
         &self,
         parts: &Parts,
         admitted: Admitted,
+        peer: Peer,
         link: Link,
         action: &mut Option<Action>,
     ) -> Result<Output> {
@@ -130,7 +132,8 @@ impl Service {
         let (name, input) = wire::read(parts, body)?;
         let known = *action.insert(Action::named(&name)?);
         spans::routed(&Span::current(), method_name(&parts.method), known.name());
-        let context = Context { state: &self.state, session, request: parts, link, scheme: self.scheme };
+        let context =
+            Context { state: &self.state, session, request: parts, link, peer, endpoints: &self.endpoints };
         actions::run(known, &context, input).await
     }
 }
@@ -158,7 +161,8 @@ impl Protocol for Service {
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
     {
         let method = method_name(request.method());
-        let span = spans::request(method, None, self.scheme, request.uri().path(), request.headers());
+        let span =
+            spans::request(method, None, self.endpoints.scheme, request.uri().path(), request.headers());
         let (mut action, mut session) = (None, None);
         let guest = self.guest(&request);
         let (parts, body) = request.into_parts();
@@ -168,7 +172,7 @@ impl Protocol for Service {
             let admitted = self.admit(&parts, body, guest?, peer).await?;
             session = Some(admitted.session.clone());
             dialect = Some(Dialect::of(&parts, Some(&admitted.body)));
-            self.run(&parts, admitted, link, &mut action).await
+            self.run(&parts, admitted, peer, link, &mut action).await
         })
         .instrument(span.clone())
         .await;

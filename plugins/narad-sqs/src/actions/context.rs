@@ -5,18 +5,19 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use axum::http::{header::HOST, request::Parts};
+use axum::http::request::Parts;
 use narad_broker::{
     Broker, Session,
     front_end::Stop,
     series::{Kind, Labels, Metric},
 };
-use narad_http::Link;
+use narad_http::{Link, Peer};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::first_receives::FirstReceives;
 use crate::{
+    endpoint::{Endpoints, before_queue},
     fault::{Result, missing},
     message::Sequence,
     queue::{ACCOUNT, Queue},
@@ -62,7 +63,8 @@ pub(crate) struct Context<'a> {
     pub(crate) session: Session,
     pub(crate) request: &'a Parts,
     pub(crate) link: Link,
-    pub(crate) scheme: &'static str,
+    pub(crate) peer: Peer,
+    pub(crate) endpoints: &'a Endpoints,
 }
 
 impl Context<'_> {
@@ -73,18 +75,12 @@ impl Context<'_> {
     }
 
     pub(super) fn url(&self, queue: &str) -> String {
-        let text = |name: &str| self.request.headers.get(name).and_then(|value| value.to_str().ok());
-        // Some SDKs send their requests to this URL, so behind a proxy it must have the scheme of the proxy.
-        let scheme = text("x-forwarded-proto").filter(|&scheme| scheme == "https").unwrap_or(self.scheme);
-        format!("{scheme}://{}/{ACCOUNT}/{queue}", text(HOST.as_str()).unwrap_or("localhost"))
+        self.endpoints.url(self.request, self.peer.0, queue)
     }
 
     /// Returns true if the request was sent to the URL of a queue.
     pub(super) fn is_at_a_queue(&self) -> bool {
-        let mut parts = self.request.uri.path().trim_end_matches('/').rsplit('/');
-        parts.nth(1).is_some_and(|account| {
-            account.len() == ACCOUNT.len() && account.bytes().all(|byte| byte.is_ascii_digit())
-        })
+        before_queue(self.request.uri.path()).is_some()
     }
 
     /// Returns the queue that `url` names, or else the path of the request. Only the name counts.
