@@ -11,9 +11,9 @@ use crate::queue::ACCOUNT;
 pub(crate) struct Endpoint {
     scheme: &'static str,
     /// With the port, unless that is the default one.
-    pub(crate) host: String,
+    host: String,
     /// The start of the client's path, which a proxy may have removed. It does not end in a slash.
-    pub(crate) prefix: String,
+    prefix: String,
 }
 
 impl Endpoint {
@@ -55,6 +55,28 @@ impl Endpoints {
         format!("{scheme}://{host}{prefix}{path}/{ACCOUNT}/{queue}")
     }
 
+    /// Returns each host and path that the client may have signed. Clients and proxies normalize paths, and proxies
+    /// replace the host and remove a prefix.
+    pub(crate) fn signed_as(&self, request: &Parts) -> Vec<(String, String)> {
+        let arrived = first(&request.headers, "host").unwrap_or_default();
+        let forwarded = self.of_headers(request);
+        let mut starts = vec![(arrived, ""), (&*forwarded.host, &*forwarded.prefix)];
+        if let Some(public) = &self.public {
+            starts.extend([(&*public.host, ""), (&*public.host, &*public.prefix)]);
+        }
+        let mut all = Vec::new();
+        for (host, prefix) in starts {
+            let path = format!("{prefix}{}", request.uri.path());
+            let normal = joined(segments(&path));
+            for signed in [path, format!("{normal}/"), normal].map(|path| (host.to_owned(), path)) {
+                if !all.contains(&signed) {
+                    all.push(signed);
+                }
+            }
+        }
+        all
+    }
+
     /// Returns the endpoint that the headers of the client and of its proxies name.
     fn of_headers(&self, request: &Parts) -> Endpoint {
         let headers = &request.headers;
@@ -83,7 +105,7 @@ pub(crate) fn before_queue(path: &str) -> Option<&str> {
 }
 
 /// Returns the parts of a path, without empty ones and with `.` and `..` resolved.
-pub(crate) fn segments(path: &str) -> Vec<&str> {
+fn segments(path: &str) -> Vec<&str> {
     let mut segments = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -96,7 +118,7 @@ pub(crate) fn segments(path: &str) -> Vec<&str> {
 }
 
 /// Returns a path with a slash before each segment.
-pub(crate) fn joined(segments: Vec<&str>) -> String {
+fn joined(segments: Vec<&str>) -> String {
     segments.into_iter().flat_map(|segment| ["/", segment]).collect()
 }
 

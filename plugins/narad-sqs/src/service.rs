@@ -107,7 +107,7 @@ impl Service {
                 let (body, held) = read().await?;
                 // The key or its grants may have changed while the body arrived.
                 let key = key().await?;
-                signature.verify(parts, &body, &key.secret)?;
+                signature.verify(parts, &body, &key.secret, &self.endpoints)?;
                 (key.caller, (body, held))
             }
         };

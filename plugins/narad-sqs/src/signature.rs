@@ -2,13 +2,17 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use axum::http::{header::AUTHORIZATION, request::Parts};
+use axum::http::{
+    header::{AUTHORIZATION, HOST},
+    request::Parts,
+};
 use hmac::{Hmac, KeyInit, Mac};
 use narad_broker::Secret;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
 use crate::{
+    endpoint::Endpoints,
     fault::{BAD_SIGNATURE, Fault, INCOMPLETE_SIGNATURE, NO_SIGNATURE, Result},
     wire::{Dialect, byte_pairs, pairs},
 };
@@ -43,9 +47,12 @@ impl Signature {
         let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
         if let Some(authorization) = text(AUTHORIZATION.as_str()) {
             let (algorithm, fields) = authorization.trim().split_once(' ').unwrap_or_default();
+            let date = text("date").map(|date| from_http_date(date).unwrap_or_else(|| date.to_owned()));
             return Self::from_fields(algorithm, None, |name| match name {
-                "Date" => text("x-amz-date"),
-                _ => fields.split(',').find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('=')),
+                "Date" => text("x-amz-date").or(date.as_deref()),
+                _ => fields
+                    .split([',', ' '])
+                    .find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('=')),
             });
         }
         let query = pairs(request.uri.query().unwrap_or_default().as_bytes()).collect::<Result<Vec<_>>>()?;
@@ -115,7 +122,13 @@ impl Signature {
     }
 
     /// Checks that the request was signed as it is, with `secret`.
-    pub(crate) fn verify(&self, request: &Parts, body: &[u8], secret: &Secret) -> Result<()> {
+    pub(crate) fn verify(
+        &self,
+        request: &Parts,
+        body: &[u8],
+        secret: &Secret,
+        endpoints: &Endpoints,
+    ) -> Result<()> {
         let day = self.time.get(..8).unwrap_or_default();
         if self.scope != format!("{day}/{}/sqs/aws4_request", self.region) {
             return Err(BAD_SIGNATURE.says(
@@ -141,16 +154,21 @@ impl Signature {
         let key = self.scope.split('/').try_fold([b"AWS4", secret.expose()].concat(), |key, part| {
             Ok::<_, Fault>(mac(&key, part)?.finalize().into_bytes().to_vec())
         })?;
-        let (head, digits) = (self.canonical_head(request), hex::decode(&self.digits).unwrap_or_default());
-        let unsigned = body.is_empty().then(|| "UNSIGNED-PAYLOAD".to_owned());
-        for payload in [hex::encode(Sha256::digest(body))].into_iter().chain(unsigned) {
-            let hash = hex::encode(Sha256::new().chain_update(&head).chain_update(payload).finalize());
-            if mac(&key, &format!("{ALGORITHM}\n{}\n{}\n{hash}", self.time, self.scope))?
-                .verify_slice(&digits)
-                .is_ok()
-            {
-                return Ok(());
-            }
+        let digits = hex::decode(&self.digits).unwrap_or_default();
+        let hashed = hex::encode(Sha256::digest(body));
+        let signs = |head: &str, payload: &str| {
+            let hash = hex::encode(Sha256::new().chain_update(head).chain_update(payload).finalize());
+            mac(&key, &format!("{ALGORITHM}\n{}\n{}\n{hash}", self.time, self.scope))
+                .is_ok_and(|mac| mac.verify_slice(&digits).is_ok())
+        };
+        let is_signed_as = |host: Option<&str>, path: &str| {
+            let head = self.canonical_head(request, host, path);
+            signs(&head, &hashed) || body.is_empty() && signs(&head, "UNSIGNED-PAYLOAD")
+        };
+        if is_signed_as(None, request.uri.path())
+            || endpoints.signed_as(request).iter().any(|(host, path)| is_signed_as(Some(host), path))
+        {
+            return Ok(());
         }
         Err(BAD_SIGNATURE.says(
             "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access \
@@ -158,14 +176,10 @@ impl Signature {
         ))
     }
 
-    /// Returns the canonical request without its last line, the hash of the body.
-    fn canonical_head(&self, request: &Parts) -> String {
-        let path: Vec<_> = request
-            .uri
-            .path()
-            .split('/')
-            .map(|part| utf8_percent_encode(part, ENCODED).to_string())
-            .collect();
+    /// Returns the canonical request without its last line, the hash of the body. `host` replaces that of the request.
+    fn canonical_head(&self, request: &Parts, host: Option<&str>, path: &str) -> String {
+        let path: Vec<_> =
+            path.split('/').map(|part| utf8_percent_encode(part, ENCODED).to_string()).collect();
         let encoded = |text: &[u8]| percent_encode(text, ENCODED).to_string();
         let mut query: Vec<_> = byte_pairs(request.uri.query().unwrap_or_default().as_bytes())
             .filter(|(key, _)| key != SIGNATURE.as_bytes())
@@ -181,7 +195,11 @@ impl Signature {
                     .collect::<Vec<_>>()
                     .join(" ")
             });
-            head += &format!("{name}:{}\n", values.collect::<Vec<_>>().join(","));
+            let value = match host {
+                Some(host) if name == HOST.as_str() => host.to_owned(),
+                _ => values.collect::<Vec<_>>().join(","),
+            };
+            head += &format!("{name}:{value}\n");
         }
         format!("{head}\n{}\n", self.headers)
     }
@@ -213,7 +231,17 @@ fn seconds(stamp: &str) -> Option<i64> {
     humantime::parse_rfc3339(&text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs().try_into().ok()
 }
 
+/// Turns a time such as `Sat, 26 Dec 2026 15:30:00 GMT` into the form that is signed. botocore writes `-0000` for `GMT`.
+fn from_http_date(date: &str) -> Option<String> {
+    let date = date.replace(" -0000", " GMT").replace(" +0000", " GMT");
+    let since = httpdate::parse_http_date(&date).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some(stamp(since.as_secs().try_into().ok()?))
+}
+
 fn stamp(seconds: i64) -> String {
     let time = UNIX_EPOCH + Duration::from_secs(seconds.try_into().unwrap_or_default());
     humantime::format_rfc3339_seconds(time).to_string().replace(['-', ':'], "")
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use super::{
     Input, form, read,
     xml::{self, is_text},
 };
-use crate::{message::Draft, signature::Signature};
+use crate::{endpoint::Endpoints, message::Draft, signature::Signature};
 
 /// Names whose parts mean something to the parser.
 fn name() -> impl Strategy<Value = String> {
@@ -88,7 +88,7 @@ proptest! {
 
         let checked = Signature::of(&request).and_then(|signature| {
             signature.check_time(1_767_225_600_000)?;
-            signature.verify(&request, b"", &"secret".into())
+            signature.verify(&request, b"", &"secret".into(), &Endpoints { scheme: "http", listener: None, public: None })
         });
 
         prop_assert!(checked.unwrap_err().code.is_of_sender());
