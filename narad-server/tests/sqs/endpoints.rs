@@ -1,8 +1,18 @@
 //! The ways to the front end: URLs of queues behind proxies, and health checks.
 
+use std::sync::Arc;
+
+use narad_core::{
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+};
+use narad_server::{
+    broker::{Broker, Message, NewTopic, PartitionId, default_plugins, settings::BrokerSettings},
+    security::{Access, Caller},
+};
 use serde_json::json;
 
-use crate::support::{Bed, Sqs, front_end_at, outcome};
+use crate::support::{Bed, PATIENCE, Sqs, config, front_end_at, outcome, until};
 
 /// Returns what comes before the account in the URL of the queue `q`.
 async fn endpoint(sqs: &Sqs, path: &str, headers: &str) -> String {
@@ -60,4 +70,32 @@ async fn sq_03_a_setting_names_another_endpoint() {
     ] {
         assert!(front_end_at(bad).is_none(), "{bad}");
     }
+}
+
+#[tokio::test]
+async fn a_health_check_needs_no_key_and_follows_the_readiness_of_the_broker() {
+    let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+    let open = async || {
+        let (mut options, mut settings) = (RuntimeOptions::default(), BrokerSettings::from(&config()));
+        (options.disk, settings.access) = (Arc::new(disk.process()), Access::Users);
+        Broker::open(Runtime::new(options), default_plugins().unwrap(), settings).await.unwrap()
+    };
+    let first = open().await;
+    let session = first.session(Caller::anybody());
+    session.create_topic(NewTopic { name: "q".into(), ..NewTopic::default() }).await.unwrap();
+    let message = Message { payload: "x".into(), ..Message::default() };
+    session.producer("q").unwrap().append(PartitionId(0), vec![message]).await.unwrap();
+    first.close(PATIENCE).await.unwrap();
+    disk.inject(Fault::hold(CallKind::Read, &gate).named("00000000000000000000.log").onwards());
+    let broker = open().await;
+    let sqs = Sqs::on(&broker).await;
+    let status = async |path: &str| sqs.http.get(sqs.url(path)).send().await.unwrap().status().as_u16();
+
+    let starting = [status("/healthz").await, status("/readyz").await, status("/health").await];
+    gate.open();
+    until(async || status("/readyz").await == 200).await;
+
+    assert_eq!(starting, [200, 503, 503]);
+    assert_eq!(status("/health").await, 200);
+    assert_eq!(status("/health?Action=ReceiveMessage").await, 403);
 }

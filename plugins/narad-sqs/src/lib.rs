@@ -6,6 +6,7 @@
 //! | module | what it does |
 //! | --- | --- |
 //! | `service` | takes a request through the steps below, and counts it |
+//! | `health` | answers health checks |
 //! | `endpoint` | finds the URL by which a client has reached the broker |
 //! | `signature` | checks signatures of version 4 |
 //! | `wire` | reads and writes the JSON and the query protocol |
@@ -16,6 +17,7 @@ mod actions;
 mod endpoint;
 mod fault;
 mod front_end;
+mod health;
 mod message;
 mod queue;
 mod service;

@@ -28,6 +28,7 @@ use crate::{
     actions::{self, Action, Context, State},
     endpoint::Endpoints,
     fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, THROTTLED, UNKNOWN_KEY},
+    health::Check,
     message::MAX_BYTES,
     signature::Signature,
     wire::{self, Dialect, Output},
@@ -160,12 +161,14 @@ impl Protocol for Service {
     where
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
     {
-        let method = method_name(request.method());
-        let span =
-            spans::request(method, None, self.endpoints.scheme, request.uri().path(), request.headers());
-        let (mut action, mut session) = (None, None);
         let guest = self.guest(&request);
         let (parts, body) = request.into_parts();
+        if let Some(check) = Check::of(&parts) {
+            return Box::pin(check.answer(&self.state)).await;
+        }
+        let method = method_name(&parts.method);
+        let span = spans::request(method, None, self.endpoints.scheme, parts.uri.path(), &parts.headers);
+        let (mut action, mut session) = (None, None);
         let mut dialect = None;
         // Pinned, because the future is large and would be copied into its span.
         let outcome = pin!(async {

@@ -36,7 +36,7 @@ pub(crate) struct State {
     pub(crate) sequence: Sequence,
     pub(crate) first_receives: FirstReceives,
     pub(super) expired: Arc<AtomicU64>,
-    pub(super) stop: Stop,
+    pub(crate) stop: Stop,
     /// The move tasks that this process runs.
     pub(super) moves: Mutex<JoinSet<()>>,
 }

@@ -12,6 +12,6 @@ mod tests;
 pub(crate) use self::{
     answer::{Output, write},
     form::{byte_pairs, pairs},
-    request::{Dialect, Input, TARGET, read},
+    request::{Dialect, Input, TARGET, has_action_in_url, read},
     xml::is_all_text,
 };
