@@ -2,6 +2,7 @@
 
 use std::{
     net::SocketAddr,
+    sync::Mutex,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -167,6 +168,32 @@ async fn a_worker_declares_its_queue_without_a_grant_for_the_dead_letter_queue()
     assert_eq!(declare(&worker, "jobs-new", 5).await.unwrap_err(), "AccessDenied");
     call(bed.addr, Some(&admin), "DeleteQueue", json!({ "QueueUrl": "dead" })).await.unwrap();
     assert_eq!(declare(&worker, "jobs", 5).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_wrong_key_leaves_a_line_in_the_log_and_no_secret() {
+    let bed = secured().await;
+    let key = user(&bed, "ann", &[]).await;
+    let secret = key.1.expose_text().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let log =
+        tracing_subscriber::fmt().with_ansi(false).with_writer(Mutex::new(file.reopen().unwrap())).finish();
+    // The runtime of this test has one thread, so the front end logs here.
+    let _logging = tracing::subscriber::set_default(log);
+
+    for id in [&*key.0, "AKIAIOSFODNN7EXAMPLE", secret] {
+        let wrong = (id.to_owned(), "wrong".into());
+        call(bed.addr, Some(&wrong), "ListQueues", json!({})).await.unwrap_err();
+    }
+    call(bed.addr, Some(&key), "ListQueues", json!({})).await.unwrap();
+
+    let text = std::fs::read_to_string(file.path()).unwrap();
+    let lines =
+        Vec::from_iter(text.lines().filter(|line| line.contains("WARN") && line.contains("an SQS request")));
+    assert_eq!(lines.len(), 3, "{text}");
+    assert!([&*key.0, "127.0.0.1", "wrong signature"].iter().all(|part| lines[0].contains(part)), "{text}");
+    assert!(lines[1].contains("AKIAIOSFODNN7EXAMPLE") && lines[1].contains("unknown access key"), "{text}");
+    assert!(!text.contains(secret));
 }
 
 struct SqsClient;

@@ -9,6 +9,7 @@
 //! | `health` | answers health checks |
 //! | `endpoint` | finds the URL by which a client has reached the broker |
 //! | `signature` | checks signatures of version 4 |
+//! | `refusals` | logs wrong keys |
 //! | `wire` | reads and writes the JSON and the query protocol |
 //! | `actions` | one function for each action |
 //! | `queue`, `message` | what a queue and a message are in a topic |
@@ -20,6 +21,7 @@ mod front_end;
 mod health;
 mod message;
 mod queue;
+mod refusals;
 mod service;
 mod signature;
 mod wire;

@@ -30,6 +30,7 @@ use crate::{
     fault::{BAD_ACTION, BATCH_TOO_LONG, Fault, Result, THROTTLED, UNKNOWN_KEY},
     health::Check,
     message::MAX_BYTES,
+    refusals,
     signature::Signature,
     wire::{self, Dialect, Output},
 };
@@ -179,6 +180,9 @@ impl Protocol for Service {
         })
         .instrument(span.clone())
         .await;
+        if let Err(fault) = &outcome {
+            refusals::log(fault, &parts, peer.0);
+        }
         let action = action.map_or("none", Action::name);
         let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");
         *self.counts.lock().entry((action, code)).or_default() += 1;
