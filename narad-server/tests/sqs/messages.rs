@@ -180,7 +180,9 @@ async fn messages_end_with_the_retention_period_but_not_before_they_are_due() {
 
     assert_eq!(bed.counts("q").await, [1, 0, 1]);
     bed.pass(40);
+    assert_eq!(bed.counts("q").await, [2, 0, 0]);
     assert_eq!(bodies(&bed.receive_with("q", json!({ "MaxNumberOfMessages": 1 })).await), ["delayed"]);
+    assert_eq!(bed.counts("q").await, [1, 1, 0]);
     assert_eq!(bodies(&bed.receive("q").await), ["new"]);
 }
 

@@ -234,6 +234,12 @@ impl Call for Count {
     async fn run(self, at: &At) -> Result<Backlog, BrokerError> {
         let hosted = at.topic(&self.topic).await?;
         at.shard().arrived(&hosted).await;
+        let counted = at.shard().backlog(&hosted, self.since_ms).await?;
+        if counted.leased == 0 || hosted.topic.settings.dead_letter.is_none() {
+            return Ok(counted);
+        }
+        // The count may have ended last leases. Only the messages that cannot move are still in the queue.
+        at.shard().dead_moved(&hosted).await;
         at.shard().backlog(&hosted, self.since_ms).await
     }
 }

@@ -28,7 +28,7 @@ impl Session {
         Ok(Arc::clone(&self.visible(name).await?.topic))
     }
 
-    /// Counts the messages that the default group of a topic has not settled, without those committed before `since_ms`.
+    /// Counts the messages that the default group of a topic has not settled, without those committed and due before `since_ms`.
     /// The counts include every produce that has returned.
     ///
     /// # Errors

@@ -79,7 +79,7 @@ pub(super) async fn backlog(
             Some(since_ms) => reads::offset_at(shard, hosted, partition, since_ms).await?.offset,
             None => Offset::ZERO,
         };
-        match shard.queues.backlog(hosted.queue()?, partition, from).await {
+        match shard.queues.backlog_since(hosted.queue()?, partition, from, since_ms).await {
             Ok(count) => Ok(count),
             Err(error) => Err(failed(shard, hosted, error).await),
         }

@@ -8,7 +8,12 @@ use std::{
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use serde::{Deserialize, Serialize};
 
-use super::{QueueError, QueueTopic, Queues, due::Due, partition::Open, shared::Shared};
+use super::{
+    QueueError, QueueTopic, Queues,
+    due::{Due, Now},
+    partition::Open,
+    shared::Shared,
+};
 
 const READ_RECORDS: usize = 4096;
 /// The size of the first read after settled records. It is small, because more of those are likely to follow.
@@ -21,7 +26,7 @@ const READ_BYTES: usize = 4 << 20;
 pub struct Backlog {
     /// Those that wait for a consumer, or for an earlier message of their key.
     pub visible: u64,
-    /// Those that are leased, or were given back until a later time.
+    /// Those that are leased, were given back until a later time, or wait for the dead-letter topic.
     pub leased: u64,
     /// Those that are not due for their first delivery.
     pub delayed: u64,
@@ -39,7 +44,7 @@ impl Add for Backlog {
     }
 }
 
-/// The messages of a partition that were not due when it was last counted.
+/// The unsettled messages of a partition that have a time of delivery.
 #[derive(Debug, Default)]
 pub(super) struct Delays {
     /// The records below this were read.
@@ -48,7 +53,7 @@ pub(super) struct Delays {
 }
 
 impl Delays {
-    /// Finds the unsettled messages before `end` that are not due. Reads each record at most once.
+    /// Finds the unsettled messages before `end` that have a time. Reads each record at most once.
     async fn find(
         &mut self,
         shared: &Shared,
@@ -72,18 +77,24 @@ impl Delays {
                 }
                 read => read?,
             };
-            let now = shared.clocks();
             let times = batch.records.iter().filter_map(|one| Some((one.offset, shared.due(&one.headers)?)));
-            self.found.extend(times.filter(|(_, due)| due.left(now) > 0));
+            self.found.extend(times);
             self.read = batch.next.max(self.read.saturating_add(1));
         }
-        let now = shared.clocks();
-        self.found.retain(|(_, due)| due.left(now) > 0);
         Ok(())
     }
 
-    fn count(&self, range: Range<Offset>) -> u64 {
-        self.found.iter().filter(|(offset, _)| range.contains(offset)).count() as u64
+    /// Counts the messages in `range` that are not due.
+    fn count(&self, range: Range<Offset>, now: Now) -> u64 {
+        self.found.iter().filter(|(offset, due)| range.contains(offset) && due.left(now) > 0).count() as u64
+    }
+
+    /// Returns the messages below `end` that have become due since `since_ms`.
+    fn due_since(&self, since_ms: i64, end: Offset, now: Now) -> impl Iterator<Item = Offset> {
+        let below = self.found.iter().take_while(move |(offset, _)| *offset < end);
+        below
+            .filter(move |(_, due)| (since_ms..=now.wall).contains(&due.unix_ms(now)))
+            .map(|(offset, _)| *offset)
     }
 }
 
@@ -98,6 +109,18 @@ impl Queues {
         topic: &QueueTopic,
         partition: PartitionId,
         from: Offset,
+    ) -> Result<Backlog, QueueError> {
+        self.backlog_since(topic, partition, from, None).await
+    }
+
+    /// Like [`backlog`](Self::backlog). Also counts the messages below `from` that have become due since `since_ms`.
+    #[doc(hidden)]
+    pub async fn backlog_since(
+        &self,
+        topic: &QueueTopic,
+        partition: PartitionId,
+        from: Offset,
+        since_ms: Option<i64>,
     ) -> Result<Backlog, QueueError> {
         let (shared, spec) = (&self.shared, Arc::clone(&topic.spec));
         let (store, log) = (shared.store.clone(), shared.store.log_async(&spec, partition).await?);
@@ -120,7 +143,7 @@ impl Queues {
             Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))
         });
         shared.assign(&queue);
-        let (open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
+        let (mut open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
         let mut delays = delays.lock().await;
         let next_unsettled = |from: Offset| {
             queue.with(|state| {
@@ -128,7 +151,19 @@ impl Queues {
             })
         };
         delays.find(shared, &log, next_unsettled, end).await?;
-        let (delayed, inside) = (delays.count(first..end), delays.count(first.max(from)..end));
+        let now = shared.clocks();
+        queue.with(|state| {
+            let queue = state.queue(partition);
+            let is_settled = |offset| offset < first || queue.is_some_and(|queue| queue.is_settled(offset));
+            delays.found.retain(|&(offset, _)| !is_settled(offset));
+            for offset in delays.due_since(since_ms.unwrap_or(i64::MAX), from, now) {
+                if !queue.is_some_and(|queue| queue.is_dead(offset)) {
+                    open.all += 1;
+                    open.hidden += u64::from(queue.is_some_and(|queue| queue.is_hidden(offset)));
+                }
+            }
+        });
+        let (delayed, inside) = (delays.count(first..end, now), delays.count(first.max(from)..end, now));
         Ok(Backlog { visible: open.all.saturating_sub(open.hidden + inside), leased: open.hidden, delayed })
     }
 

@@ -150,7 +150,8 @@ impl PartitionQueue {
         self.offer(offset);
     }
 
-    fn is_dead(&self, offset: Offset) -> bool {
+    /// Returns true if the message waits for the dead-letter topic.
+    pub(in crate::leases) fn is_dead(&self, offset: Offset) -> bool {
         self.unsettled.get(offset).is_some_and(|message| matches!(message.wait, Wait::DeadLetter(_)))
     }
 

@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use narad_core::format::Offset;
 
-use super::{Caps, LeaseGone, PartitionQueue, parking::at, unsettled::Wait};
+use super::{
+    Caps, LeaseGone, PartitionQueue,
+    parking::at,
+    unsettled::{Message, Wait},
+};
 
 /// A lease that an earlier process gave out is taken up only this far ahead. Each message before it then takes memory.
 const MOST_SKIPPED: u64 = 200_000;
@@ -12,9 +16,8 @@ const MOST_SKIPPED: u64 = 200_000;
 /// The unsettled messages in a range of offsets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::leases) struct Open {
-    /// All of them, except those on their way to the dead-letter topic.
     pub(in crate::leases) all: u64,
-    /// Those that are leased, or were given back until a later time.
+    /// Those that are leased, were given back until a later time, or wait for the dead-letter topic.
     pub(in crate::leases) hidden: u64,
 }
 
@@ -131,7 +134,12 @@ impl PartitionQueue {
         })
     }
 
-    /// Counts the unsettled messages from `from` to below `end`.
+    /// Returns true if a consumer has had the message, and no other can get it now.
+    pub(in crate::leases) fn is_hidden(&self, offset: Offset) -> bool {
+        self.leases.contains_key(&offset) || self.unsettled.get(offset).is_some_and(is_held_back)
+    }
+
+    /// Counts the unsettled messages from `from` to below `end`, and all that wait for the dead-letter topic.
     pub(in crate::leases) fn open_in(&self, from: Offset, end: Offset) -> Open {
         let start = from.max(self.base).min(end);
         let length = |start: Offset, end: Offset| end.get().saturating_sub(start.get());
@@ -141,10 +149,20 @@ impl PartitionQueue {
         let parked = self.parked.len() - parked.take_while(|&offset| offset < from.get()).count();
         let hidden = self.leases.range(from..).count() as u64;
         let mut open = Open { all: length(start, end).saturating_sub(passed) + parked as u64, hidden };
-        for (_, message) in self.unsettled.range(from..Offset::MAX) {
-            open.all += u64::from(message.is_aside && !matches!(message.wait, Wait::DeadLetter(_)));
-            open.hidden += u64::from(message.deliveries > 0 && matches!(message.wait, Wait::Until(_)));
+        for (_, message) in
+            self.unsettled.iter().filter(|(offset, _)| *offset >= from || self.is_dead(*offset))
+        {
+            open.all += u64::from(message.is_aside);
+            open.hidden += u64::from(is_held_back(message));
         }
         open
+    }
+}
+
+fn is_held_back(message: &Message) -> bool {
+    match message.wait {
+        Wait::Until(_) => message.deliveries > 0,
+        Wait::DeadLetter(_) => true,
+        Wait::Nothing | Wait::ForKey => false,
     }
 }
