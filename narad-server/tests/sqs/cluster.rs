@@ -65,6 +65,20 @@ async fn sq_31_any_node_takes_any_request_and_the_leases_of_a_run_survive_a_hand
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sq_14_a_late_delete_at_any_node_takes_its_dead_letter() {
+    let (_cluster, _, one, other) = start().await;
+    one.create("dead", json!({})).await;
+    one.create("q", json!({ "RedrivePolicy": redrive("dead", 1) })).await;
+    one.send("q", "slow").await;
+    let slow = one.receive_with("q", json!({ "VisibilityTimeout": 0 })).await;
+    until(async || one.counts("dead").await == [1, 0, 0]).await;
+
+    other.delete("q", &slow[0]).await.unwrap();
+
+    assert_eq!(one.counts("dead").await, [0, 0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sq_30_messages_duplicates_and_tags_survive_the_loss_of_a_machine() {
     let (mut cluster, owner, one, other) = start().await;
     let first = one.send(Q, "a1").await;

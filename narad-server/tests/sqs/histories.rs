@@ -47,6 +47,8 @@ struct History {
     /// By their bodies, which rise.
     open: BTreeMap<String, Open>,
     dead: Vec<String>,
+    /// The dead letters that were deleted from their queue.
+    drained: Vec<String>,
     /// Each message that a receive has returned.
     received: Vec<Value>,
     /// The id and the time of the first message with each deduplication id.
@@ -69,10 +71,22 @@ async fn run(seed: u64) {
     let (queue, dead_queue) = if is_fifo { ("q.fifo", "dead.fifo") } else { ("q", "dead") };
     bed.create(dead_queue, json!({})).await;
     bed.create(queue, json!({ "RedrivePolicy": redrive(dead_queue, MAX_RECEIVES) })).await;
-    let (open, dead, received, firsts, readers) = Default::default();
+    let (open, dead, drained, received, firsts, readers) = Default::default();
     let rng = StdRng::seed_from_u64(seed);
-    let mut history =
-        History { rng, queue, dead_queue, is_fifo, now: 0, sent: 0, open, dead, received, firsts, readers };
+    let mut history = History {
+        rng,
+        queue,
+        dead_queue,
+        is_fifo,
+        now: 0,
+        sent: 0,
+        open,
+        dead,
+        drained,
+        received,
+        firsts,
+        readers,
+    };
     history.add_readers(&bed).await;
     let first_receive = history.one_of(&[0, 40, 80]);
     for step in 0..STEPS {
@@ -279,7 +293,13 @@ impl History {
     async fn delete(&mut self, bed: &Bed) {
         let Some((message, body, works)) = self.old_message(bed).await else { return };
         let outcome = bed.delete(self.queue, &message).await;
-        assert_eq!(outcome.is_ok(), works || !self.open.contains_key(&body), "{body}: {outcome:?}");
+        let is_refused = self.open.contains_key(&body) && !works || self.is_fifo && self.dead.contains(&body);
+        // A deleted dead letter is found only until retention frees its space.
+        let may_be_refused = self.is_fifo && self.drained.contains(&body);
+        assert!(outcome.is_err() == is_refused || may_be_refused, "{body}: {outcome:?}");
+        if !is_refused {
+            self.dead.retain(|dead| *dead != body);
+        }
         if works {
             self.open.remove(&body);
         }
@@ -318,6 +338,7 @@ impl History {
             list.sort();
         }
         assert_eq!(got, std::mem::take(&mut self.dead));
+        self.drained.extend(got);
     }
 
     async fn purge(&mut self, bed: &Bed) {

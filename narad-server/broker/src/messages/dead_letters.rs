@@ -21,8 +21,8 @@ use crate::{BrokerError, shard::Outcomes, topics::TopicEntry};
 
 /// The headers with the original topic, partition and offset of a dead message.
 pub(super) const DEAD_TOPIC: &str = "narad-dead-topic";
-const DEAD_PARTITION: &str = "narad-dead-partition";
-const DEAD_OFFSET: &str = "narad-dead-offset";
+pub(super) const DEAD_PARTITION: &str = "narad-dead-partition";
+pub(super) const DEAD_OFFSET: &str = "narad-dead-offset";
 const DEAD_DELIVERIES: &str = "narad-dead-deliveries";
 const DEAD_REASON: &str = "narad-dead-reason";
 /// The header with the group in which the message was dead-lettered. Absent for the default group.

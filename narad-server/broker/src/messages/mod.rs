@@ -6,6 +6,7 @@
 mod consume;
 mod dead_letters;
 mod headers;
+mod late_ack;
 mod produce;
 mod publish;
 mod queues;

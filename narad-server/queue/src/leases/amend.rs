@@ -2,10 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{identity::PartitionId, log::Log};
+use narad_core::{format::Offset, identity::PartitionId, log::Log};
 use serde::{Deserialize, Serialize};
 
 use super::{QueueError, QueueTopic, Queues, Receipt, partition::PartitionQueue, topic::TopicQueue};
+
+/// How often, and how many times, an ack checks whether the copy of its message to the dead-letter topic has ended.
+const COPY_TICK: Duration = Duration::from_millis(10);
+const COPY_CHECKS: u32 = 1000;
 
 /// What a consumer does with a message that it got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +46,8 @@ pub enum Amended {
 }
 
 impl Queues {
-    /// Acks a message, or gives its lease a new length.
+    /// Acks a message, or gives its lease a new length. An ack by offset waits up to ten seconds for a running copy to
+    /// the dead-letter topic. It is `Settled` if that succeeds, and `LeaseGone` if it takes longer.
     ///
     /// # Errors
     /// `Gone` if the topic, the group or the partition does not exist. `Storage` if the partition could not be opened.
@@ -53,26 +58,48 @@ impl Queues {
         how: Amend,
         proof: Proof,
     ) -> Result<Amended, QueueError> {
+        let (queue, log) = self.opened(topic, receipt.partition).await?;
+        for _ in 0..COPY_CHECKS {
+            if let Some(amended) = self.try_amend(&queue, log.high_watermark(), (receipt, how), proof)? {
+                return Ok(amended);
+            }
+            Box::pin(tokio::time::sleep(COPY_TICK)).await;
+        }
+        Ok(Amended::LeaseGone)
+    }
+
+    /// Returns `None` for an ack by offset while the message is being copied to the dead-letter topic. The ack could not
+    /// stop that copy, and the caller would not learn of it.
+    fn try_amend(
+        &self,
+        queue: &Arc<TopicQueue>,
+        end: Offset,
+        (receipt, how): (Receipt, Amend),
+        proof: Proof,
+    ) -> Result<Option<Amended>, QueueError> {
         let (shared, partition) = (&self.shared, receipt.partition);
-        let (queue, log) = self.opened(topic, partition).await?;
-        let (now, end) = (shared.now(), log.high_watermark());
+        let now = shared.now();
         let amended = queue.with(|state| {
+            let is_ordered = state.topic.ordered;
             let amended = state.change(partition, &shared.store, |open| {
                 open.expire(now);
-                let keeps_order = !topic.ordered || how == Amend::Ack && open.came_back(receipt.offset);
+                let keeps_order = !is_ordered || how == Amend::Ack && open.came_back(receipt.offset);
                 let by_offset = proof == Proof::Offset && keeps_order && receipt.offset < end;
                 if by_offset {
+                    if how == Amend::Ack && open.is_being_copied(receipt.offset) {
+                        return None;
+                    }
                     // After a crash, a message that was delivered once can still be stored as waiting for its time.
                     open.recall(shared.clocks());
                 }
-                amend(open, receipt, how, by_offset, now)
+                Some(amend(open, receipt, how, by_offset, now))
             })?;
-            if (how, amended) == (Amend::Ack, Amended::Done) {
+            if (how, amended) == (Amend::Ack, Some(Amended::Done)) {
                 state.record(partition, &shared.store);
             }
             Some(amended)
         });
-        shared.assign(&queue);
+        shared.assign(queue);
         amended.ok_or(QueueError::Gone)
     }
 

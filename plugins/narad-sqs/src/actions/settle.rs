@@ -109,10 +109,10 @@ async fn apply(
     for change in changes {
         outcomes.push(match change {
             Ok(change) => match amended.next().unwrap_or(Amended::LeaseGone) {
-                Amended::LeaseGone if !queue.is_fifo() => Box::pin(by_offset(&consumer, &change))
+                Amended::Done => Ok(Value::Null),
+                amended => Box::pin(late(&consumer, queue, &change, amended))
                     .await
                     .and_then(|amended| outcome(&change, amended)),
-                amended => outcome(&change, amended),
             },
             Err(fault) => Err(fault),
         });
@@ -120,18 +120,35 @@ async fn apply(
     Ok(outcomes)
 }
 
-/// Makes a change whose lease has ended. A standard queue allows that.
-async fn by_offset(consumer: &Consumer<'_>, change: &Change) -> Result<Amended> {
-    let receipt = change.handle.receipt;
-    match consumer.replay(receipt.partition, receipt.offset).await {
-        Ok(Replayed::Record(record)) if change.handle.is_for(&record) => Ok(consumer
-            .amend(&[(receipt, change.how)], Proof::Offset)
-            .await?
-            .pop()
-            .unwrap_or(Amended::LeaseGone)),
-        Err(error) if error.kind() != ErrorKind::Gone => Err(error.into()),
-        _ => Ok(Amended::Settled),
+/// Makes a change whose lease has ended, and which was `amended` so far. A standard queue allows that.
+async fn late(
+    consumer: &Consumer<'_>,
+    queue: &Queue,
+    change: &Change,
+    mut amended: Amended,
+) -> Result<Amended> {
+    let Handle { receipt, received_at_ms, .. } = change.handle;
+    let is_open = amended == Amended::LeaseGone;
+    // AWS moves a message only at a later receive, so there a slow worker's delete leaves no dead letter.
+    let may_be_dead = change.how == Amend::Ack && queue.topic.settings.dead_letter.is_some();
+    if is_open && queue.is_fifo() || !is_open && !may_be_dead {
+        return Ok(amended);
     }
+    match consumer.replay(receipt.partition, receipt.offset).await {
+        Ok(Replayed::Record(record)) if change.handle.is_for(&record) => {
+            if is_open {
+                let outcomes = consumer.amend(&[(receipt, change.how)], Proof::Offset).await?;
+                amended = outcomes.first().copied().unwrap_or(Amended::LeaseGone);
+            }
+        }
+        Ok(_) => return Ok(Amended::Settled),
+        Err(error) if error.kind() == ErrorKind::Gone => amended = Amended::Settled,
+        Err(error) => return Err(error.into()),
+    }
+    if may_be_dead && amended == Amended::Settled {
+        return Ok(consumer.ack_dead_letter(receipt, received_at_ms).await?);
+    }
+    Ok(amended)
 }
 
 fn outcome(change: &Change, amended: Amended) -> Result<Value> {

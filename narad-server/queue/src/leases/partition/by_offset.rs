@@ -40,6 +40,11 @@ impl PartitionQueue {
         self.deliveries(offset) > 0
     }
 
+    /// Returns true while the message is being copied to the dead-letter topic.
+    pub(in crate::leases) fn is_being_copied(&self, offset: Offset) -> bool {
+        self.is_dead(offset) && !self.unsettled.can_take_dead(offset)
+    }
+
     /// Settles a message in whichever state it is.
     pub(in crate::leases) fn ack_offset(&mut self, offset: Offset) {
         if let Some(lease) = self.leases.remove(&offset) {

@@ -165,6 +165,11 @@ impl Unsettled {
         Some((offset, self.messages.get(&offset)?))
     }
 
+    /// Returns true if [`take_dead`](Self::take_dead) can return this message.
+    pub(super) fn can_take_dead(&self, offset: Offset) -> bool {
+        self.dead.contains(&offset)
+    }
+
     /// Keeps [`take_dead`](Self::take_dead) from returning a message that is being copied.
     pub(super) fn hide_dead(&mut self, offset: Offset) {
         self.dead.remove(&offset);
