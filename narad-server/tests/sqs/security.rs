@@ -178,6 +178,8 @@ async fn a_wrong_key_leaves_a_line_in_the_log_and_no_secret() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let log =
         tracing_subscriber::fmt().with_ansi(false).with_writer(Mutex::new(file.reopen().unwrap())).finish();
+    // With only one subscriber, tracing lets another test's thread turn a line off for all threads.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     // The runtime of this test has one thread, so the front end logs here.
     let _logging = tracing::subscriber::set_default(log);
 
