@@ -61,7 +61,8 @@ impl Unfit {
 pub async fn check_new_bucket(store: &dyn ObjectStore, prefix: &Path) -> Result<(), Unfit> {
     let check = Check::new(store, prefix)?;
     check.rights().await?;
-    if store::exists(store, &Names::new(prefix).session(1)).await? {
+    // The answer to a `HEAD` would not tell throttling from a refusal.
+    if store::read(store, &Names::new(prefix).session(1), deadline()).await?.is_some() {
         return Ok(());
     }
     check.conditions().await

@@ -10,6 +10,28 @@ use object_store::Error;
 /// The most characters of a store's own words that a message repeats.
 const QUOTED: usize = 400;
 
+/// Parts of the codes with which stores throttle, or report another passing failure, under the status 400 or 403.
+const PASSING: [&str; 11] = [
+    "Throttl",
+    "TooManyRequests",
+    "RequestLimitExceeded",
+    "BandwidthLimitExceeded",
+    "rateLimitExceeded",
+    "SlowDown",
+    "PriorRequestNotComplete",
+    "IDPCommunicationError",
+    // S3 says these of a request that arrives too slowly or in part.
+    "RequestTimeout",
+    "IncompleteBody",
+    "BadDigest",
+];
+
+/// Returns the status of the store's answer and what follows it, if an error's text has them.
+fn answer_in(text: &str) -> Option<(u16, &str)> {
+    let (status, words) = text.split_once("status code: ")?.1.split_at_checked(3)?;
+    Some((status.parse().ok()?, words))
+}
+
 /// Returns the text of an error with all its causes.
 fn full_text(error: &Error) -> String {
     let mut text = error.to_string();
@@ -29,11 +51,12 @@ fn lasting_cause(error: &Error) -> Option<&'static str> {
     const NO_BUCKET: &str = "there is no such bucket";
     let text = full_text(error);
     let has = |codes: &[&str]| codes.iter().any(|code| text.contains(code));
-    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+    let (status, words) = answer_in(&text).unzip();
+    // The rest of the words can repeat the name of an object.
+    let code = words.map(|words| words.split_once("</Code>").map_or(words, |(code, _)| code));
     Some(match (status, error) {
         (Some(408 | 409 | 412 | 429 | 499 | 500 | 502..), _) => return None,
-        // S3 answers 400 to a request that arrives too slowly or in part.
-        _ if has(&["<Code>RequestTimeout<", "<Code>IncompleteBody<", "<Code>BadDigest<"]) => return None,
+        _ if code.is_some_and(|code| PASSING.iter().any(|passing| code.contains(passing))) => return None,
         _ if has(&["ExpiredToken", "TokenRefreshRequired"]) => "the token of the credentials has expired",
         _ if has(&["RequestTimeTooSkewed"]) => "the clock of this machine is wrong",
         _ if has(&["without LOCATION", "AuthorizationHeaderMalformed", "IllegalLocationConstraint"]) => {
@@ -108,6 +131,14 @@ mod tests {
             assert!(!is_lasting(&answer(status, code)), "{status} {code}");
         }
         assert!(!is_lasting(&Error::Generic { store: "S3", source: "connection refused".into() }));
+    }
+
+    #[test]
+    fn throttling_passes_whatever_its_status() {
+        for code in ["Throttling", "ThrottlingException", "RequestThrottled", "TooManyRequestsException"] {
+            assert!(!is_lasting(&answer(400, code)) && !is_lasting(&answer(403, code)), "{code}");
+        }
+        assert!(is_lasting(&answer(403, "AccessDenied</Code><Key>Throttling</Key><Code>")));
     }
 
     #[test]

@@ -264,9 +264,9 @@ impl Reader {
     /// Returns the error for an entry that is missing or damaged. A newer owner may have deleted it, because it is not needed any
     /// more, and a late fence may be in its place.
     async fn unusable(&self, at: Position, reason: &'static str) -> Error {
-        match store::exists(&*self.store, &self.names.session(self.session + 1)).await {
-            Ok(true) => Error::Replaced,
-            Ok(false) => Error::Damaged { at, reason },
+        match store::read(&*self.store, &self.names.session(self.session + 1), self.deadline()).await {
+            Ok(Some(_)) => Error::Replaced,
+            Ok(None) => Error::Damaged { at, reason },
             Err(error) => Error::Unavailable(error),
         }
     }
