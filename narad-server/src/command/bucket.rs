@@ -24,7 +24,7 @@ const STEP: usize = 1 << 20;
 pub(super) enum BucketCommand {
     /// Check that a bucket gives the guarantees that `serve --bucket` relies on
     #[command(
-        after_help = "Writes a few small objects and deletes them. Exit status: 0 if the bucket is fit, 1 if it \
+        after_help = "Writes a few objects, one of 20 MiB, and deletes them. Exit status: 0 if the bucket is fit, 1 if it \
         ignores a condition or refuses a request, 2 if there was no answer."
     )]
     Check {

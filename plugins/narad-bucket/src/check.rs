@@ -20,6 +20,9 @@ const RACE: Duration = Duration::from_secs(2);
 /// How long each step of a check is retried.
 const PATIENCE: Duration = Duration::from_secs(5);
 
+/// The size of a large entry of the log. Proxies often refuse much less.
+const LARGE: usize = 20 << 20;
+
 /// Why a store cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -36,7 +39,7 @@ pub enum Unfit {
     /// The store refuses a request that the log needs. A retry does not help.
     #[error("cannot {action} objects: {}", describe(.source))]
     Refused {
-        /// `write`, `read`, `list` or `delete`.
+        /// `write`, `write large`, `read`, `list` or `delete`.
         action: &'static str,
         /// The store's answer.
         source: Error,
@@ -69,14 +72,15 @@ pub async fn check_new_bucket(store: &dyn ObjectStore, prefix: &Path) -> Result<
 }
 
 /// Checks that a store lets this process write, read, list and delete, and that it creates an object only if there is
-/// none of that name. Writes a few small objects below `prefix` and deletes them.
+/// none of that name. Writes a few small objects and one of 20 MiB below `prefix`, and deletes them.
 ///
 /// # Errors
 /// The store ignores the condition, refuses a request, or did not answer.
 pub async fn check_conditions(store: &dyn ObjectStore, prefix: &Path) -> Result<(), Unfit> {
     let check = Check::new(store, prefix)?;
     check.rights().await?;
-    check.conditions().await
+    check.conditions().await?;
+    check.size().await
 }
 
 /// One check, in a folder of its own.
@@ -110,6 +114,14 @@ impl<'a> Check<'a> {
         let deleted = store::delete(store, vec![name], PATIENCE).await;
         read.map_err(refused("read"))?;
         listed.map_err(refused("list"))?;
+        deleted.map_err(refused("delete"))
+    }
+
+    async fn size(&self) -> Result<(), Unfit> {
+        let (name, content) = (self.folder.clone().join("large"), Bytes::from(vec![0; LARGE]));
+        let written = store::put(self.store, &name, &content, deadline()).await;
+        let deleted = store::delete(self.store, vec![name], PATIENCE).await;
+        written.map_err(refused("write large"))?;
         deleted.map_err(refused("delete"))
     }
 

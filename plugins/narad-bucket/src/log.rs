@@ -15,6 +15,7 @@ use tokio::{
 use crate::{
     Error, Position, entry,
     names::Names,
+    refusal::describe,
     store::{self, Created},
     take_over::{Entries, TakeOver, list_log},
 };
@@ -80,6 +81,8 @@ pub struct SharedLog {
     pub(crate) beats: Mutex<Option<u64>>,
     /// When a read of a data object last got no answer, and why.
     pub(crate) unanswered_read: parking_lot::Mutex<Option<(Instant, String)>>,
+    /// Why the last write of an entry has failed, if it has.
+    pub(crate) write_failure: parking_lot::Mutex<Option<String>>,
 }
 
 /// The state between two writes. Locked during each of them, so entries land in order.
@@ -120,6 +123,19 @@ impl Writer {
 }
 
 impl SharedLog {
+    pub(crate) fn new(store: Arc<dyn ObjectStore>, names: Names, session: u64, patience: Duration) -> Self {
+        Self {
+            store,
+            names,
+            session,
+            patience,
+            writer: Mutex::new(Writer::new()),
+            beats: Mutex::new(Some(0)),
+            unanswered_read: Default::default(),
+            write_failure: Default::default(),
+        }
+    }
+
     /// Takes over the log below `prefix` from its owner, or creates it. Also returns the entries that are still needed.
     /// Read any related objects only after this call, because the old owner can change them until then.
     ///
@@ -330,7 +346,6 @@ impl SharedLog {
         loop {
             match self.fill_slot(writer, content.clone(), self.deadline()).await {
                 Err(error @ Error::Unconfirmed { .. }) => {
-                    tracing::debug!(%error, "trying again");
                     if error.is_lasting() {
                         sleep(store::LONGEST_PAUSE).await;
                     }
@@ -364,13 +379,20 @@ impl SharedLog {
         match created {
             Ok(Created::Ours) => {
                 (writer.unconfirmed, writer.next) = (None, writer.next + 1);
+                *self.write_failure.lock() = None;
                 Ok(at)
             }
             Ok(Created::Other(_)) => {
                 writer.is_replaced = true;
                 Err(Error::Replaced)
             }
-            Err(source) => Err(Error::Unconfirmed { at, source }),
+            Err(source) => {
+                let error = describe(&source);
+                if self.write_failure.lock().replace(error.clone()).is_none() {
+                    tracing::warn!(error, bytes = content.len(), "the bucket has not taken a write");
+                }
+                Err(Error::Unconfirmed { at, source })
+            }
         }
     }
 }

@@ -49,6 +49,7 @@ fn lasting_cause(error: &Error) -> Option<&'static str> {
     const REGION: &str = "the region or the endpoint is wrong";
     const CREDENTIALS: &str = "the credentials are not valid";
     const NO_BUCKET: &str = "there is no such bucket";
+    const TOO_LARGE: &str = "the object is too large for it, or for a proxy in front of it";
     let text = full_text(error);
     let has = |codes: &[&str]| codes.iter().any(|code| text.contains(code));
     let (status, words) = answer_in(&text).unzip();
@@ -86,6 +87,8 @@ fn lasting_cause(error: &Error) -> Option<&'static str> {
         (Some(405 | 501), _) | (_, Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
             "it does not support the request"
         }
+        (Some(413), _) => TOO_LARGE,
+        _ if has(&["EntityTooLarge"]) => TOO_LARGE,
         (Some(400..500), _) => "it does not accept the request",
         _ => return None,
     })
@@ -111,6 +114,7 @@ pub(crate) fn describe(error: &Error) -> String {
     }
     match lasting_cause(error) {
         Some(cause) => format!("the bucket refuses, because {cause}: {words}"),
+        None if answer_in(&text).is_some() => format!("the bucket refuses for now: {words}"),
         None => format!("the bucket does not answer: {words}"),
     }
 }
@@ -150,7 +154,10 @@ mod tests {
             (403, "SignatureDoesNotMatch", "credentials are not valid"),
             (403, "AccessDenied", "right is missing"),
             (404, "NoSuchBucket", "no such bucket"),
+            (413, "", "too large"),
+            (400, "EntityTooLarge", "too large"),
             (501, "NotImplemented", "does not support"),
+            (507, "XMinioStorageFull", "refuses for now"),
         ] {
             let described = describe(&answer(status, code));
             assert!(described.contains(cause) && described.contains(code), "{described}");

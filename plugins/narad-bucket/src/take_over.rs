@@ -111,10 +111,7 @@ pub(crate) async fn look(
     let entries = look.entries(&objects, first).await?;
     let (writer, beats) = (Mutex::new(Writer::read_only()), Mutex::new(None));
     let Reader { store, names, session, .. } = look;
-    Ok((
-        SharedLog { store, names, session, patience, writer, beats, unanswered_read: Default::default() },
-        entries,
-    ))
+    Ok((SharedLog { writer, beats, ..SharedLog::new(store, names, session, patience) }, entries))
 }
 
 impl TakeOver {
@@ -143,11 +140,7 @@ impl TakeOver {
             return Err(Error::Replaced);
         }
         let reader = Reader { store: Arc::clone(&store), names: names.clone(), session, patience };
-        let (writer, beats) = (Mutex::new(Writer::new()), Mutex::new(Some(0)));
-        Ok((
-            SharedLog { store, names, session, patience, writer, beats, unanswered_read: Default::default() },
-            Self { reader, objects, first },
-        ))
+        Ok((SharedLog::new(store, names, session, patience), Self { reader, objects, first }))
     }
 
     /// Ends the logs of older sessions, and returns the entries that are still needed. Can be repeated after an error.

@@ -57,6 +57,8 @@ pub struct Limits {
     pub read_rate: Option<u32>,
     /// The kinds of requests that get the status 403.
     pub denied: Vec<Right>,
+    /// The size of the largest object, in bytes. The write of a larger one gets the status 413.
+    pub object_bytes: usize,
 }
 
 impl Default for Limits {
@@ -69,6 +71,7 @@ impl Default for Limits {
             name_interval: Duration::ZERO,
             read_rate: None,
             denied: Vec::new(),
+            object_bytes: usize::MAX,
         }
     }
 }
@@ -236,6 +239,9 @@ impl State {
     }
 
     fn put(&mut self, path: &Path, content: Bytes, mode: &PutMode) -> Result<PutResult> {
+        if content.len() > self.limits.object_bytes {
+            return Err(status("413 Payload Too Large"));
+        }
         self.throttle(path)?;
         let there = self.objects.get(path).map(|object| tag(object.version));
         let is_conditional = !matches!(mode, PutMode::Overwrite);

@@ -228,8 +228,8 @@ pub enum BrokerError {
     /// The disk is full. Nothing was kept. Retry when there is space again.
     #[error("the disk is full")]
     DiskFull,
-    /// The bucket that stores the data directory does not respond. Nothing was changed.
-    #[error("the bucket does not answer; nothing was changed")]
+    /// The bucket that stores the data directory does not respond, or refuses. Nothing was changed.
+    #[error("the bucket takes no writes, and /readyz says why; nothing was changed")]
     ReplicaAway,
     /// The bucket that stores the data directory did not confirm the change in time. The change may still take effect.
     #[error("the bucket did not confirm it in time; it may have been done")]

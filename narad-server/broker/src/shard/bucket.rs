@@ -37,6 +37,18 @@ impl Bucket {
         self.replica().map(Replica::away_for).filter(|away| *away >= AWAY)
     }
 
+    /// Returns what is wrong with the bucket. A bucket that refuses is not called silent.
+    pub(super) fn troubles(&self) -> Vec<String> {
+        let troubles = self.replica().map(Replica::troubles).unwrap_or_default();
+        let is_silent = troubles.is_empty() || troubles.iter().any(|one| one.contains("does not answer"));
+        let silence = self.away_for().filter(|_| is_silent);
+        silence
+            .map(|time| format!("no answer for {} s", time.as_secs()))
+            .into_iter()
+            .chain(troubles)
+            .collect()
+    }
+
     /// Returns true if the bucket has been silent for half of a request's patience.
     pub(super) fn is_long_away(&self) -> bool {
         self.away_for().is_some_and(|away| away >= PATIENCE / 2)

@@ -42,9 +42,7 @@ pub(super) async fn readiness(shard: &Shard) -> Readiness {
     degraded.extend(shard.catalog.unserved().await.iter().map(ToString::to_string));
     degraded.extend(shard.produce_logs.failure().map(|error| format!("produce log: {error}")));
     let away = shard.bucket.away_for();
-    degraded.extend(away.map(|away| format!("bucket: no answer for {} s", away.as_secs())));
-    let troubles = shard.bucket.replica().map(|replica| replica.troubles()).unwrap_or_default();
-    degraded.extend(troubles.into_iter().map(|trouble| format!("bucket: {trouble}")));
+    degraded.extend(shard.bucket.troubles().into_iter().map(|trouble| format!("bucket: {trouble}")));
     degraded.extend(failing_metadata(shard).await);
     // While the bucket is unreachable, commits wait for the bucket, not for the disk.
     if away.is_none() {

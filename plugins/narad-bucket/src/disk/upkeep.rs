@@ -150,7 +150,9 @@ impl Shared {
 
     /// See [`Replica::troubles`](narad_core::disk::Replica::troubles).
     pub(super) fn troubles(&self) -> Vec<String> {
-        let writes = self.heartbeat.failure().map(|(_, why)| format!("cannot write: {why}"));
+        let writes = self.heartbeat.failure().map(|(_, why)| why);
+        let writes = writes.or_else(|| self.log.write_failure.lock().clone());
+        let writes = writes.map(|why| format!("cannot write: {why}"));
         let unreadable =
             self.objects.lock().unreadable.values().next().map(|why| format!("cannot read {why}"));
         writes

@@ -62,3 +62,14 @@ async fn sh_09_the_check_ends_if_deletes_get_no_answer() {
     let refused = check_conditions(&bucket, &Path::from("a")).await.unwrap_err();
     assert!(!refused.is_lasting(), "{refused}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn sh_09_a_store_that_refuses_large_objects_is_found_out() {
+    let (bucket, mut limits) = (bucket(Faults::default()), Limits::default());
+    limits.object_bytes = 1 << 20;
+    bucket.set_limits(limits);
+
+    let refused = check_conditions(&bucket, &Path::from("a")).await.unwrap_err();
+
+    assert!(refused.is_lasting() && refused.to_string().contains("413 Payload Too Large"), "{refused}");
+}

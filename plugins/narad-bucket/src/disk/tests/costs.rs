@@ -291,3 +291,19 @@ async fn a_start_and_a_checkpoint_cost_no_more_with_200_000_objects() {
     assert!(bytes < 1000, "{bytes}");
     assert!(bucket.sizes().len() > 200_000, "objects that are in use were deleted");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_entry_is_named_although_heartbeats_get_through() {
+    let bucket = SimBucket::new(0, Faults::default());
+    bucket.set_limits(Limits { object_bytes: 1000, ..Limits::default() });
+    let owned = open(&bucket).await;
+    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+
+    file.write_all_at(&[7; 2000], 0).unwrap();
+
+    timeout(Duration::from_secs(3), owned.settled()).await.unwrap_err();
+    assert!(owned.troubles().concat().contains("413 Payload Too Large"), "{:?}", owned.troubles());
+    bucket.set_limits(Limits::default());
+    owned.settled().await.unwrap();
+    assert_eq!(owned.troubles(), [""; 0]);
+}
