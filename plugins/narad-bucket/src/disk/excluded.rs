@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::{
     blocking::run_blocking,
     change::{Exclude, Kind},
-    state::{Shared, State, replaced},
+    state::{Shared, State, is_of_file_system, replaced},
     tree::Name,
 };
 use crate::Error;
@@ -61,10 +61,11 @@ pub(super) fn walk(disk: &dyn Disk, root: &Path, path: &str) -> io::Result<Vec<(
     match metadata.kind {
         FileKind::File => {}
         FileKind::Directory => {
-            for entry in disk.list(&root.join(path))? {
+            let named = |error: io::Error| io::Error::new(error.kind(), format!("{path}: {error}"));
+            for entry in disk.list(&root.join(path)).map_err(named)? {
                 let name =
                     entry.name.to_str().ok_or_else(|| io::Error::other("a name is not valid UTF-8"))?;
-                if name != MARKER {
+                if name != MARKER && !is_of_file_system(name) {
                     found.extend(walk(disk, root, &format!("{path}/{name}"))?);
                 }
             }

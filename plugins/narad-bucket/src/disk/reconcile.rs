@@ -7,7 +7,7 @@ use narad_core::disk::{Disk, DiskExt, FileKind, Metadata, OpenMode};
 use super::{
     copy::complete,
     excluded,
-    state::{LOCAL_ONLY, SET_ASIDE},
+    state::{SET_ASIDE, is_local_only, is_of_file_system},
     tree::{FileState, Name, Tree, below},
 };
 
@@ -32,7 +32,7 @@ pub(super) fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, 
     let mut found = Vec::new();
     for entry in disk.list(root)? {
         let name = entry.name.to_str().ok_or_else(|| io::Error::other("a name is not valid UTF-8"))?;
-        if !LOCAL_ONLY.contains(&name) {
+        if !is_local_only(name) {
             found.extend(excluded::walk(disk, root, name)?);
         }
     }
@@ -71,7 +71,7 @@ fn reconcile_dir(
 ) -> io::Result<()> {
     for entry in disk.list(&root.join(dir))? {
         let name = entry.name.to_string_lossy();
-        if dir.is_empty() && LOCAL_ONLY.contains(&&*name) {
+        if is_of_file_system(&name) || (dir.is_empty() && is_local_only(&name)) {
             continue;
         }
         let path = root.join(dir).join(&entry.name);
@@ -100,7 +100,8 @@ fn reconcile_dir(
         }
         if is_dir {
             reconcile_dir(disk, root, &name, tree, keep, originals)?;
-            if tree.get(&name) != Some(Name::Dir) {
+            // A file system may be mounted there.
+            if tree.get(&name) != Some(Name::Dir) && disk.list(&path)?.is_empty() {
                 disk.remove_dir(&path)?;
             }
             continue;

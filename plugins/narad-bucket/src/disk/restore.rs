@@ -12,7 +12,7 @@ use super::{
     held::Held,
     note::{self, Note},
     reconcile::{Keep, files_of, reconcile},
-    state::{LOCAL_ONLY, Shared, State},
+    state::{Shared, State, is_local_only},
 };
 use crate::{
     Error, Options, Position, SharedLog,
@@ -188,7 +188,7 @@ async fn compare(
         };
     }
     let files = disk.list(dir).map_err(local_error)?;
-    if files.iter().all(|entry| LOCAL_ONLY.iter().any(|name| entry.name == *name)) {
+    if files.iter().all(|entry| entry.name.to_str().is_some_and(is_local_only)) {
         if disk.available_bytes(dir).map_err(local_error)? < LEAST_ROOM {
             return Err(local_error(io::ErrorKind::StorageFull.into()));
         }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
+    ffi::OsStr,
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::AtomicU64},
@@ -34,12 +35,22 @@ use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
 /// see. Each directory below `shards` has a prefix of its own.
-pub(super) const LOCAL_ONLY: [&str; 7] =
-    ["LOCK", "admin-password", "ingress-local", "lost+found", "shards", SET_ASIDE, super::note::NAME];
+const LOCAL_ONLY: [&str; 6] =
+    ["LOCK", "admin-password", "ingress-local", "shards", SET_ASIDE, super::note::NAME];
 /// The folder to which startup moves local entries that the bucket does not have.
 pub(super) const SET_ASIDE: &str = "set-aside";
 /// Writes block while more than this many bytes are queued for the bucket.
 const QUEUE_BYTES: usize = 64 << 20;
+
+/// Returns true for the folders that a file system adds where it is mounted. They are left alone on every level.
+pub(super) fn is_of_file_system(name: &str) -> bool {
+    matches!(name, "lost+found" | ".snapshot" | ".snapshots" | ".zfs")
+}
+
+/// Returns true for the entries at the top of the directory that stay on this machine.
+pub(super) fn is_local_only(name: &str) -> bool {
+    LOCAL_ONLY.contains(&name) || is_of_file_system(name)
+}
 
 /// Lock `names` first, then `writes`, then the lock of a file, then `state`, then `windows`. Never hold `state` during I/O.
 #[derive(Debug)]
@@ -213,7 +224,7 @@ impl Shared {
     /// in the bucket.
     pub(super) fn name_of(&self, path: &Path) -> io::Result<Option<String>> {
         let Ok(rest) = path.strip_prefix(&self.dir) else { return Ok(None) };
-        if LOCAL_ONLY.iter().any(|name| rest.starts_with(name)) {
+        if rest.iter().next().and_then(OsStr::to_str).is_some_and(is_local_only) {
             return Ok(None);
         }
         let not_utf8 =

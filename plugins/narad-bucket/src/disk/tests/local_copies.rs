@@ -356,3 +356,20 @@ async fn a_new_directory_does_not_inherit_a_failed_inclusion() {
 
     assert!(owned.shared.has_only_copies("topic"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_folders_of_a_file_system_are_left_alone_on_every_level() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let foreign = ["lost+found/1", "topics/lost+found/1", "topics/a/.snapshot/1"];
+    foreign.iter().for_each(|name| disk.plant(path(name), "found"));
+    disk.plant(path("topics/a/0.log"), "message");
+    disk.inject(Fault::fail(CallKind::List, Failure::AccessDenied).named("lost+found").onwards());
+
+    owner(&disk, &bucket).await.close().await.unwrap();
+    disk.crash_process();
+    let second = owner(&disk, &bucket).await;
+
+    let kept = directory_of(&second.shared).await.unwrap();
+    assert_eq!(Vec::from_iter(kept.keys()), ["topics", "topics/a", "topics/a/0.log"]);
+    assert!(foreign.iter().all(|name| disk.contents(path(name)).is_some()));
+}
