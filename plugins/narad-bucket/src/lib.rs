@@ -44,6 +44,8 @@
 //! shows whether the first write arrived.
 
 mod check;
+#[cfg(feature = "cloud")]
+mod connections;
 mod disk;
 mod entry;
 mod error;
