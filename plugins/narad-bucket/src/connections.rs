@@ -3,9 +3,17 @@
 //! A firewall or a load balancer can forget all its connections at once. So after one request without an answer, no
 //! open connection is used again. Otherwise each of them would cost a timeout.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+    vec,
+};
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -23,6 +31,8 @@ use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use tokio::time::Instant;
 
+use crate::addresses::Addresses;
+
 /// A request that is given up after this time has timed out. Before, its caller has only lost interest.
 const TIMED_OUT: Duration = Duration::from_millis(1500);
 /// How long an unused connection is kept.
@@ -36,7 +46,7 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Connector;
 
-type Transport = HttpsConnector<connect::HttpConnector>;
+type Transport = HttpsConnector<connect::HttpConnector<Resolver>>;
 type Pool = Arc<Client<Transport, HttpRequestBody>>;
 
 #[derive(Debug)]
@@ -70,6 +80,24 @@ impl Drop for Attempt<'_> {
     }
 }
 
+#[derive(Debug, Clone, Default)]
+struct Resolver(Addresses);
+
+impl tower_service::Service<connect::dns::Name> for Resolver {
+    type Response = vec::IntoIter<SocketAddr>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: connect::dns::Name) -> Self::Future {
+        let addresses = self.0.clone();
+        Box::pin(async move { addresses.of(name.as_str()).await.map(Vec::into_iter) })
+    }
+}
+
 fn trusting_none() -> Result<ClientConfig, Error> {
     let config = ClientConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
@@ -85,7 +113,7 @@ impl HttpConnector for Connector {
             // An endpoint with `http://` needs no certificates. Any other one is refused at its first request.
             Err(_) => HttpsConnectorBuilder::new().with_tls_config(trusting_none()?),
         };
-        let mut tcp = connect::HttpConnector::new();
+        let mut tcp = connect::HttpConnector::new_with_resolver(Resolver::default());
         // The library gives a metadata service only a second, because most machines have none.
         let to_connect = options.get_config_value(&ClientConfigKey::ConnectTimeout);
         tcp.set_connect_timeout(to_connect.and_then(|time| humantime::parse_duration(&time).ok()));

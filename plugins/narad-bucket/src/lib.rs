@@ -43,6 +43,8 @@
 //! If a write has no answer, the same bytes are sent to the same slot again. If the slot is taken then, its content
 //! shows whether the first write arrived.
 
+#[doc(hidden)]
+pub mod addresses;
 mod check;
 #[cfg(feature = "cloud")]
 mod connections;
