@@ -14,6 +14,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use narad_broker::ShardHost;
+use narad_bucket::addresses::Addresses;
 use narad_core::units::secret::Secret;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
@@ -60,6 +61,7 @@ pub struct Http2 {
 struct Access {
     token: Option<HeaderValue>,
     tls: Option<TlsFiles>,
+    addresses: Addresses,
 }
 
 impl std::fmt::Debug for Http2 {
@@ -86,7 +88,11 @@ impl Http2 {
         if token.is_none() && tls.is_none() {
             return Err(Error::Setting { key: "NARAD_CLUSTER_SECRET", reason: "is not set".to_owned() });
         }
-        Ok(Self { listener, access: Arc::new(Access { token, tls }), connections: Mutex::default() })
+        Ok(Self {
+            listener,
+            access: Arc::new(Access { token, tls, addresses: Addresses::default() }),
+            connections: Mutex::default(),
+        })
     }
 
     /// Returns the connection to `uri`. Callers that come while it is made share the outcome.
@@ -163,8 +169,9 @@ fn lost(error: hyper::Error) -> NetworkError {
 impl Access {
     async fn connect(&self, uri: &Uri) -> Result<Sender, NetworkError> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let stream =
-            TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await.map_err(not_sent)?;
+        let mut addresses = self.addresses.of(host).await.map_err(not_sent)?;
+        addresses.iter_mut().for_each(|address| address.set_port(uri.port_u16().unwrap_or_default()));
+        let stream = TcpStream::connect(&*addresses).await.map_err(not_sent)?;
         stream.set_nodelay(true).map_err(not_sent)?;
         let Some(tls) = &self.tls else { return shake_hands(stream).await };
         let connector = tls.make(TlsFiles::connector).await.map_err(NetworkError::NotSent)?;

@@ -10,7 +10,7 @@ use narad_broker::{
     Broker, BrokerError, ShardHost,
     cluster::{Cluster, Member},
 };
-use narad_bucket::{BucketDisk, last_owner, shards};
+use narad_bucket::{BucketDisk, addresses::SLOW_LOOK_UP, last_owner, shards};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout, timeout_at},
@@ -105,7 +105,12 @@ impl Node {
         if let Some(error) = unserved.into_iter().next() {
             return Err(error.into());
         }
-        if let Some(why) = host.why_unreachable().await
+        let mut unreachable = host.why_unreachable().await;
+        while let Some(why) = unreachable.take_if(|why| why.ends_with(SLOW_LOOK_UP)) {
+            on_wait(format!("the leader {why}"));
+            unreachable = host.why_unreachable().await;
+        }
+        if let Some(why) = unreachable
             // Without its key in etcd, no node can be called.
             && self.shared.state.borrow().members.contains_key(self.shared.name())
         {
