@@ -57,6 +57,7 @@ mod log;
 mod names;
 #[cfg(feature = "cloud")]
 mod open;
+mod progress;
 mod refusal;
 #[doc(hidden)]
 pub mod shards;

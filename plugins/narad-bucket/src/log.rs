@@ -75,6 +75,8 @@ pub struct SharedLog {
     pub(crate) store: Arc<dyn ObjectStore>,
     pub(crate) names: Names,
     pub(crate) session: u64,
+    /// The content of the session's object.
+    pub(crate) claim: Bytes,
     pub(crate) patience: Duration,
     pub(crate) writer: Mutex<Writer>,
     /// How many heartbeats were written; `None` after the end.
@@ -89,7 +91,7 @@ pub struct SharedLog {
 #[derive(Debug)]
 pub(crate) struct Writer {
     /// The slot of the next entry.
-    next: u64,
+    pub(crate) next: u64,
     /// The content of that slot, if a write to it was begun and not confirmed. Nothing else may be written there.
     unconfirmed: Option<Bytes>,
     /// The first entry that is still needed.
@@ -128,6 +130,7 @@ impl SharedLog {
             store,
             names,
             session,
+            claim: Bytes::new(),
             patience,
             writer: Mutex::new(Writer::new()),
             beats: Mutex::new(Some(0)),

@@ -131,6 +131,8 @@ impl TakeOver {
             newest_session(&*store, &names, known, patience)
         );
         let (objects, newest) = (objects?, newest.map_err(Error::Unavailable)?);
+        // If the bucket has lost the object of a session, its number must not be used again.
+        let newest = newest.max(objects.keys().next_back().map(|last| last.session));
         let session = newest.map_or(1, |newest| newest.saturating_add(1));
         // The random number distinguishes this process from another one with the same name.
         let content = Bytes::from(format!("{:016x} {owner}\n", store::token().map_err(Error::Unavailable)?));
@@ -140,7 +142,8 @@ impl TakeOver {
             return Err(Error::Replaced);
         }
         let reader = Reader { store: Arc::clone(&store), names: names.clone(), session, patience };
-        Ok((SharedLog::new(store, names, session, patience), Self { reader, objects, first }))
+        let log = SharedLog { claim: content, ..SharedLog::new(store, names, session, patience) };
+        Ok((log, Self { reader, objects, first }))
     }
 
     /// Ends the logs of older sessions, and returns the entries that are still needed. Can be repeated after an error.

@@ -97,6 +97,19 @@ impl BucketDisk {
         restore::check(local, store, prefix).await
     }
 
+    /// Checks that the bucket has not gone back behind a local copy, which is to be removed. Takes no lock.
+    ///
+    /// # Errors
+    /// As [`check`](Self::check).
+    #[doc(hidden)]
+    pub async fn check_copy(
+        local: &Local,
+        store: &dyn ObjectStore,
+        prefix: &object_store::path::Path,
+    ) -> Result<(), Error> {
+        restore::check_copy(local, store, prefix).await
+    }
+
     /// Takes the directory over from its owner, if it has one, and brings the local copy up to date. If the bucket has
     /// nothing below `prefix`, the content of the local directory goes there first.
     ///
@@ -104,8 +117,9 @@ impl BucketDisk {
     /// them in async code.
     ///
     /// # Errors
-    /// The errors of [`SharedLog::take_over`], and `Directory` if the local directory cannot be used. Once this call has
-    /// stopped the old owner, it waits for a store that does not answer, so that no retry stops an owner again.
+    /// The errors of [`SharedLog::take_over`], and `Directory` if the local directory cannot be used, or is ahead of
+    /// the bucket. Once this call has stopped the old owner,
+    /// it waits for a store that does not answer, so that no retry stops an owner again.
     pub async fn open(
         local: Local,
         store: Arc<dyn ObjectStore>,

@@ -1,20 +1,43 @@
-//! The local file `BUCKET`: records which bucket the directory is a copy of, and since which session.
+//! The local file `BUCKET`: records which bucket the directory is a copy of, and how far that bucket had got.
 //!
-//! It is locked as long as the directory is open.
+//! Its first line has the bucket and the session. Its second line has the progress of that session. That line is
+//! rewritten after each entry without a sync, so after a power loss it can be older or damaged.
+//!
+//! The file is locked as long as the directory is open.
 
 use std::{io, path::Path};
 
 use narad_core::disk::{Disk, File, FileExt};
 
+use crate::progress::Progress;
+
 /// The broker refuses a directory with this file if it is started without a bucket.
 pub(super) const NAME: &str = "BUCKET";
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Note {
     /// Identifies the bucket by the content of its first session object, which never changes.
     pub(super) bucket: String,
-    /// The last session that opened the directory.
+    /// The last session that opened the directory, or 0.
     pub(super) session: u64,
+    pub(super) progress: Option<Progress>,
+}
+
+/// The locked file of an open directory.
+#[derive(Debug)]
+pub(super) struct NoteFile {
+    pub(super) file: Box<dyn File>,
+    /// What it had when the directory was opened.
+    pub(super) note: Note,
+}
+
+impl NoteFile {
+    /// Notes how many entries the bucket has confirmed in this session.
+    pub(super) fn advance(&self, entries: u64) -> io::Result<()> {
+        let progress = self.note.progress.map(|progress| Progress { entries, ..progress });
+        let (line, at) = (second_line(self.note.session, progress), first_line(&self.note).len());
+        self.file.write_all_at(line.as_bytes(), at as u64).map_err(|(_, error)| error)
+    }
 }
 
 /// Locks the directory.
@@ -22,7 +45,7 @@ pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn File>> {
     disk.lock(&dir.join(NAME))
 }
 
-/// Parses the file. Returns `None` if it is empty, and `InvalidData` if it is damaged.
+/// Parses the file. Returns `None` if it is empty, and `InvalidData` if its first line is damaged.
 pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
     let mut bytes = vec![0; usize::try_from(file.len()?.min(1024)).unwrap_or_default()];
     file.read_exact_at(&mut bytes, 0)?;
@@ -30,24 +53,47 @@ pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
         return Ok(None);
     }
     let text = String::from_utf8_lossy(&bytes);
+    let (first, second) = text.split_once('\n').unwrap_or((&text, ""));
     // Format 2 has no checksum.
-    let fields = match text.trim_end().split_once(" #") {
-        Some((fields, sum)) => Some(fields).filter(|fields| checksum(fields) == sum),
-        None => Some(text.trim_end()),
-    };
+    let fields = if first.contains(" #") { checked(first) } else { Some(first.trim_end()) };
     let note = fields.and_then(|fields| fields.split_once(' ')).and_then(|(bucket, session)| {
-        Some(Note { bucket: bucket.to_owned(), session: session.parse().ok()? })
+        let session = session.parse().ok()?;
+        Some(Note { bucket: bucket.to_owned(), session, progress: progress_in(second, session) })
     });
     note.map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file BUCKET is damaged"))
+}
+
+fn progress_in(line: &str, session: u64) -> Option<Progress> {
+    let (identity, entries) = checked(line)?.strip_prefix(&format!("{session} "))?.split_once(' ')?;
+    Some(Progress { identity: identity.parse().ok()?, entries: entries.parse().ok()? })
+}
+
+/// Returns the fields of a line whose checksum is right.
+fn checked(line: &str) -> Option<&str> {
+    let (fields, sum) = line.trim_end().split_once(" #")?;
+    (checksum(fields) == sum).then_some(fields)
 }
 
 fn checksum(fields: &str) -> String {
     format!("{:08x}", crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, fields.as_bytes()))
 }
 
+fn line(fields: &str) -> String {
+    format!("{fields} #{}\n", checksum(fields))
+}
+
+fn first_line(note: &Note) -> String {
+    line(&format!("{} {}", note.bucket, note.session))
+}
+
+/// Its length stays the same during a session.
+fn second_line(session: u64, progress: Option<Progress>) -> String {
+    let fields = |Progress { identity, entries }| line(&format!("{session} {identity} {entries:020}"));
+    progress.map(fields).unwrap_or_default()
+}
+
 pub(super) fn write(file: &dyn File, note: &Note) -> io::Result<()> {
-    let fields = format!("{} {}", note.bucket, note.session);
-    let text = format!("{fields} #{}\n", checksum(&fields));
+    let text = first_line(note) + &second_line(note.session, note.progress);
     file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| error)?;
     file.set_len(text.len() as u64)?;
     file.sync_data()

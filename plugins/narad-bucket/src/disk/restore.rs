@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use narad_core::disk::{Disk, DiskExt, File};
+use narad_core::disk::{Disk, DiskExt, File, OpenMode};
 use object_store::ObjectStore;
 use tokio::time::{Instant, sleep};
 
@@ -10,7 +10,7 @@ use super::{
     Local, excluded,
     found::Found,
     held::Held,
-    note::{self, Note},
+    note::{self, Note, NoteFile},
     reconcile::{Keep, files_of, reconcile},
     state::{Shared, State, is_local_only},
 };
@@ -19,6 +19,7 @@ use crate::{
     heartbeat::Heartbeat,
     log::ENDED,
     names::Names,
+    progress::has_reached,
     store,
     take_over::{TakeOver, list_log},
 };
@@ -29,10 +30,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const LEAST_ROOM: u64 = 256 << 10;
 
 /// How the local directory relates to the bucket.
-#[derive(Clone, Copy)]
 enum LocalFiles {
-    /// The local directory is new, or a copy of the bucket since this session.
-    CopySince(u64),
+    /// The local directory is new, or a copy of the bucket since the session of this note.
+    CopySince(Note),
     /// The bucket is new, and gets the files of the directory.
     Original,
 }
@@ -60,12 +60,12 @@ impl Shared {
         let (log, take_over) = TakeOver::begin(store, Names::new(prefix), &options).await?;
         let log = Arc::new(log);
         let (Read { mut found, bucket, keep }, heartbeat) =
-            read_patiently(&log, take_over, files, &options).await?;
+            read_patiently(&log, take_over, &files, &options).await?;
         let mut originals = Vec::new();
-        match files {
-            LocalFiles::CopySince(session) => {
+        match &files {
+            LocalFiles::CopySince(last) => {
                 // If this process dies now, the next one must know that the local files are not originals.
-                note::write(&*note, &Note { bucket: bucket.clone(), session }).map_err(local_error)?;
+                note::write(&*note, &Note { bucket: bucket.clone(), ..last.clone() }).map_err(local_error)?;
                 disk.sync_dir(&dir).map_err(local_error)?;
                 originals = reconcile(&*disk, &dir, &mut found.tree, keep).map_err(local_error)?;
             }
@@ -77,12 +77,15 @@ impl Shared {
         let Found { tree, next, log_end, log_size, .. } = found;
         let held = Held::new(log_size, Arc::clone(&options.held_bytes));
         let state = State { tree, next, stored: next, log_end, held, ..State::default() };
-        let shared = Self::new(local, note, (log, heartbeat), state, options);
+        let opened = Note { bucket, session: log.session, progress: Some(log.progress().await) };
+        let shared =
+            Self::new(local, NoteFile { file: note, note: opened.clone() }, (log, heartbeat), state, options);
         if let LocalFiles::Original = files {
             // The bucket lacks the existing local files until this is done.
             shared.checkpoint().await?;
         }
-        note::write(&*shared.note, &Note { bucket, session: shared.log.session }).map_err(local_error)?;
+        let progress = Some(shared.log.progress().await);
+        note::write(&*shared.note.file, &Note { progress, ..opened }).map_err(local_error)?;
         Ok(shared)
     }
 }
@@ -92,7 +95,7 @@ impl Shared {
 async fn read_patiently(
     log: &Arc<SharedLog>,
     mut take_over: TakeOver,
-    files: LocalFiles,
+    files: &LocalFiles,
     options: &Options,
 ) -> Result<(Read, Heartbeat), Error> {
     // Only the first attempt sends heartbeats. After a failure, a standby that works better may take over.
@@ -111,8 +114,8 @@ async fn read_patiently(
     }
 }
 
-async fn read(log: &SharedLog, take_over: &mut TakeOver, files: LocalFiles) -> Result<Read, Error> {
-    let session = if let LocalFiles::CopySince(session) = files { session } else { 0 };
+async fn read(log: &SharedLog, take_over: &mut TakeOver, files: &LocalFiles) -> Result<Read, Error> {
+    let session = if let LocalFiles::CopySince(last) = files { last.session } else { 0 };
     let directory = async { Found::read(log, take_over.finish(log).await?).await };
     let last_beat = async {
         let read = store::read(&*log.store, &log.names.heartbeat(session), log.deadline()).await;
@@ -148,6 +151,17 @@ pub(super) async fn check(
     compare(&**disk, dir, &*note, store, prefix, Options::default().patience).await.map(drop)
 }
 
+/// See [`BucketDisk::check_copy`](super::BucketDisk::check_copy).
+pub(super) async fn check_copy(
+    Local { disk, dir }: &Local,
+    store: &dyn ObjectStore,
+    prefix: &object_store::path::Path,
+) -> Result<(), Error> {
+    let note = disk.open(&dir.join(note::NAME), OpenMode::Read);
+    let note = note.map_err(|source| Error::Directory { path: dir.clone(), source })?;
+    compare(&**disk, dir, &*note, store, prefix, Options::default().patience).await.map(drop)
+}
+
 /// Returns what identifies the bucket: the content of its first session. `None` for a new one.
 async fn bucket_of(
     store: &dyn ObjectStore,
@@ -174,25 +188,31 @@ async fn compare(
     let note = match note::read(note) {
         // Only a copy has this file, and a start that keeps none of its files does no harm to a copy.
         Err(error) if error.kind() == io::ErrorKind::InvalidData && bucket.is_some() => {
-            return Ok(LocalFiles::CopySince(0));
+            return Ok(LocalFiles::CopySince(Note::default()));
         }
         note => note.map_err(local_error)?,
     };
     if let Some(note) = note {
-        return if bucket.is_some_and(|bucket| bucket == note.bucket) {
-            Ok(LocalFiles::CopySince(note.session))
-        } else {
-            Err(refused(
-                "it is a copy of another bucket: check the URL, or give this bucket an empty directory",
-            ))
-        };
+        if bucket.unwrap_or_default() != note.bucket {
+            return Err(refused(
+                "it is a copy of another bucket, or this one has lost its objects: check the URL, or give this bucket \
+                 an empty directory",
+            ));
+        }
+        if note.session > 0 && !has_reached(store, &names, note.session, note.progress, patience).await? {
+            return Err(refused(
+                "the bucket has gone back to an earlier state or has lost objects, so this directory may have the only \
+                 copy of messages. Restore the bucket's newest state, or move this directory away to go on without them",
+            ));
+        }
+        return Ok(LocalFiles::CopySince(note));
     }
     let files = disk.list(dir).map_err(local_error)?;
     if files.iter().all(|entry| entry.name.to_str().is_some_and(is_local_only)) {
         if disk.available_bytes(dir).map_err(local_error)? < LEAST_ROOM {
             return Err(local_error(io::ErrorKind::StorageFull.into()));
         }
-        return Ok(LocalFiles::CopySince(0));
+        return Ok(LocalFiles::CopySince(Note::default()));
     }
     // A checkpoint without an entry was never confirmed: it comes from a first copy that was interrupted.
     if list_log(store, &names, Position::default(), patience).await?.values().any(|size| *size > 0) {

@@ -7,6 +7,7 @@ use prost::Message;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
+    blocking::run_blocking,
     change::{Change, Changes},
     state::{Sending, Shared, State},
 };
@@ -81,6 +82,11 @@ impl Shared {
         let appended = self.log.append_encoded(|needed| encode_message(needed, &*entry.changes)).await;
         self.state.lock().sending_since = None;
         let at = appended.inspect_err(|_| self.note_replaced())?;
+        // Before anything is promised, so that the next start here notices if the bucket forgets the entry.
+        let note = Arc::clone(&self.note);
+        if let Err(error) = run_blocking(move || note.advance(at.slot + 1)).await.flatten() {
+            tracing::debug!(%error, "the progress of the bucket was not noted");
+        }
         let mut state = self.state.lock();
         state.sending = None;
         state.stored = entry.end;

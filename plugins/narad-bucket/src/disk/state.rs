@@ -11,7 +11,7 @@ use std::{
 
 use narad_core::{
     clock::{Clock, SystemClock},
-    disk::{Disk, File},
+    disk::Disk,
     plugin::Regroup,
 };
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
@@ -26,6 +26,7 @@ use super::{
     copy::FETCH_MIB,
     extents::Extent,
     held::Held,
+    note::NoteFile,
     objects::Objects,
     tree::{CopyId, FileState, Name, Origin, Tree, sync_waits},
     upkeep::Upkeep,
@@ -88,7 +89,7 @@ pub(super) struct Shared {
     /// How often a local copy was found damaged.
     pub(super) repairs: AtomicU64,
     /// Keeps the directory locked.
-    pub(super) note: Box<dyn File>,
+    pub(super) note: Arc<NoteFile>,
 }
 
 /// What a write or a truncation does.
@@ -180,7 +181,7 @@ impl State {
 impl Shared {
     pub(super) fn new(
         Local { disk, dir }: Local,
-        note: Box<dyn File>,
+        note: NoteFile,
         (log, heartbeat): (Arc<SharedLog>, Heartbeat),
         state: State,
         options: Options,
@@ -210,7 +211,7 @@ impl Shared {
             repairs: AtomicU64::new(0),
             state: Mutex::new(state),
             log,
-            note,
+            note: Arc::new(note),
         })
     }
 

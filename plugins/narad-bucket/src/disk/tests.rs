@@ -5,6 +5,7 @@ mod costs;
 mod grouping;
 mod histories;
 mod local_copies;
+mod losses;
 mod reading_ahead;
 mod troubles;
 

@@ -1,0 +1,88 @@
+//! Tests a bucket that goes back to an earlier state, or loses objects.
+
+use bytes::Bytes;
+use narad_core::disk::Replica;
+use object_store::{ObjectStoreExt, path::Path as ObjectPath};
+
+use super::*;
+
+fn path(name: &str) -> std::path::PathBuf {
+    Path::new(DIR).join(name)
+}
+
+async fn open_with(disk: &SimDisk, bucket: &SimBucket, options: Options) -> Result<BucketDisk, Error> {
+    let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
+    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await
+}
+
+async fn open(disk: &SimDisk, bucket: &SimBucket) -> Result<BucketDisk, Error> {
+    open_with(disk, bucket, Options::default()).await
+}
+
+/// Creates a file that has its name as its content, and waits for the bucket.
+async fn put(owned: &BucketDisk, name: &str) -> io::Result<()> {
+    owned.open(&path(name), OpenMode::CreateNew)?.write_all_at(name.as_bytes(), 0).unwrap();
+    owned.settled().await
+}
+
+async fn objects_of(bucket: &SimBucket) -> Vec<(ObjectPath, Bytes)> {
+    let mut objects = Vec::new();
+    for (name, _) in bucket.sizes() {
+        objects.push((name.clone(), bucket.get(&name).await.unwrap().bytes().await.unwrap()));
+    }
+    objects
+}
+
+/// Deletes the objects whose names begin with `start`.
+async fn lose(bucket: &SimBucket, start: &str) {
+    for (name, _) in bucket.sizes().iter().filter(|(name, _)| name.as_ref().starts_with(start)) {
+        bucket.delete(name).await.unwrap();
+    }
+}
+
+async fn go_back(bucket: &SimBucket, objects: Vec<(ObjectPath, Bytes)>) {
+    lose(bucket, "a/").await;
+    for (name, content) in objects {
+        bucket.put(&name, content.into()).await.unwrap();
+    }
+}
+
+/// Checks that an owner with an empty disk finds exactly these files.
+async fn assert_has(bucket: &SimBucket, names: &[&str]) {
+    let found = directory_of(&open(&SimDisk::new(9), bucket).await.unwrap().shared).await.unwrap();
+    let file = |name: &&str| (String::from(*name), Some(name.as_bytes().to_vec()));
+    assert_eq!(found, names.iter().map(file).collect());
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_a_start_refuses_a_bucket_that_has_gone_back() {
+    for case in 0..8 {
+        let [is_same_session, is_closed, has_other_owner] = [1, 2, 4].map(|bit| case & bit != 0);
+        let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+        let mut owned = open(&disk, &bucket).await.unwrap();
+        put(&owned, "old.log").await.unwrap();
+        let earlier = objects_of(&bucket).await;
+        if !is_same_session {
+            drop(owned);
+            disk.crash_process();
+            owned = open(&disk, &bucket).await.unwrap();
+        }
+        put(&owned, "new.log").await.unwrap();
+        if is_closed {
+            owned.close().await.unwrap();
+        }
+        drop(owned);
+        disk.crash_process();
+        go_back(&bucket, earlier).await;
+        if has_other_owner {
+            let other = open(&SimDisk::new(1), &bucket).await.unwrap();
+            put(&other, "other.log").await.unwrap();
+            other.close().await.unwrap();
+        }
+
+        let refused = open(&disk, &bucket).await.unwrap_err();
+
+        assert!(refused.to_string().contains("has gone back"), "case {case}: {refused}");
+        assert_eq!(disk.contents(path("new.log")).unwrap(), b"new.log");
+    }
+}
