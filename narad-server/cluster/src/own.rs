@@ -1,6 +1,12 @@
 //! The life of one shard on this node: fence the last owner, serve, and then give it away or lose it.
 
-use std::{io, path::Path, pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_broker::{BrokerError, Leave, ShardHost};
 use narad_bucket::{BucketDisk, BucketSnapshot, Local, last_owner, shards, wait_for_turn};
@@ -9,6 +15,7 @@ use narad_meta::TopicName;
 use object_store::ObjectStore;
 use tokio::{
     sync::watch,
+    task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
 
@@ -280,8 +287,9 @@ impl Ownership {
     }
 }
 
-/// Removes the local copy of a shard that another node has. A directory that is no copy of the bucket stays. Blocking.
-pub(crate) fn remove_copy(disk: &dyn Disk, dir: &Path) {
+/// Removes the local copy of a shard that another node has. A directory that is no copy of the bucket stays, and so does
+/// one that is ahead of it.
+pub(crate) async fn remove_copy(shared: Arc<Shared>, shard: u32, dir: PathBuf) {
     fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut entries = disk.list(dir)?;
         // As long as anything is left, this file says that it is a copy.
@@ -292,10 +300,17 @@ pub(crate) fn remove_copy(disk: &dyn Disk, dir: &Path) {
         }
         disk.remove_dir(dir)
     }
-    if disk.metadata(&dir.join("BUCKET")).is_ok_and(|note| note.len > 0)
-        && let Err(error) = remove(disk, dir)
-    {
-        tracing::warn!(dir = %dir.display(), %error, "the local copy of a shard could not be removed");
+    let services = &shared.services;
+    let local = Local { disk: Arc::clone(&services.disk), dir };
+    if !local.disk.metadata(&local.dir.join("BUCKET")).is_ok_and(|note| note.len > 0) {
+        return;
+    }
+    let prefix = shards::prefix_of(&services.prefix, shard);
+    if let Err(error) = BucketDisk::check_copy(&local, &*services.store, &prefix).await {
+        return tracing::error!(shard, %error, "the local copy of a shard stays");
+    }
+    if let Ok(Err(error)) = spawn_blocking(move || remove(&*local.disk, &local.dir)).await {
+        tracing::warn!(shard, %error, "the local copy of a shard could not be removed");
     }
 }
 

@@ -220,7 +220,7 @@ impl Supervisor {
                 self.without_copy.remove(&shard);
                 self.tasks.spawn(Ownership { shared, host, shard, is_handed_over, wish }.run())
             } else if self.without_copy.insert(shard) {
-                self.tasks.spawn_blocking(move || remove_copy(&*shared.services.disk, &host.dir_of(shard)))
+                self.tasks.spawn(remove_copy(shared, shard, host.dir_of(shard)))
             } else {
                 continue;
             };
