@@ -42,6 +42,8 @@
 //!
 //! If a write has no answer, the same bytes are sent to the same slot again. If the slot is taken then, its content
 //! shows whether the first write arrived.
+//!
+//! Each write also asks whether the entry before it is still there, to notice a bucket that has gone back.
 
 #[doc(hidden)]
 pub mod addresses;
@@ -54,6 +56,7 @@ mod error;
 mod folder;
 mod heartbeat;
 mod log;
+mod loss;
 mod names;
 #[cfg(feature = "cloud")]
 mod open;

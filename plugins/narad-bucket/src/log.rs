@@ -1,7 +1,10 @@
 //! `SharedLog`: the owner's side of the log. It appends entries, sends heartbeats and trims old entries.
 
 use std::{
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,9 +17,10 @@ use tokio::{
 
 use crate::{
     Error, Position, entry,
+    loss::Loss,
     names::Names,
     refusal::describe,
-    store::{self, Created},
+    store,
     take_over::{Entries, TakeOver, list_log},
 };
 
@@ -85,6 +89,9 @@ pub struct SharedLog {
     pub(crate) unanswered_read: parking_lot::Mutex<Option<(Instant, String)>>,
     /// Why the last write of an entry has failed, if it has.
     pub(crate) write_failure: parking_lot::Mutex<Option<String>>,
+    pub(crate) loss: parking_lot::Mutex<Option<Loss>>,
+    /// True if the bucket has gone back to a state before this session.
+    pub(crate) is_forgotten: AtomicBool,
 }
 
 /// The state between two writes. Locked during each of them, so entries land in order.
@@ -102,7 +109,7 @@ pub(crate) struct Writer {
     deleted: Position,
     /// The time of the last check for a newer owner.
     looked_at: Instant,
-    is_replaced: bool,
+    pub(crate) is_replaced: bool,
 }
 
 impl Writer {
@@ -136,6 +143,8 @@ impl SharedLog {
             beats: Mutex::new(Some(0)),
             unanswered_read: Default::default(),
             write_failure: Default::default(),
+            loss: Default::default(),
+            is_forgotten: AtomicBool::new(false),
         }
     }
 
@@ -166,10 +175,12 @@ impl SharedLog {
     /// If the future is dropped, the entry may be appended or not.
     ///
     /// # Errors
-    /// `Replaced` and `Unavailable`: the entry is not in the log. `Unconfirmed`: it may be.
+    /// `Replaced` and `Unavailable`: the entry is not in the log. `Unconfirmed`: it may be. `Damaged`: the store has
+    /// lost earlier entries.
     pub async fn append(&self, payload: &[u8]) -> Result<Position, Error> {
         let mut writer = self.writer.lock().await;
-        self.write(&mut writer, Some(payload)).await
+        let at = self.write(&mut writer, Some(payload)).await?;
+        self.loss().map_or(Ok(at), |_| Err(Error::Damaged { at, reason: "follows others that are missing" }))
     }
 
     /// Like [`append`](Self::append), but waits for the store however long it takes. If the future is dropped and the call
@@ -287,9 +298,10 @@ impl SharedLog {
         Ok(())
     }
 
-    /// Waits until another process has taken the log over.
+    /// Waits until another process has taken the log over, or a write has found that the bucket no longer knows this
+    /// session.
     pub async fn replaced(&self) {
-        while !self.has_successor().await {
+        while !self.is_forgotten.load(Ordering::Relaxed) && !self.has_successor().await {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
         self.writer.lock().await.is_replaced = true;
@@ -300,7 +312,7 @@ impl SharedLog {
     }
 
     /// The name of the session that replaces this one.
-    fn successor(&self) -> Path {
+    pub(crate) fn successor(&self) -> Path {
         self.names.session(self.session.saturating_add(1))
     }
 
@@ -309,21 +321,17 @@ impl SharedLog {
         store::exists(&*self.store, &self.successor()).await.unwrap_or(false)
     }
 
-    /// Returns the content of an object that must be there. A newer owner may have deleted it.
-    pub(crate) async fn read_object(&self, path: &Path, at: Position) -> Result<Bytes, Error> {
-        self.required(store::read(&*self.store, path, self.deadline()).await, at).await
-    }
-
-    /// Returns what a read of such an object has found.
+    /// Returns what a read has found of an object that must be there. A newer owner may have deleted it.
     pub(crate) async fn required(
         &self,
         read: Result<Option<Bytes>, object_store::Error>,
         at: Position,
+        reason: &'static str,
     ) -> Result<Bytes, Error> {
         match read.map_err(Error::Unavailable)? {
             Some(content) => Ok(content),
             None if self.has_successor().await => Err(Error::Replaced),
-            None => Err(Error::Damaged { at, reason: "is missing" }),
+            None => Err(Error::Damaged { at, reason }),
         }
     }
 
@@ -370,32 +378,26 @@ impl SharedLog {
         }
         let at = Position { session: self.session, slot: writer.next };
         writer.unconfirmed = Some(content.clone());
-        let path = self.names.entry(at);
         let is_due = writer.looked_at.elapsed() >= LOOK_INTERVAL;
         let look = async { is_due && timeout(LOOK_TIMEOUT, self.has_successor()).await.unwrap_or(false) };
-        let (created, has_successor) =
-            tokio::join!(store::create(&*self.store, &path, &content, deadline), look);
+        let (created, has_successor) = tokio::join!(self.create_entry(writer, at, &content, deadline), look);
         if is_due {
             writer.looked_at = Instant::now();
         }
         writer.is_replaced |= has_successor;
-        match created {
-            Ok(Created::Ours) => {
+        match &created {
+            Ok(()) => {
                 (writer.unconfirmed, writer.next) = (None, writer.next + 1);
                 *self.write_failure.lock() = None;
-                Ok(at)
             }
-            Ok(Created::Other(_)) => {
-                writer.is_replaced = true;
-                Err(Error::Replaced)
-            }
-            Err(source) => {
-                let error = describe(&source);
+            Err(Error::Unconfirmed { source, .. }) => {
+                let error = describe(source);
                 if self.write_failure.lock().replace(error.clone()).is_none() {
                     tracing::warn!(error, bytes = content.len(), "the bucket has not taken a write");
                 }
-                Err(Error::Unconfirmed { at, source })
             }
+            Err(_) => writer.is_replaced = true,
         }
+        created.map(|()| at)
     }
 }

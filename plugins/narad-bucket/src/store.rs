@@ -46,21 +46,27 @@ pub(crate) async fn create(
     content: &Bytes,
     deadline: Instant,
 ) -> Result<Created, Error> {
-    let attempt = move || async move {
-        match upload(store, path, content, PutMode::Create).await {
-            Ok(()) => Ok(Created::Ours),
-            // Either the name is taken, perhaps by an earlier attempt, or two requests conflicted and both failed.
-            Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
-                match download(store, path, None).await? {
-                    Some(found) if found == *content => Ok(Created::Ours),
-                    Some(found) => Ok(Created::Other(found)),
-                    None => Err(error),
-                }
+    repeat(move || create_once(store, path, content), deadline).await
+}
+
+/// Like [`create`], but tries once.
+pub(crate) async fn create_once(
+    store: &dyn ObjectStore,
+    path: &Path,
+    content: &Bytes,
+) -> Result<Created, Error> {
+    match upload(store, path, content, PutMode::Create).await {
+        Ok(()) => Ok(Created::Ours),
+        // Either the name is taken, perhaps by an earlier attempt, or two requests conflicted and both failed.
+        Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
+            match download(store, path, None).await? {
+                Some(found) if found == *content => Ok(Created::Ours),
+                Some(found) => Ok(Created::Other(found)),
+                None => Err(error),
             }
-            Err(error) => Err(error),
         }
-    };
-    repeat(attempt, deadline).await
+        Err(error) => Err(error),
+    }
 }
 
 /// Creates or replaces an object. Tries once.

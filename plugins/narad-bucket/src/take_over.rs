@@ -191,7 +191,11 @@ fn last_of(objects: &Objects, session: u64) -> Option<(Position, u64)> {
 }
 
 /// Returns the positions of the entries from `needed` on, or the position of a missing entry.
-fn entries_from(needed: Position, objects: &Objects, session: u64) -> Result<Vec<Position>, Position> {
+pub(crate) fn entries_from(
+    needed: Position,
+    objects: &Objects,
+    session: u64,
+) -> Result<Vec<Position>, Position> {
     let mut found = Vec::new();
     for older in needed.session..session {
         let first = if older == needed.session { needed.slot } else { 0 };

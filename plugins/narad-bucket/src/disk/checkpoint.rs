@@ -44,6 +44,7 @@ struct Moment {
     log_size: LogSize,
     /// The directories that are being included.
     joining: Vec<Exclude>,
+    lost: HashSet<Position>,
 }
 
 /// A checkpoint that is in the bucket and not confirmed yet.
@@ -72,6 +73,7 @@ impl Shared {
     }
 
     async fn make_checkpoint(self: &Arc<Self>) -> Result<BTreeSet<String>, Error> {
+        let loss = self.prepare_repair().await?;
         let Stored { at, moment, base, used, lacking } = loop {
             let (first, unreadable) = {
                 let objects = self.objects.lock();
@@ -95,7 +97,12 @@ impl Shared {
         self.objects.lock().supersede(at, base, &used, &self.log.names);
         let given_up = self.log.give_up(moment.needed).await;
         self.upkeep.lock().checkpoint_made(given_up.is_ok());
-        given_up.map(|()| lacking)
+        given_up?;
+        if let Some(loss) = loss {
+            self.log.note_repaired(&loss);
+            self.promise(&mut self.state.lock());
+        }
+        Ok(lacking)
     }
 
     async fn store_checkpoint(self: &Arc<Self>) -> Result<Stored, Error> {
@@ -144,13 +151,15 @@ impl Shared {
             next_change: state.next,
             needed: state.log_end,
             log_size: state.held.size(),
+            lost: state.lost.clone(),
             joining: state.joining.iter().map(|(path, &id)| Exclude { path: path.clone(), id }).collect(),
         }
     }
 
     /// Returns the parts to upload, by object.
-    fn plan(&self, Moment { tree, joining, .. }: &Moment) -> Vec<Vec<Part>> {
+    fn plan(&self, Moment { tree, joining, lost, .. }: &Moment) -> Vec<Vec<Part>> {
         let (to_empty, unreadable) = self.objects.lock().plan_moves(tree);
+        let (with_lost, without_lost) = (&to_empty | lost, &to_empty - lost);
         let mut files: Vec<_> = tree.files().collect();
         files.sort_unstable_by_key(|(number, _)| *number);
         let (mut parts, mut included) = (Vec::new(), 0);
@@ -160,7 +169,14 @@ impl Shared {
                 parts.extend(plan::new_parts(number, file, !can_wait));
             } else {
                 included += if can_wait { file.len } else { 0 };
-                parts.extend(plan::tidy_parts(number, file, &to_empty));
+                let is_here =
+                    |piece: &Arc<Piece>| !lost.contains(&piece.object) || piece.in_memory().is_some();
+                let can_repair = file.copy.is_some() || file.extents.pieces().all(is_here);
+                parts.extend(plan::tidy_parts(
+                    number,
+                    file,
+                    if can_repair { &with_lost } else { &without_lost },
+                ));
             }
         }
         plan::packed(parts)
@@ -269,6 +285,7 @@ impl Shared {
                 None => {}
             }
         }
+        state.trim_lost();
         state.log_end = state.log_end.max(confirmed);
         state.held.free(*log_size);
         self.progress.notify_all();

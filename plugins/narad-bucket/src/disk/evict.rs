@@ -5,6 +5,7 @@ use std::{cmp::Reverse, io, sync::Arc};
 use narad_core::disk::OpenMode;
 
 use super::{
+    blocking::run_blocking,
     state::Shared,
     tree::{CopyId, FileState},
 };
@@ -33,26 +34,38 @@ impl Shared {
     /// spare ones that were opened longest ago, then the largest of the others.
     fn candidates(&self) -> (u64, Vec<Candidate>) {
         let (mut bytes, mut found) = (0, Vec::new());
-        for (number, file) in self.state.lock().tree.files().filter(|(_, file)| !file.is_excluded) {
+        let state = self.state.lock();
+        for (number, file) in state.tree.files().filter(|(_, file)| !file.is_excluded) {
             let Some(id) = file.copy else { continue };
             bytes += file.len;
-            if file.is_segment() && file.len > 0 {
+            if file.is_segment() && file.len > 0 && state.lost_object_of(file).is_none() {
                 let (len, is_spare) = (file.len, file.is_spare());
                 let order = (!is_spare, if is_spare { file.last_opened } else { 0 }, Reverse(len), number);
                 found.push((order, Candidate { file: number, id, len, is_spare }));
             }
         }
+        drop(state);
         found.sort_unstable_by_key(|(order, _)| *order);
         (bytes, found.into_iter().map(|(_, candidate)| candidate).collect())
     }
 
     /// Removes spare copies until all copies take at most `limit` bytes, and at most three quarters of the space that
-    /// they could have.
-    pub(super) fn evict(&self, limit: u64) {
-        let (mut bytes, candidates) = self.candidates();
-        let limit = limit.min(self.share_of_disk(bytes));
+    /// they could have. Asks the bucket first whether it still has each of them.
+    pub(super) async fn evict(self: &Arc<Self>, limit: u64) {
+        let shared = Arc::clone(self);
+        let survey = move || {
+            let (bytes, candidates) = shared.candidates();
+            (bytes, limit.min(shared.share_of_disk(bytes)), candidates)
+        };
+        // This fails only when the runtime is shut down.
+        let Ok((mut bytes, limit, candidates)) = run_blocking(survey).await else { return };
         for Candidate { file, id, len, .. } in candidates.into_iter().filter(|copy| copy.is_spare) {
-            if bytes > limit && self.drop_copy(file, id) {
+            if bytes <= limit || self.log.loss().is_some() {
+                return;
+            }
+            let Ok(is_in_bucket) = self.is_in_bucket(file).await else { return };
+            let shared = Arc::clone(self);
+            if is_in_bucket && run_blocking(move || shared.drop_copy(file, id)).await.unwrap_or(false) {
                 bytes -= len;
             }
         }
@@ -103,7 +116,7 @@ impl Shared {
         let _changing = self.lock_of(file).write();
         let (path, is_open) = {
             let mut state = self.state.lock();
-            if state.tree.file(file).is_none_or(|file| state.is_original(file)) {
+            if self.log.loss().is_some() || state.tree.file(file).is_none_or(|file| state.is_original(file)) {
                 return false;
             }
             let Some(file) = state.tree.file_mut(file).filter(|file| file.copy == Some(id)) else {

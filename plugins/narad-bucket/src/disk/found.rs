@@ -30,6 +30,8 @@ pub(super) struct Found {
     pub(super) log_size: LogSize,
     /// The last session that has changed something.
     pub(super) last_session: u64,
+    /// The checkpoints that were read.
+    pub(super) checkpoints: Vec<Position>,
 }
 
 impl Found {
@@ -50,7 +52,7 @@ impl Found {
             .rev()
             .find_map(|(at, changes)| changes.checkpoint.map(|slot| Position { session: at.session, slot }));
         if let Some(at) = confirmed {
-            (found.tree, found.next) = manifest::read(log, at).await?;
+            (found.tree, found.next, found.checkpoints) = manifest::read(log, at).await?;
         }
         for (at, changes) in read {
             found.last_session = found.last_session.max(at.session);
@@ -113,7 +115,10 @@ async fn load(log: &SharedLog, object: Position, pieces: Vec<&Piece>) -> Result<
         return Ok(());
     };
     let read = store::read_range(&*log.store, &log.names.data(object), all.clone(), log.deadline()).await;
-    let found = Span { at: all.start, bytes: log.required(read, object).await? };
+    let found = Span {
+        at: all.start,
+        bytes: log.required(read, object, "is missing from the bucket's folder `data`").await?,
+    };
     for (piece, range) in pieces.iter().zip(ranges()) {
         // A piece that fails its check is read again when it is used.
         if let Some(content) = found.get(&range).filter(|content| piece.is(content)) {

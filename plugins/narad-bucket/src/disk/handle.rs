@@ -150,7 +150,7 @@ impl BucketDisk {
     /// # Errors
     /// `Replaced`, and `Unavailable` if the bucket did not answer. The next owner then does what is left.
     pub async fn close(&self) -> Result<(), Error> {
-        self.shared.checkpoint().await?;
+        Box::pin(self.shared.last_checkpoint()).await?;
         let cleaned = self.shared.clean_up().await;
         self.shared.log.end().await.and(cleaned)
     }

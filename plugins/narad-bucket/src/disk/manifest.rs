@@ -14,7 +14,7 @@ use super::{
     piece::Piece,
     tree::{FileState, Name, Tree},
 };
-use crate::{Error, Position, SharedLog, entry};
+use crate::{Error, Position, SharedLog, entry, store};
 
 /// The first byte of a checkpoint that has a base. No message begins with it, so a program that knows no bases refuses
 /// the checkpoint and does not take it for the whole directory.
@@ -148,11 +148,12 @@ fn stored_name(path: &str, name: Name, tree: &Tree) -> StoredName {
     }
 }
 
-/// Returns the tree of the checkpoint at `at`, and the first change that it does not have.
-pub(super) async fn read(log: &SharedLog, at: Position) -> Result<(Tree, u64), Error> {
+/// Returns the tree of the checkpoint at `at`, the first change that it does not have, and the checkpoints that were read.
+pub(super) async fn read(log: &SharedLog, at: Position) -> Result<(Tree, u64, Vec<Position>), Error> {
     let manifest = read_one(log, at).await?;
-    let older = match manifest.base {
-        Some(slot) => read_one(log, Position { slot, ..at }).await?.names,
+    let base = manifest.base.map(|slot| Position { slot, ..at });
+    let older = match base {
+        Some(base) => read_one(log, base).await?.names,
         None => Vec::new(),
     };
     let mut names: BTreeMap<_, _> =
@@ -167,13 +168,14 @@ pub(super) async fn read(log: &SharedLog, at: Position) -> Result<(Tree, u64), E
     for dir in manifest.excluded {
         tree.exclude(dir);
     }
-    Ok((tree, manifest.next_change))
+    Ok((tree, manifest.next_change, base.into_iter().chain([at]).collect()))
 }
 
 async fn read_one(log: &SharedLog, at: Position) -> Result<Manifest, Error> {
     let damaged = |reason| Error::Damaged { at, reason };
-    let (_, payload) =
-        entry::decode(&log.read_object(&log.names.checkpoint(at), at).await?).map_err(damaged)?;
+    let read = store::read(&*log.store, &log.names.checkpoint(at), log.deadline()).await;
+    let content = log.required(read, at, "is missing from the bucket's folder `state`").await?;
+    let (_, payload) = entry::decode(&content).map_err(damaged)?;
     let payload = payload.ok_or_else(|| damaged("has no content"))?;
     let message = payload.strip_prefix(&[HAS_BASE]).unwrap_or(&payload);
     Manifest::decode(message).map_err(|_| damaged("is of another format"))

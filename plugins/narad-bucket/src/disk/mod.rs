@@ -19,7 +19,11 @@
 //!
 //! A process that takes the directory over reads the last checkpoint and the changes after it. It fetches the content
 //! of a file when it is needed.
+//!
+//! If the bucket loses objects, or goes back to an earlier state of the running session, syncs wait until a checkpoint
+//! has stored everything again from memory and the local copies. A start refuses a bucket that is behind its directory.
 
+mod audit;
 mod blocking;
 mod change;
 mod checkpoint;

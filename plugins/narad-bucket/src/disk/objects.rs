@@ -15,11 +15,15 @@ const DELETES: usize = 10_000;
 pub(super) struct Objects {
     /// The name of the next data object or checkpoint.
     pub(super) next: Position,
-    /// The data objects that may exist, with their sizes. Those of older sessions are known only after a sweep.
+    /// The data objects that may exist, with their sizes. Those of older sessions are known only after an audit.
     data: HashMap<Position, u64>,
     checkpoints: BTreeSet<Position>,
     /// The last confirmed checkpoint of this session that names all files.
-    base: Option<Base>,
+    pub(super) base: Option<Base>,
+    /// The checkpoints that the next owner would read.
+    pub(super) needed_checkpoints: Vec<Position>,
+    /// True once the objects of older sessions are known.
+    is_swept: bool,
     /// The objects that can be deleted.
     garbage: BTreeSet<Path>,
     /// The files whose stored content a checkpoint could not read, with their path and the reason.
@@ -66,6 +70,7 @@ impl Objects {
     /// Notes as garbage what the confirmed checkpoint at `at` does not need. It builds on `base`, and needs `used`.
     pub(super) fn supersede(&mut self, at: Position, base: Base, used: &HashSet<Position>, names: &Names) {
         self.discard(|name| !used.contains(&name) && name != at && name != base.at, names);
+        self.needed_checkpoints = vec![base.at, at];
         self.base = Some(base);
     }
 
@@ -80,6 +85,22 @@ impl Objects {
         self.garbage.extend(data.chain(checkpoints.map(|name| names.checkpoint(name))));
     }
 
+    /// Learns the objects of older sessions from a listing. If some are not needed, the next checkpoint supersedes them.
+    pub(super) fn sweep(&mut self, data: &HashMap<Position, u64>, checkpoints: &HashSet<Position>) {
+        if std::mem::replace(&mut self.is_swept, true) {
+            return;
+        }
+        // Objects of newer sessions belong to an owner that has replaced this one.
+        let (session, known) = (self.next.session, self.count());
+        self.data.extend(data.iter().filter(|(name, _)| name.session < session));
+        self.checkpoints.extend(checkpoints.iter().filter(|name| name.session < session));
+        self.is_untidy |= self.count() > known;
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.data.len() + self.checkpoints.len()
+    }
+
     pub(super) fn has_garbage(&self) -> bool {
         !self.garbage.is_empty()
     }
@@ -88,6 +109,10 @@ impl Objects {
 impl Shared {
     /// Deletes the entries and objects that confirmed checkpoints have superseded.
     pub(super) async fn clean_up(&self) -> Result<(), Error> {
+        // A bucket that has gone back needs older objects again.
+        if self.log.loss().is_some() {
+            return Ok(());
+        }
         let checkpoints = self.upkeep.lock().checkpoints;
         loop {
             let paths: Vec<Path> = self.objects.lock().garbage.iter().take(DELETES).cloned().collect();
@@ -102,25 +127,6 @@ impl Shared {
         }
         self.log.delete_given_up().await?;
         self.upkeep.lock().cleaned_up(checkpoints);
-        Ok(())
-    }
-
-    /// Finds the objects of older sessions. If some are not needed, the next checkpoint supersedes them.
-    pub(super) async fn sweep(&self) -> Result<(), Error> {
-        let (log, names) = (&self.log, &self.log.names);
-        let list = async |folder: Path| store::list(&*log.store, &folder, None, log.patience).await;
-        let data = list(names.all_data()).await.map_err(Error::Unavailable)?;
-        let checkpoints = list(names.checkpoints()).await.map_err(Error::Unavailable)?;
-        // Objects of newer sessions belong to an owner that has replaced this one.
-        let is_older = |name: &Position| name.session < log.session;
-        let data =
-            data.iter().filter_map(|(path, size)| Some((names.data_of(path).filter(is_older)?, *size)));
-        let checkpoints = checkpoints.keys().filter_map(|path| names.checkpoint_of(path).filter(is_older));
-        let mut objects = self.objects.lock();
-        let known = objects.data.len() + objects.checkpoints.len();
-        objects.data.extend(data);
-        objects.checkpoints.extend(checkpoints);
-        objects.is_untidy |= objects.data.len() + objects.checkpoints.len() > known;
         Ok(())
     }
 }

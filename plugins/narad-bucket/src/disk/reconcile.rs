@@ -14,16 +14,21 @@ use super::{
 /// Which local copies a start keeps. It drops those that can differ from the bucket without being damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Keep {
-    /// Another machine has changed the directory since this one did.
-    Nothing,
+    /// Another machine has changed the directory since this one did. Segments stay if their length has not changed,
+    /// because the bucket may have lost them.
+    Sealed,
     /// The last process here has died, so other files can have changes that the bucket never got.
     Segments,
     Everything,
 }
 
 impl Keep {
-    fn includes(self, file: &FileState) -> bool {
-        self == Self::Everything || (self == Self::Segments && file.is_segment())
+    fn includes(self, file: &FileState, local_len: impl FnOnce() -> Option<u64>) -> bool {
+        match self {
+            Self::Sealed => file.is_segment() && local_len() == Some(file.len),
+            Self::Segments => file.is_segment(),
+            Self::Everything => true,
+        }
     }
 }
 
@@ -107,7 +112,7 @@ fn reconcile_dir(
             continue;
         }
         let is_completed = |file: &FileState| {
-            keep.includes(file)
+            keep.includes(file, || disk.metadata(&path).ok().map(|local| local.len))
                 && disk.open(&path, OpenMode::ReadWrite).and_then(|copy| complete(&*copy, file)).is_ok()
         };
         match tree.get(&name) {

@@ -74,12 +74,13 @@ impl Shared {
         for name in originals {
             found.tree.add(excluded::walk(&*disk, &dir, &name).map_err(local_error)?);
         }
-        let Found { tree, next, log_end, log_size, .. } = found;
+        let Found { tree, next, log_end, log_size, checkpoints, .. } = found;
         let held = Held::new(log_size, Arc::clone(&options.held_bytes));
-        let state = State { tree, next, stored: next, log_end, held, ..State::default() };
+        let state = State { tree, next, stored: next, promised: next, log_end, held, ..State::default() };
         let opened = Note { bucket, session: log.session, progress: Some(log.progress().await) };
         let shared =
             Self::new(local, NoteFile { file: note, note: opened.clone() }, (log, heartbeat), state, options);
+        shared.objects.lock().needed_checkpoints = checkpoints;
         if let LocalFiles::Original = files {
             // The bucket lacks the existing local files until this is done.
             shared.checkpoint().await?;
@@ -124,11 +125,11 @@ async fn read(log: &SharedLog, take_over: &mut TakeOver, files: &LocalFiles) -> 
     let bucket = bucket_of(&*log.store, &log.names, log.deadline());
     let (found, last_beat, bucket) = tokio::try_join!(directory, last_beat, bucket)?;
     let keep = match last_beat {
-        _ if session == 0 || found.last_session > session => Keep::Nothing,
+        _ if session == 0 || found.last_session > session => Keep::Sealed,
         Some(beat) if beat == ENDED => Keep::Everything,
         _ => Keep::Segments,
     };
-    found.preload(log, |file| file.is_segment() && keep != Keep::Nothing).await?;
+    found.preload(log, |file| file.is_segment() && keep != Keep::Sealed).await?;
     Ok(Read { found, bucket: bucket.unwrap_or_default(), keep })
 }
 

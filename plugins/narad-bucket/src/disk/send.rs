@@ -99,8 +99,7 @@ impl Shared {
         let (writes, all_bytes, time) = state.sent;
         state.sent = (writes + 1, all_bytes + bytes as u64, time + took);
         state.regroup.record(EndedCycle { at: self.opened_at.elapsed(), took, bytes, members, queued });
-        self.stored.send_replace((!state.is_replaced).then_some(state.stored));
-        self.progress.notify_all();
+        self.promise(&mut state);
         Ok(true)
     }
 
@@ -153,7 +152,7 @@ impl Shared {
                 self.wait_for_group().await;
                 latest = Instant::now() + LATEST;
                 if self.send().await.is_err() {
-                    tracing::error!(dir = %self.dir.display(), "another process has taken the directory over");
+                    tracing::error!(dir = %self.dir.display(), "this process no longer owns the directory");
                     return;
                 }
             }

@@ -1,7 +1,7 @@
 //! The owner's in-memory state: the directory tree, and the changes that are not in the bucket yet.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
     ffi::OsStr,
     io,
     path::{Path, PathBuf},
@@ -73,7 +73,7 @@ pub(super) struct Shared {
     file_locks: [RwLock<()>; 256],
     /// Notified when changes are in the bucket.
     pub(super) progress: Condvar,
-    /// [`State::stored`], for async tasks. `None` if another process has taken over.
+    /// [`State::promised`], for async tasks. `None` if another process has taken over.
     pub(super) stored: watch::Sender<Option<u64>>,
     /// Wakes the task that sends changes.
     pub(super) wake: Notify,
@@ -116,6 +116,10 @@ pub(super) struct State {
     pub(super) sending: Option<Sending>,
     /// All changes before this one are in the bucket.
     pub(super) stored: u64,
+    /// The next owner finds all changes before this one. It stays behind `stored` until a loss is repaired.
+    pub(super) promised: u64,
+    /// The data objects that files need and the bucket has lost.
+    pub(super) lost: HashSet<Position>,
     /// A call waits until all changes before this one are in the bucket.
     pub(super) awaited: u64,
     /// The number after the last change that a lazy sync has covered.
@@ -159,7 +163,10 @@ impl State {
 
     /// Returns true if the local file is not a mere copy, because the next owner would not find all of it in the bucket.
     pub(super) fn is_original(&self, file: &FileState) -> bool {
-        file.is_excluded || self.is_joining(&file.path) || file.extents.iter().any(Extent::is_original)
+        file.is_excluded
+            || self.is_joining(&file.path)
+            || file.extents.iter().any(Extent::is_original)
+            || self.lost_object_of(file).is_some()
     }
 
     fn record(&mut self, kind: Kind, unix_ms: i64) {
@@ -198,7 +205,7 @@ impl Shared {
             writes: RwLock::default(),
             file_locks: std::array::from_fn(|_| RwLock::default()),
             progress: Condvar::new(),
-            stored: watch::Sender::new(Some(state.stored)),
+            stored: watch::Sender::new(Some(state.promised)),
             wake: Notify::new(),
             log_is_long: Notify::new(),
             sending: Default::default(),
@@ -267,7 +274,8 @@ impl Shared {
     /// Returns how long the bucket has been unresponsive; zero if it responds.
     pub(super) fn away_for(&self) -> Duration {
         let sending = self.state.lock().sending_since.map(|since| since.elapsed());
-        sending.max(self.heartbeat.failure().map(|(time, _)| time)).unwrap_or_default()
+        let repairing = self.log.loss().map(|loss| loss.age());
+        sending.max(repairing).max(self.heartbeat.failure().map(|(time, _)| time)).unwrap_or_default()
     }
 
     /// Locks the state for a change.
@@ -347,7 +355,7 @@ impl Shared {
 
     /// Waits until all changes before `end` are in the bucket.
     fn wait(&self, state: &mut MutexGuard<'_, State>, end: u64) -> io::Result<()> {
-        while state.is_replaced || state.stored < end {
+        while state.is_replaced || state.promised < end {
             self.demand(state, end);
             self.wait_for_progress(state)?;
         }
@@ -393,6 +401,17 @@ impl Shared {
         let mut stored = self.stored.subscribe();
         let reached = stored.wait_for(|stored| stored.is_none_or(|stored| stored >= end)).await;
         if reached.is_ok_and(|stored| stored.is_some()) { Ok(()) } else { Err(replaced()) }
+    }
+
+    /// Answers the calls that wait for what is stored, unless the bucket has lost objects.
+    pub(super) fn promise(&self, state: &mut State) {
+        if self.log.loss().is_none() {
+            state.promised = state.stored;
+        } else {
+            self.log_is_long.notify_one();
+        }
+        self.stored.send_replace((!state.is_replaced).then_some(state.promised));
+        self.progress.notify_all();
     }
 
     /// Fails all calls that wait, because another process has taken over.

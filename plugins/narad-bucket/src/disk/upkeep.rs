@@ -1,11 +1,11 @@
-//! Decides when to make a checkpoint, delete objects and evict local copies, and remembers what keeps failing. Each of
-//! the three goes on while another one fails.
+//! Decides when to make a checkpoint, delete objects, evict local copies and audit the bucket, and remembers what keeps
+//! failing. Each of them goes on while another one fails.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{blocking::run_blocking, state::Shared};
+use super::state::Shared;
 use crate::{Error, store};
 
 /// Make a checkpoint after this time if anything has changed, so that the space of deleted files comes back.
@@ -14,6 +14,11 @@ const INTERVAL: Duration = Duration::from_secs(45);
 const LOOK: Duration = Duration::from_secs(1);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(5);
+/// The pause between two audits, for each page of their listing.
+const AUDIT: Duration = Duration::from_secs(10);
+const PAGE_OBJECTS: usize = 1000;
+/// How much longer the next audit waits while nothing changes.
+const IDLE_AUDIT: Duration = Duration::from_secs(50);
 
 #[derive(Debug)]
 pub(super) struct Upkeep {
@@ -26,7 +31,7 @@ pub(super) struct Upkeep {
     complete_at: Instant,
     /// True if the last checkpoint could not give up the entries before it.
     is_unfinished: bool,
-    /// Why the last checkpoint, clean-up and sweep have failed, if they have.
+    /// Why the last checkpoint, clean-up and audit have failed, if they have.
     failures: [Option<String>; 3],
 }
 
@@ -35,7 +40,7 @@ pub(super) struct Upkeep {
 enum Work {
     Checkpoint,
     CleanUp,
-    Sweep,
+    Audit,
 }
 
 impl Upkeep {
@@ -68,15 +73,11 @@ impl Upkeep {
 impl Shared {
     /// Does the upkeep until another process takes over.
     pub(super) async fn keep_up(self: Arc<Self>) {
-        let sweep = async {
-            while !self.report(Work::Sweep, self.sweep().await).await {}
-            std::future::pending().await
-        };
         tokio::select! {
             () = self.keep_checkpoints() => {}
             () = self.keep_cleaning() => {}
             () = self.keep_evicting() => {}
-            () = sweep => {}
+            () = self.keep_auditing() => {}
         }
     }
 
@@ -97,7 +98,7 @@ impl Shared {
         let upkeep = self.upkeep.lock();
         let [failure, ..] = &upkeep.failures;
         let is_late = upkeep.checkpoint_at.elapsed() >= INTERVAL;
-        if is_long || upkeep.is_unfinished {
+        if is_long || upkeep.is_unfinished || self.log.loss().is_some() {
             return true;
         }
         is_late && (log.entries > 0 || failure.is_some() || self.objects.lock().is_untidy)
@@ -121,10 +122,37 @@ impl Shared {
         loop {
             sleep(LOOK).await;
             self.windows.expire();
-            let shared = Arc::clone(self);
-            // This fails only when the runtime is shut down.
-            _ = run_blocking(move || shared.evict(shared.options.keep_local_bytes)).await;
+            self.evict(self.options.keep_local_bytes).await;
         }
+    }
+
+    async fn keep_auditing(&self) {
+        let mut changes = self.stored.subscribe();
+        loop {
+            changes.mark_unchanged();
+            // The repair of a loss looks for itself.
+            while self.log.loss().is_none() && !self.report(Work::Audit, self.audit().await).await {}
+            sleep(AUDIT.saturating_mul(self.audit_pages())).await;
+            _ = timeout(IDLE_AUDIT, changes.changed()).await;
+        }
+    }
+
+    fn audit_pages(&self) -> u32 {
+        u32::try_from(self.objects.lock().count() / PAGE_OBJECTS + 1).unwrap_or(u32::MAX)
+    }
+
+    /// Makes the checkpoint of a close. This is the last chance to repair a loss, so a small bucket is audited meanwhile.
+    pub(super) async fn last_checkpoint(self: &Arc<Self>) -> Result<(), Error> {
+        let audit = async {
+            if self.audit_pages() == 1 && self.log.loss().is_none() {
+                _ = self.audit().await;
+            }
+        };
+        tokio::join!(self.checkpoint(), audit).0?;
+        if self.log.loss().is_some() {
+            self.checkpoint().await?;
+        }
+        Ok(())
     }
 
     /// Notes the outcome of some work. Returns true after a success, and false after a failure and a pause.
@@ -132,7 +160,7 @@ impl Shared {
         let what = match work {
             Work::Checkpoint => "cannot make a checkpoint",
             Work::CleanUp => "cannot delete old objects",
-            Work::Sweep => "cannot list old objects",
+            Work::Audit => "cannot list objects",
         };
         let failure = outcome.err().map(|error| format!("{what}: {error}"));
         let is_done = failure.is_none();
@@ -157,6 +185,7 @@ impl Shared {
             self.objects.lock().unreadable.values().next().map(|why| format!("cannot read {why}"));
         writes
             .into_iter()
+            .chain(self.loss_trouble())
             .chain(unreadable)
             .chain(self.upkeep.lock().failures.iter().flatten().cloned())
             .collect()
@@ -179,8 +208,8 @@ impl Shared {
         let give_up = async {
             let changes = self.state.lock().next;
             self.send_until(changes).await?;
-            match timeout_at(halfway, self.checkpoint()).await {
-                Ok(Ok(_)) => {}
+            match timeout_at(halfway, Box::pin(self.last_checkpoint())).await {
+                Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "no last checkpoint; the next start reads the log"),
                 Err(_) => tracing::info!("no time for a last checkpoint; the next start reads the log"),
             }

@@ -121,13 +121,13 @@ async fn own_on(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut
         loop {
             sleep(Duration::from_millis(checkpoint_rng.random_range(1..400))).await;
             if checkpoint_rng.random_bool(0.1) {
-                _ = owned.shared.sweep().await;
+                _ = owned.shared.audit().await;
             }
             match checkpoint(&owned.shared).await {
                 Ok(()) => {
                     truth.borrow_mut().counts.checkpoints += 1;
                     if checkpoint_rng.random_bool(0.5) {
-                        owned.shared.evict(0);
+                        owned.shared.evict(0).await;
                     }
                 }
                 Err(Error::Replaced) => return,

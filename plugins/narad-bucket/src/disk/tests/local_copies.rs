@@ -140,20 +140,20 @@ async fn sh_07_a_local_copy_goes_when_the_bucket_has_it_and_an_object_when_its_s
     drop(owned.open(&path, OpenMode::CreateNew).unwrap());
 
     write(0).unwrap();
-    shared.evict(0);
+    shared.evict(0).await;
     assert!(is_local(), "only the log has it");
     checkpoint(shared).await.unwrap();
     write(1 << 20).unwrap();
-    shared.evict(0);
+    shared.evict(0).await;
     assert!(is_local(), "the bucket has only a part of it");
     checkpoint(shared).await.unwrap();
     let open = owned.open(&path, OpenMode::ReadWrite).unwrap();
-    shared.evict(0);
+    shared.evict(0).await;
     assert!(is_local(), "it is open");
     drop(open);
-    shared.evict(2 << 20);
+    shared.evict(2 << 20).await;
     assert!(is_local(), "there is enough space");
-    shared.evict(0);
+    shared.evict(0).await;
     assert!(!is_local());
     assert_eq!(get(&owned, "0.log").await, [&content[..], &content].concat());
 

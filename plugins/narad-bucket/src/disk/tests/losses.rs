@@ -86,3 +86,101 @@ async fn sh_13_a_start_refuses_a_bucket_that_has_gone_back() {
         assert_eq!(disk.contents(path("new.log")).unwrap(), b"new.log");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_the_next_owner_finds_what_was_promised_after_the_bucket_went_back_within_the_session() {
+    for has_checkpoint in [false, true] {
+        let bucket = SimBucket::new(0, Faults::default());
+        let owned = open(&SimDisk::new(0), &bucket).await.unwrap();
+        put(&owned, "0.log").await.unwrap();
+        let earlier = objects_of(&bucket).await;
+        put(&owned, "1.log").await.unwrap();
+        if has_checkpoint {
+            checkpoint(&owned.shared).await.unwrap();
+        }
+        go_back(&bucket, earlier).await;
+
+        put(&owned, "2.log").await.unwrap();
+
+        assert_eq!(owned.troubles(), [""; 0]);
+        drop(owned);
+        assert_has(&bucket, &["0.log", "1.log", "2.log"]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_an_owner_whose_session_is_gone_promises_nothing_and_leaves_no_entry() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    put(&open(&SimDisk::new(1), &bucket).await.unwrap(), "0.log").await.unwrap();
+    let earlier = objects_of(&bucket).await;
+    let owned = open(&disk, &bucket).await.unwrap();
+    put(&owned, "1.log").await.unwrap();
+    go_back(&bucket, earlier).await;
+
+    put(&owned, "2.log").await.unwrap_err();
+
+    timeout(Duration::from_secs(5), owned.log().replaced()).await.unwrap();
+    drop(owned);
+    assert_has(&bucket, &["0.log"]).await;
+    assert_eq!(disk.contents(path("1.log")).unwrap(), b"1.log");
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_lost_objects_are_stored_again_within_seconds_and_at_a_close() {
+    for lost in ["a/data/", "a/state/", "a/log/", "a/session/"] {
+        for closes in [false, true] {
+            let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+            drop(open(&SimDisk::new(1), &bucket).await.unwrap());
+            let owned = open(&disk, &bucket).await.unwrap();
+            put(&owned, "0.log").await.unwrap();
+            put(&owned, "state").await.unwrap();
+            checkpoint(&owned.shared).await.unwrap();
+            put(&owned, "1.log").await.unwrap();
+
+            lose(&bucket, lost).await;
+            if closes {
+                owned.close_within(Duration::from_secs(4)).await.unwrap();
+            } else {
+                sleep(Duration::from_secs(12)).await;
+            }
+
+            drop(owned);
+            assert_has(&bucket, &["0.log", "1.log", "state"]).await;
+            disk.crash_process();
+            open(&disk, &bucket).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_the_only_copy_of_a_segment_is_not_evicted() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = open(&disk, &bucket).await.unwrap();
+    put(&owned, "0.log").await.unwrap();
+    checkpoint(&owned.shared).await.unwrap();
+    lose(&bucket, "a/data/").await;
+
+    owned.shared.evict(0).await;
+
+    assert!(!owned.shared.make_room() && disk.contents(path("0.log")).is_some());
+    put(&owned, "1.log").await.unwrap();
+    drop(owned);
+    assert_has(&bucket, &["0.log", "1.log"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_a_lost_segment_is_named_and_comes_back_with_a_machine_that_has_it() {
+    let ((bucket, content), disk) = (with_a_segment().await, SimDisk::new(0));
+    fetch_all(&own_directory(&disk, &bucket).await.unwrap()).await;
+    disk.crash_process();
+    lose(&bucket, "a/data/").await;
+
+    let other = open(&SimDisk::new(1), &bucket).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+
+    put(&other, "state").await.unwrap();
+    assert!(other.troubles().concat().contains("with a part of 0.log"), "{:?}", other.troubles());
+    drop(other);
+    open(&disk, &bucket).await.unwrap().close().await.unwrap();
+    assert!(segment(&open(&SimDisk::new(2), &bucket).await.unwrap().shared).await == content);
+}

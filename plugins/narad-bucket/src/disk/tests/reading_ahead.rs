@@ -82,7 +82,7 @@ async fn reads_that_copy(owned: &BucketDisk, offset: u64) -> Vec<u32> {
     for read in 1..=100 {
         assert_eq!(byte_at(owned, offset).await.unwrap(), 1);
         copies.extend(owned.shared.copy_of(owned.shared.find("0.log").unwrap()).map(|_| read));
-        owned.shared.evict(0);
+        owned.shared.evict(0).await;
         sleep(Duration::from_secs(30)).await;
         owned.shared.windows.expire();
     }

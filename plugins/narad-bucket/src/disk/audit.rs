@@ -1,0 +1,161 @@
+//! Compares the bucket with what the next owner needs, and prepares the checkpoint that repairs a loss.
+//!
+//! Checkpoints go on meanwhile. So an object is lost only if it was needed both before and after the listing.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::path::Path;
+
+use super::{
+    state::{Shared, State},
+    tree::FileState,
+};
+use crate::{Error, Position, loss::Loss, store};
+
+/// The number of objects of one file that are asked for at the same time.
+const READS: usize = 16;
+
+impl FileState {
+    fn objects(&self) -> impl Iterator<Item = Position> {
+        self.extents.pieces().map(|piece| piece.object)
+    }
+}
+
+impl State {
+    fn used_objects(&self) -> HashSet<Position> {
+        self.tree.files().flat_map(|(_, file)| file.objects()).collect()
+    }
+
+    /// Returns a lost object that has a part of `file`.
+    pub(super) fn lost_object_of(&self, file: &FileState) -> Option<Position> {
+        if self.lost.is_empty() {
+            return None;
+        }
+        file.objects().find(|object| self.lost.contains(object))
+    }
+
+    /// Forgets the lost objects that no file needs any more.
+    pub(super) fn trim_lost(&mut self) {
+        if !self.lost.is_empty() {
+            let used = self.used_objects();
+            self.lost.retain(|object| used.contains(object));
+        }
+    }
+}
+
+impl Shared {
+    /// Looks for lost objects. If there are new ones, nothing is promised until the next checkpoint.
+    pub(super) async fn audit(&self) -> Result<(), Error> {
+        let found =
+            tokio::try_join!(self.missing_content(), self.log.missing_entry(), self.missing_sessions());
+        let (content, entry, sessions) = found?;
+        if let Some(object) = content.or(entry).or(sessions.into_iter().next().map(|(name, _)| name)) {
+            self.report_loss(object).await?;
+        }
+        Ok(())
+    }
+
+    async fn report_loss(&self, object: Path) -> Result<(), Error> {
+        // A newer owner deletes what it does not need.
+        self.log.check_is_newest().await?;
+        self.log.note_loss(object);
+        self.log_is_long.notify_one();
+        Ok(())
+    }
+
+    /// Lists the data objects and checkpoints, and notes which are lost. Returns one whose loss is new.
+    async fn missing_content(&self) -> Result<Option<Path>, Error> {
+        let (log, names) = (&self.log, &self.log.names);
+        let used = self.state.lock().used_objects();
+        let needed = self.objects.lock().needed_checkpoints.clone();
+        let list = async |folder: Path| store::list(&*log.store, &folder, None, log.patience).await;
+        let listed = tokio::try_join!(list(names.all_data()), list(names.checkpoints()));
+        let (data, checkpoints) = listed.map_err(Error::Unavailable)?;
+        let data: HashMap<_, _> =
+            data.iter().filter_map(|(path, size)| Some((names.data_of(path)?, *size))).collect();
+        let checkpoints: HashSet<_> =
+            checkpoints.keys().filter_map(|path| names.checkpoint_of(path)).collect();
+        let checkpoint = {
+            let mut objects = self.objects.lock();
+            objects.sweep(&data, &checkpoints);
+            needed.into_iter().find(|at| !checkpoints.contains(at) && objects.needed_checkpoints.contains(at))
+        };
+        let lost = used.into_iter().filter(|object| !data.contains_key(object)).collect();
+        let mut state = self.state.lock();
+        let known = std::mem::replace(&mut state.lost, lost);
+        state.trim_lost();
+        let new = state.lost.difference(&known).min().map(|&object| names.data(object));
+        Ok(new.or(checkpoint.map(|at| names.checkpoint(at))))
+    }
+
+    /// Returns which of this session and the first one the bucket lacks, each with a content that identifies it.
+    async fn missing_sessions(&self) -> Result<Vec<(Path, Bytes)>, Error> {
+        let (log, mut missing) = (&self.log, Vec::new());
+        let mut sessions = vec![(log.session, log.claim.clone())];
+        if log.session > 1 && !self.note.note.bucket.is_empty() {
+            sessions.push((1, self.note.note.bucket.clone().into()));
+        }
+        for (session, content) in sessions {
+            let name = log.names.session(session);
+            if !log.has(&name).await.map_err(Error::Unavailable)? {
+                missing.push((name, content));
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Returns true if the bucket has all objects of a file, so that its local copy may go.
+    pub(super) async fn is_in_bucket(&self, file: u64) -> Result<bool, Error> {
+        let objects: HashSet<Position> =
+            self.with_file(file, |file| file.objects().collect()).unwrap_or_default();
+        let unless_there = |object: Position| async move {
+            self.log.has(&self.log.names.data(object)).await.map(|is_there| (!is_there).then_some(object))
+        };
+        let asked: Vec<_> = objects.into_iter().map(unless_there).collect();
+        let answers: Result<Vec<_>, _> = stream::iter(asked).buffer_unordered(READS).try_collect().await;
+        let Some(object) = answers.map_err(Error::Unavailable)?.into_iter().flatten().min() else {
+            return Ok(true);
+        };
+        if self.with_file(file, |file| file.objects().any(|used| used == object)) == Some(true) {
+            self.report_loss(self.log.names.data(object)).await?;
+        }
+        Ok(false)
+    }
+
+    /// If there is a loss, makes the next checkpoint independent of all that is lost, and returns the loss.
+    pub(super) async fn prepare_repair(&self) -> Result<Option<Loss>, Error> {
+        if self.log.loss().is_none() {
+            return Ok(None);
+        }
+        // The checkpoint then needs no older entry. This fails if the bucket has gone back behind this session.
+        self.prove_ownership().await?;
+        let loss = self.log.loss();
+        for (name, content) in self.missing_sessions().await? {
+            let created = store::create(&*self.log.store, &name, &content, self.log.deadline()).await;
+            created.map_err(Error::Unavailable)?;
+        }
+        self.missing_content().await?;
+        let mut objects = self.objects.lock();
+        objects.base = None;
+        objects.unreadable.clear();
+        Ok(loss)
+    }
+
+    /// Describes what is lost, if anything is.
+    pub(super) fn loss_trouble(&self) -> Option<String> {
+        if let Some(Loss { object, .. }) = self.log.loss() {
+            return Some(format!(
+                "has lost {object} or has gone back; writes wait until all is stored again"
+            ));
+        }
+        let state = self.state.lock();
+        let lost = state.tree.files().filter_map(|(_, file)| Some((state.lost_object_of(file)?, &file.path)));
+        let ((object, path), count) = (lost.min()?, state.lost.len());
+        Some(format!(
+            "has lost {count} objects, such as {}, with a part of {path}",
+            self.log.names.data(object)
+        ))
+    }
+}
