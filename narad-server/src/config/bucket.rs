@@ -13,7 +13,7 @@ pub struct Bucket {
     pub url: Option<String>,
     /// How long another broker on this bucket must be silent until this one takes over.
     pub takeover_after: WithUnits,
-    /// The least time between two writes to the bucket. A longer interval saves requests, but producers wait longer.
+    /// The least time between two writes of messages to the bucket. A longer interval saves requests, but producers wait longer.
     pub write_interval: WithUnits,
     /// When local files take more than this, copies of old segments are removed.
     pub keep_local_bytes: u64,

@@ -48,6 +48,9 @@ pub struct Options {
     /// For a [`BucketDisk`](crate::BucketDisk): the minimum time between two writes of changes. A longer interval saves
     /// requests, but syncs wait longer.
     pub write_interval: Duration,
+    /// If true, only syncs of messages wait for `write_interval`. Other calls need several writes in a row.
+    #[doc(hidden)]
+    pub delays_only_commits: bool,
     /// For a [`BucketDisk`](crate::BucketDisk): when the local files take more than this, in bytes, local copies of old
     /// segments are removed.
     pub keep_local_bytes: u64,
@@ -66,6 +69,7 @@ impl Default for Options {
             patience: Duration::from_secs(10),
             lazy_sync: |_| false,
             write_interval: Duration::ZERO,
+            delays_only_commits: false,
             keep_local_bytes: 10 << 30,
             sends_heartbeats: true,
             held_bytes: Arc::default(),

@@ -1,6 +1,7 @@
 //! A shard while this process serves it.
 
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -84,14 +85,15 @@ impl Served {
     pub(super) async fn pause(&self) {
         self.is_paused.store(true, Ordering::SeqCst);
         self.shard.stop_consumes();
-        _ = timeout(CALLS_WAIT, self.calls.write()).await;
+        _ = timeout(CALLS_WAIT, self.shard.in_a_hurry(pin!(self.calls.write()))).await;
     }
 
     /// Refuses new calls, and waits for the running ones.
     pub(super) async fn end_calls(&self) {
         self.tenure.is_leaving.send_replace(true);
         let calls = async { tokio::join!(self.calls.write(), self.tenure.calls.write()) };
-        _ = tokio::join!(timeout(CALLS_WAIT, calls), self.tenure.tables.close());
+        let calls = pin!(calls);
+        _ = tokio::join!(timeout(CALLS_WAIT, self.shard.in_a_hurry(calls)), self.tenure.tables.close());
     }
 
     /// Waits until the shard begins to leave.

@@ -1,17 +1,20 @@
 //! Waits for the replica of the data directory, such as a bucket. Except for local topics, the broker acknowledges
 //! nothing until the replica has it.
 
-use std::{io, time::Duration};
+use std::{future::pending, io, pin::Pin, time::Duration};
 
 use narad_core::{disk::Replica, runtime::Runtime};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::Shard;
 use crate::BrokerError;
 
 /// How long a request waits for the replica.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// If the replica has not responded for this long, new requests wait before they change anything.
 const AWAY: Duration = Duration::from_secs(1);
+/// How long work that is in a hurry waits for each write.
+const HURRY: Duration = Duration::from_millis(100);
 
 /// The bucket of a data directory. Without one, nothing here waits.
 #[derive(Clone)]
@@ -65,6 +68,23 @@ impl Bucket {
         }
     }
 
+    /// Runs work that needs several commits in a row. From `after` on, they do not wait for `bucket.write_interval`.
+    pub(super) async fn hurry<T>(&self, after: Duration, work: Pin<&mut impl Future<Output = T>>) -> T {
+        let Some(replica) = self.replica() else { return work.await };
+        let urge = Box::pin(async {
+            sleep(after.max(HURRY)).await;
+            while replica.settled().await.is_ok() {
+                sleep(HURRY).await;
+            }
+            pending::<T>().await
+        });
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = urge => never,
+        }
+    }
+
     /// See [`Replica::prove_ownership`].
     ///
     /// # Errors
@@ -91,6 +111,13 @@ impl Bucket {
     pub(super) async fn commits_settled(&self) -> Result<(), BrokerError> {
         let Some(replica) = self.replica() else { return Ok(()) };
         confirmed(replica.commits_settled()).await
+    }
+}
+
+impl Shard {
+    /// Runs a step of a close or a hand-over. No commit waits for `bucket.write_interval` meanwhile.
+    pub(crate) async fn in_a_hurry<T>(&self, work: Pin<&mut impl Future<Output = T>>) -> T {
+        self.bucket.hurry(Duration::ZERO, work).await
     }
 }
 

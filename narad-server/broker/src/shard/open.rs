@@ -2,6 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
+    pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -242,7 +243,7 @@ impl Shard {
         let stop = async || {
             tokio::join!(self.fanout.close(deadline), self.queues.stop_dead_letters(deadline));
         };
-        self.copies_stopped.get_or_init(stop).await;
+        self.in_a_hurry(pin!(self.copies_stopped.get_or_init(stop))).await;
     }
 
     /// Closes the shard: first consumes, then the produce logs and the copies, then every log and consumer position.
@@ -252,9 +253,12 @@ impl Shard {
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.stop_consumes();
-        tokio::join!(self.produce_logs.close(deadline), self.stop_copies(deadline));
-        group_expiry::store_uses(self).await;
-        close_files(self.metastore(), self.store.clone()).await
+        let close = async {
+            tokio::join!(self.produce_logs.close(deadline), self.stop_copies(deadline));
+            group_expiry::store_uses(self).await;
+            close_files(self.metastore(), self.store.clone()).await
+        };
+        self.in_a_hurry(pin!(close)).await
     }
 
     /// Closes the shard of a broker that could not start. The caller returns the error of the start itself.

@@ -2,7 +2,7 @@
 //!
 //! A shard never gains or loses a partition while it is open. So no queue, cursor or produce log has to follow a move.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use narad_core::identity::PartitionId;
 
@@ -40,9 +40,12 @@ impl Shard {
     pub(crate) async fn close_partitions(&self) -> Result<(), BrokerError> {
         // This also saves the leases of consumes that were still reading when the pause began.
         self.stop_consumes();
-        self.produce_logs.close(DEADLINE).await;
-        group_expiry::store_uses(self).await;
-        close_files(None, self.store.clone()).await
+        let close = async {
+            self.produce_logs.close(DEADLINE).await;
+            group_expiry::store_uses(self).await;
+            close_files(None, self.store.clone()).await
+        };
+        self.in_a_hurry(pin!(close)).await
     }
 
     /// Fails unless the closed shard has all its messages in their partitions. The next open must find none in the

@@ -50,7 +50,14 @@ pub(super) async fn append(
     staged: Vec<Staged>,
 ) -> Result<Offset, BrokerError> {
     let write = Write::begin(shard, hosted, &staged).await?;
-    let appended = within(write.patience(), pin!(write.log.append(staged))).await?;
+    let appended = {
+        // It waits for the earlier commits of its partition, and then for its own.
+        let work = pin!(write.log.append(staged));
+        match write.patience() {
+            Some(patience) => within(Some(patience), shard.bucket.hurry(patience / 2, work)).await?,
+            None => work.await,
+        }
+    };
     if appended.is_err()
         && let Err(deleted @ BrokerError::NoTopic(_)) = shard.catalog.same(&hosted.topic).await
     {

@@ -40,6 +40,11 @@ impl State {
     fn must_send(&self) -> bool {
         self.awaited > self.stored || self.queue_bytes >= EAGER_BYTES
     }
+
+    /// Returns true if the next entry does not wait for the write interval. A full one would gain nothing.
+    fn is_urgent(&self) -> bool {
+        self.urgent > self.stored || self.queue_bytes >= ENTRY_BYTES
+    }
 }
 
 fn cost(change: &Change) -> usize {
@@ -134,6 +139,19 @@ impl Shared {
         _ = timeout(wait.time, group).await;
     }
 
+    async fn wait_unless_urgent(&self, until: Instant) {
+        let urgency = async {
+            while self.options.write_interval.is_zero() || !self.state.lock().is_urgent() {
+                self.wake.notified().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = sleep_until(until) => {}
+            () = urgency => {}
+        }
+    }
+
     /// Sends changes until another process takes over: at once if a call waits for them, and otherwise after a second.
     pub(super) async fn keep_sending(self: Arc<Self>) {
         let _sender = Sender(&self);
@@ -147,13 +165,16 @@ impl Shared {
                 }
             }
             if self.state.lock().must_send() || Instant::now() >= latest {
-                sleep_until(earliest).await;
-                earliest = Instant::now() + self.options.write_interval;
+                self.wait_unless_urgent(earliest).await;
+                let begun = Instant::now();
                 self.wait_for_group().await;
                 latest = Instant::now() + LATEST;
-                if self.send().await.is_err() {
-                    tracing::error!(dir = %self.dir.display(), "this process no longer owns the directory");
-                    return;
+                let Ok(has_sent) = self.send().await else {
+                    return tracing::error!(dir = %self.dir.display(), "this process no longer owns the directory");
+                };
+                // An urgent write does not put the next one off.
+                if has_sent && begun >= earliest {
+                    earliest = begun + self.options.write_interval;
                 }
             }
         }

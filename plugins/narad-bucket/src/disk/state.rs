@@ -122,6 +122,8 @@ pub(super) struct State {
     pub(super) lost: HashSet<Position>,
     /// A call waits until all changes before this one are in the bucket.
     pub(super) awaited: u64,
+    /// The changes before this one do not wait for the write interval.
+    pub(super) urgent: u64,
     /// The number after the last change that a lazy sync has covered.
     pub(super) lazily_synced: u64,
     /// How many async calls wait for the next entry. Syncs do not count: their number
@@ -346,8 +348,12 @@ impl Shared {
         let Some(known) = known else { return Ok(false) };
         let is_copy = !state.is_joining(&known.path);
         let mut end = if sync_waits(&known.path) { known.changed + 1 } else { 0 };
+        let is_commit = known.is_segment() && known.len > 0;
         if (self.options.lazy_sync)(&known.path) {
             (state.lazily_synced, end) = (state.lazily_synced.max(end), 0);
+        }
+        if !is_commit {
+            self.urge(&mut state, end);
         }
         self.wait(&mut state, end)?;
         Ok(is_copy)
@@ -382,8 +388,17 @@ impl Shared {
         self.wake.notify_one();
     }
 
+    /// Lets the changes before `end` skip the write interval, if the options say so.
+    fn urge(&self, state: &mut State, end: u64) {
+        if self.options.delays_only_commits {
+            state.urgent = state.urgent.max(end);
+        }
+    }
+
     /// Waits until everything that was recorded before this call is in the bucket.
     pub(super) async fn settled(&self) -> io::Result<()> {
+        let end = self.state.lock().next;
+        self.urge(&mut self.state.lock(), end);
         self.stored_up_to(|state| state.next).await
     }
 

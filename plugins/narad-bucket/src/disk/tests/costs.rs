@@ -307,3 +307,24 @@ async fn a_refused_entry_is_named_although_heartbeats_get_through() {
     owned.settled().await.unwrap();
     assert_eq!(owned.troubles(), [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_commits_wait_for_the_write_interval() {
+    let (write_interval, local) =
+        (Duration::from_secs(5), Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() });
+    let options = Options { write_interval, delays_only_commits: true, ..Options::default() };
+    let owned = BucketDisk::open(local, Arc::new(cloud(10)), &"a".into(), options).await.unwrap();
+    let mut seconds = Vec::new();
+
+    for name in ["0.log", "meta", "more", "1.log", "2.log"] {
+        let (file, begun) =
+            (owned.open(&Path::new(DIR).join(name), OpenMode::CreateNew).unwrap(), Instant::now());
+        file.write_all_at(b"1", 0).unwrap();
+        while file.sync_data().is_err() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        seconds.push(begun.elapsed().as_secs_f64().round());
+    }
+
+    assert_eq!(seconds, [0.0, 0.0, 0.0, 5.0, 5.0]);
+}

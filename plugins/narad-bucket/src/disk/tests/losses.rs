@@ -10,13 +10,9 @@ fn path(name: &str) -> std::path::PathBuf {
     Path::new(DIR).join(name)
 }
 
-async fn open_with(disk: &SimDisk, bucket: &SimBucket, options: Options) -> Result<BucketDisk, Error> {
-    let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
-    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await
-}
-
 async fn open(disk: &SimDisk, bucket: &SimBucket) -> Result<BucketDisk, Error> {
-    open_with(disk, bucket, Options::default()).await
+    let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
+    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await
 }
 
 /// Creates a file that has its name as its content, and waits for the bucket.
