@@ -9,6 +9,7 @@ use narad_bucket::testkit::Faults;
 use narad_cluster::{Coordinator, Network};
 use narad_core::{disk::DiskExt, testkit::SimDisk};
 use narad_server::broker::{Consume, ErrorKind, PartitionId, Readiness, Settle, cluster::Order};
+use object_store::ObjectStoreExt;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -235,6 +236,30 @@ async fn a_node_that_cannot_open_a_shard_gives_it_back() {
             && !is_degraded(&cluster, "a", "shard").await
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sh_13_a_node_keeps_its_copy_of_a_shard_if_the_bucket_has_forgotten_its_session() {
+    let mut cluster = start(calm()).await;
+    let (session, shard) = (cluster.session("a"), shard_at(&cluster, "b"));
+    cluster.kill("b");
+    cluster.etcd.expire("b");
+    cluster.settle().await;
+    for (name, _) in cluster.bucket.sizes().iter().filter(|(name, _)| name.as_ref().contains("/session/")) {
+        let content = cluster.bucket.get(name).await.unwrap().bytes().await.unwrap();
+        if String::from_utf8_lossy(&content).contains("node:b ") {
+            cluster.bucket.delete(name).await.unwrap();
+        }
+    }
+
+    cluster.start(&["b"]).await;
+    _ = session.order(Order::Place { shard, node: "b".to_owned() }).await;
+
+    until("b has refused the shard", async || {
+        format!("{:?}", cluster.nodes["b"].broker.readiness().await).contains("has gone back")
+    })
+    .await;
+    assert!(cluster.disks["b"].contents(format!("/data/shards/{shard}/BUCKET")).is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
