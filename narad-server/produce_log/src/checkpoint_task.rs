@@ -7,11 +7,18 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{Error, format::Offset, log::Log, runtime::Runtime};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until, timeout_at},
+};
 
 use crate::{
     lanes::Lanes,
-    log::{checkpoint::CheckpointFile, commit_notes::CommitNotes},
+    log::{
+        checkpoint::CheckpointFile,
+        commit_notes::CommitNotes,
+        retention::{DoneSegments, sweep_below},
+    },
 };
 
 /// The minimum interval between two writes while messages wait. After a kill, the messages dispatched since the last
@@ -26,6 +33,9 @@ pub(crate) struct CheckpointTask {
     pub(crate) lanes: Arc<Lanes>,
     pub(crate) file: Mutex<CheckpointFile>,
     pub(crate) commit_notes: Option<Arc<CommitNotes>>,
+    pub(crate) retention: Arc<DoneSegments>,
+    /// Tells that a commit has found the disk full. Finished messages may have to make room.
+    pub(crate) disk_full: Notify,
     /// How often the checkpoint is synced while it advances.
     pub(crate) interval: Duration,
 }
@@ -34,7 +44,7 @@ impl CheckpointTask {
     /// Runs until the lanes stop, then writes and syncs the last value. The file has the checkpoint `written`.
     pub(crate) async fn run(self: Arc<Self>, mut written: Offset) {
         // When to sync the last write, or to retry a failed one.
-        let mut sync_at: Option<Instant> = None;
+        let mut sync_at = self.retention.is_short_of_room().then(Instant::now);
         let mut failing = false;
         loop {
             let (changed, is_last) = (self.lanes.changed(), self.lanes.has_stopped());
@@ -64,6 +74,7 @@ impl CheckpointTask {
             tokio::select! {
                 () = moved => {}
                 () = sleep_until(sync_at.unwrap_or(rests_until)), if sync_at.is_some() => {}
+                () = self.disk_full.notified(), if sync_at.is_none() => sync_at = Some(Instant::now() + self.interval),
             }
         }
     }
@@ -79,7 +90,7 @@ impl CheckpointTask {
         self.runtime.run_blocking(&self.produce_log.identity().name, work).await
     }
 
-    /// Writes the checkpoint. If `sync` is true, also makes it durable and deletes the segments behind it.
+    /// Writes the checkpoint. If `sync` is true, or the disk needs the room, also makes it durable and deletes the segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
         let task = Arc::clone(self);
         let work = move || {
@@ -88,12 +99,10 @@ impl CheckpointTask {
             if let Some(commit_notes) = &task.commit_notes {
                 commit_notes.pass(checkpoint);
             }
-            if sync {
+            if task.retention.make_room(&task.produce_log, checkpoint) || sync {
+                task.retention.measure(&**task.runtime.disk(), &task.produce_log);
                 file.sync()?;
-                let done = checkpoint.get().checked_sub(1).and_then(Offset::new);
-                if let Err(error) = task.produce_log.sweep(done) {
-                    tracing::warn!(%error, "old segments of the produce log could not be deleted");
-                }
+                sweep_below(&task.produce_log, checkpoint);
             }
             Ok(())
         };

@@ -18,7 +18,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::OwnedSemaphorePermit,
+    sync::{Notify, OwnedSemaphorePermit},
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
@@ -92,7 +92,8 @@ impl ProduceLog {
         let options = Arc::new(options);
         let (name, opening, bounds) = (options.name, runtime.clone(), Arc::clone(&options));
         let work = move || open_log(&opening, &dir, &bounds);
-        let Opened { produce_log, file, checkpoint, commit_notes } = runtime.run_blocking(name, work).await?;
+        let Opened { produce_log, retention, file, checkpoint, commit_notes } =
+            runtime.run_blocking(name, work).await?;
         if let Some(commit_notes) = &commit_notes {
             commit_notes.check(&*partitions, runtime).await;
         }
@@ -105,6 +106,8 @@ impl ProduceLog {
             lanes: Arc::clone(&lanes),
             file: Mutex::new(file),
             commit_notes,
+            retention,
+            disk_full: Notify::new(),
             interval: options.checkpoint_sync,
         });
         let inner = Inner {
@@ -304,6 +307,9 @@ impl Inner {
                 ) {
                     self.health.failed(&error, &self.produce_log, &self.runtime, &self.options);
                 }
+                if error.is_disk_full() {
+                    self.checkpoints.disk_full.notify_one();
+                }
                 Err(refuse(error))
             }
         }
@@ -382,6 +388,7 @@ fn after(wait: Duration) -> Instant {
 /// The files of a produce log.
 struct Opened {
     produce_log: Log,
+    retention: Arc<DoneSegments>,
     file: CheckpointFile,
     checkpoint: Offset,
     commit_notes: Option<Arc<CommitNotes>>,
@@ -390,13 +397,15 @@ struct Opened {
 /// Opens the log, and reads its checkpoint and the notes. Blocks.
 fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOptions) -> Result<Opened, Error> {
     let mut log_options = LogOptions::new(options.name, Arc::new(narad_codecs::None));
-    log_options.retention = Arc::new(DoneSegments);
+    let retention = Arc::new(DoneSegments::new(options.segment_bytes));
+    log_options.retention = Arc::<DoneSegments>::clone(&retention);
     log_options.segment_bytes = options.segment_bytes;
     log_options.prepare_segments = options.prepare_segments;
     if let Some(sync) = &options.sync {
         log_options.sync = Arc::clone(sync);
     }
     let produce_log = Log::open(runtime, dir, log_options)?;
+    retention.measure(&**runtime.disk(), &produce_log);
     let mut file = CheckpointFile::new(Arc::clone(runtime.disk()), dir);
     let checkpoint =
         file.recover(produce_log.oldest_offset(), produce_log.high_watermark(), runtime.metrics())?;
@@ -408,5 +417,5 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
         CommitNotes::delete(&*disk, dir).map_err(|error| Error::io("remove", dir, error))?;
         None
     };
-    Ok(Opened { produce_log, file, checkpoint, commit_notes })
+    Ok(Opened { produce_log, retention, file, checkpoint, commit_notes })
 }

@@ -11,6 +11,7 @@ pub struct ProduceLogOptions {
     /// The log's name in traces and metrics.
     pub name: &'static str,
     /// The size at which a produce log segment is full, in bytes. Dispatched records are deleted in whole segments.
+    /// On a disk with little room, a segment ends at a sixteenth of the free space, but not below 1 MiB.
     pub segment_bytes: u64,
     /// True if segments are filled with zeros ahead of the messages; see `LogOptions::prepare_segments`.
     pub prepare_segments: bool,

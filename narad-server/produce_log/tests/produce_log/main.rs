@@ -16,6 +16,7 @@ mod leisure;
 mod partitions;
 mod produce;
 mod reroute;
+mod small_volume;
 mod support;
 mod threads;
 mod torn_checkpoint;

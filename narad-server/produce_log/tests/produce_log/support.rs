@@ -328,6 +328,12 @@ pub(crate) fn produce_log_writes(disk: &SimDisk) -> usize {
     disk.calls().iter().filter(|call| is_produce_log(call)).count()
 }
 
+/// Returns the size of all files in and below the produce log's directory.
+pub(crate) fn produce_log_bytes(disk: &SimDisk) -> u64 {
+    let files = disk.paths().into_iter().filter(|path| path.starts_with(PRODUCE_LOG));
+    files.filter_map(|path| disk.contents(path)).map(|bytes| bytes.len() as u64).sum()
+}
+
 /// Starts a produce call in its own task.
 pub(crate) fn spawn(
     produce_log: &ProduceLog,
