@@ -33,6 +33,7 @@ use crate::{
         commit_notes::{CommitNotes, NotedCommit},
         destination,
         heal::{Health, refuse},
+        parked::{Found, Parked},
         retention::DoneSegments,
     },
     partitions::Partitions,
@@ -92,14 +93,26 @@ impl ProduceLog {
         let options = Arc::new(options);
         let (name, opening, bounds) = (options.name, runtime.clone(), Arc::clone(&options));
         let work = move || open_log(&opening, &dir, &bounds);
-        let Opened { produce_log, retention, file, checkpoint, commit_notes } =
+        let Opened { produce_log, retention, file, checkpoint, commit_notes, parked, mut found } =
             runtime.run_blocking(name, work).await?;
+        // New messages will get the offsets that a damaged produce log has lost, so the copies must go first.
+        let lost: Vec<Offset> = found.split_off(&produce_log.high_watermark()).into_keys().collect();
+        if !lost.is_empty() {
+            tracing::error!(
+                messages = lost.len(),
+                "the produce log has lost its end; the parked messages from there are dropped"
+            );
+            parked.release(&lost);
+            parked.write_releases().await?;
+        }
         if let Some(commit_notes) = &commit_notes {
             commit_notes.check(&*partitions, runtime).await;
         }
 
         let (log, notes) = (produce_log.clone(), commit_notes.clone());
-        let lanes = Lanes::start(runtime.clone(), log, partitions, Arc::clone(&options), notes, checkpoint);
+        let lanes =
+            Lanes::new(runtime.clone(), log, partitions, Arc::clone(&options), notes, parked, checkpoint);
+        lanes.start(found, Arc::clone(&retention));
         let checkpoints = Arc::new(CheckpointTask {
             runtime: runtime.clone(),
             produce_log: produce_log.clone(),
@@ -139,7 +152,7 @@ impl ProduceLog {
             return Ok(());
         }
         let bytes = messages.iter().map(destination::stored_len).sum();
-        let room = inner.room_for(bytes).await?;
+        let room = inner.room_for(&messages, bytes).await?;
         if messages.len() == 1 && inner.is_alone(&room) && inner.lanes.backlog() == 1 {
             Box::pin(inner.direct.let_copy_finish()).await;
         }
@@ -219,6 +232,7 @@ impl ProduceLog {
     /// The checkpoint could not be written or synced.
     pub async fn sync_checkpoint(&self) -> Result<bool, Error> {
         let is_clear = timeout(CHECKPOINT_PATIENCE, self.inner.lanes.clear()).await.is_ok();
+        self.inner.lanes.write_releases().await?;
         self.inner.checkpoints.write(self.inner.lanes.checkpoint(), true).await.map(|()| is_clear)
     }
 
@@ -231,7 +245,7 @@ impl ProduceLog {
         let Inner { lanes, checkpoints, produce_log, .. } = &*self.inner;
         let checkpoint = lanes.checkpoint();
         checkpoints.sync_closed(checkpoint).await?;
-        Ok(checkpoint >= produce_log.next_offset())
+        Ok(checkpoint >= produce_log.next_offset() && lanes.parked.is_empty())
     }
 
     /// Returns the partitions that failed at their last commit, if that was tried recently.
@@ -251,7 +265,8 @@ impl ProduceLog {
     }
 
     /// Stops taking messages and dispatches what it can within `deadline`. Then writes the checkpoint durably and
-    /// closes the produce log. The remaining messages are dispatched after the next open. If the close fails, the error
+    /// closes the produce log. The remaining messages are parked while time is left, and dispatched after the next open.
+    /// If the close fails, the error
     /// is logged; no acknowledged message is lost. A second call does nothing.
     pub async fn close(&self, deadline: Duration) {
         let inner = &*self.inner;
@@ -267,9 +282,17 @@ impl ProduceLog {
         if timeout_at(until, inner.lanes.drained()).await.is_err() {
             tracing::warn!(left = self.backlog(), "messages are left for the next start");
         }
+        if Instant::now() < until
+            && let Ok(Err(error)) = timeout_at(until, Box::pin(inner.lanes.park_all())).await
+        {
+            tracing::error!(%error, "waiting messages cannot be parked; after a reboot, later ones can come twice");
+        }
         inner.lanes.stop();
         if let Err(error) = checkpoint_task.await {
             tracing::error!(%error, "the checkpoint was not written");
+        }
+        if let Err(error) = inner.lanes.close_parked().await {
+            tracing::error!(%error, "the log of the parked messages was not closed cleanly");
         }
         if let Err(error) = inner.produce_log.close_async().await {
             tracing::error!(%error, "the produce log was not closed cleanly");
@@ -349,11 +372,15 @@ impl Inner {
         self.options.direct && self.health.failure().is_none()
     }
 
-    /// Takes room for `bytes` bytes. Waits for it at most `produce_wait`.
-    async fn room_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProduceLogError> {
+    /// Takes room for messages of `bytes` bytes. Waits for it at most `produce_wait`.
+    async fn room_for(
+        &self,
+        messages: &[Staged],
+        bytes: usize,
+    ) -> Result<OwnedSemaphorePermit, ProduceLogError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.options.pending_bytes);
         if let Ok(room) = Arc::clone(&self.lanes.pending).try_acquire_many_owned(permits)
-            && self.takes_more()?
+            && self.takes(messages)?
         {
             return Ok(room);
         }
@@ -362,7 +389,7 @@ impl Inner {
             let room = room.map_err(|_| ProduceLogError::Closed)?;
             loop {
                 let changed = self.lanes.changed();
-                if self.takes_more()? {
+                if self.takes(messages)? {
                     return Ok(room);
                 }
                 changed.await;
@@ -372,11 +399,11 @@ impl Inner {
     }
 
     /// Returns false while too many messages wait for their partitions.
-    fn takes_more(&self) -> Result<bool, ProduceLogError> {
+    fn takes(&self, messages: &[Staged]) -> Result<bool, ProduceLogError> {
         if self.closed.load(Ordering::SeqCst) {
             return Err(ProduceLogError::Closed);
         }
-        self.health.refusal().map_or(Ok(self.lanes.backlog() < self.options.backlog_records), Err)
+        self.health.refusal().map_or(Ok(self.lanes.has_room_for(messages)), Err)
     }
 }
 
@@ -392,9 +419,11 @@ struct Opened {
     file: CheckpointFile,
     checkpoint: Offset,
     commit_notes: Option<Arc<CommitNotes>>,
+    parked: Parked,
+    found: Found,
 }
 
-/// Opens the log, and reads its checkpoint and the notes. Blocks.
+/// Opens the log, and reads its checkpoint, the parked messages and the notes. Blocks.
 fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOptions) -> Result<Opened, Error> {
     let mut log_options = LogOptions::new(options.name, Arc::new(narad_codecs::None));
     let retention = Arc::new(DoneSegments::new(options.segment_bytes));
@@ -410,12 +439,14 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
     let checkpoint =
         file.recover(produce_log.oldest_offset(), produce_log.high_watermark(), runtime.metrics())?;
     let (disk, end) = (Arc::clone(runtime.disk()), produce_log.high_watermark());
+    let (parked, found) = Parked::open(runtime, dir, options)?;
     let commit_notes = if options.note_commits {
-        let notes = CommitNotes::read(disk, dir, options.boot.as_deref(), checkpoint, end);
+        let oldest = found.keys().next().map_or(checkpoint, |&parked| parked.min(checkpoint));
+        let notes = CommitNotes::read(disk, dir, options.boot.as_deref(), oldest, end);
         Some(Arc::new(notes.map_err(|error| Error::io("remove", dir, error))?))
     } else {
         CommitNotes::delete(&*disk, dir).map_err(|error| Error::io("remove", dir, error))?;
         None
     };
-    Ok(Opened { produce_log, retention, file, checkpoint, commit_notes })
+    Ok(Opened { produce_log, retention, file, checkpoint, commit_notes, parked, found })
 }

@@ -32,7 +32,8 @@ pub struct ProduceLogOptions {
     pub boot: Option<Arc<str>>,
     /// Most bytes of messages that wait for the produce log's fsync at one time.
     pub pending_bytes: u32,
-    /// Most messages in the produce log that wait for their partitions. Beyond this, producers wait.
+    /// Most messages in the produce log that wait for their partitions. Beyond this, producers wait. Parked
+    /// messages count only for the producers of partitions that have some.
     pub backlog_records: u64,
     /// How long a producer waits for room before it is refused.
     pub produce_wait: Duration,
@@ -57,6 +58,9 @@ pub struct ProduceLogOptions {
     /// How long a partition must fail before its messages go to the next working one. Messages whose producer chose the
     /// partition stay.
     pub reroute_after: Duration,
+    /// Once the oldest message of a partition has waited one to two times this long, its messages are parked: copied to a
+    /// second log, so that the checkpoint passes them.
+    pub park_after: Duration,
     /// How often the checkpoint is synced while it advances. A power loss repeats at most the messages of this time.
     pub checkpoint_sync: Duration,
     /// The first pause before a poisoned produce log is reopened. It doubles after each failure.
@@ -88,6 +92,7 @@ impl Default for ProduceLogOptions {
             linger: Duration::from_millis(5),
             retry: Duration::from_secs(1),
             reroute_after: Duration::from_secs(3),
+            park_after: Duration::from_secs(2),
             checkpoint_sync: Duration::from_secs(1),
             heal_first: Duration::from_secs(1),
             heal_longest: Duration::from_secs(60),

@@ -48,7 +48,7 @@ impl Lanes {
         let state = &mut *self.state.lock();
         let mut done = next.since(state.entered);
         for Logged { route, place, message, encrypted } in messages {
-            if !self.commit_notes.as_ref().is_some_and(|notes| notes.is_committed(place.offset)) {
+            if !self.was_committed(place.offset) {
                 self.enter(state, route.clone(), [(*place, (!encrypted).then(|| message.parts()))], None);
                 done -= 1;
             }

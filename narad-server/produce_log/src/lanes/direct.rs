@@ -156,7 +156,7 @@ impl Direct {
         let see_through = async move {
             if commit.await.is_ok() {
                 lanes.until(|state| (state.entered > offset).then_some(())).await;
-                let done = lanes.state.lock().with_lane(&route, |lane| lane.remove(|one| one == offset));
+                let done = lanes.remove(&mut lanes.state.lock(), &route, |one| one == offset);
                 lanes.finish(done as u64);
             }
             drop(turn);

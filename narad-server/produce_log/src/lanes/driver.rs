@@ -125,7 +125,7 @@ impl Lanes {
     /// Ends a commit that has left over the messages `rest`. Returns how many messages it drops for good.
     fn settle(&self, route: &Route, target: &Route, rest: Vec<Place>, outcome: Result<(), Stop>) -> usize {
         let state = &mut *self.state.lock();
-        state.with_lane(route, |lane| lane.put_back(rest));
+        self.parked.release(&state.with_lane(route, |lane| lane.put_back(rest)));
         let (failed, error, may_reroute) = match outcome {
             Ok(()) => {
                 if state.failing.remove(target) {
@@ -134,7 +134,7 @@ impl Lanes {
                 return 0;
             }
             Err(Stop::Gone) => {
-                let messages = state.with_lane(route, |lane| lane.remove(|_| true));
+                let messages = self.remove(state, route, |_| true);
                 state.failing.remove(route);
                 state.failing.remove(target);
                 tracing::warn!(

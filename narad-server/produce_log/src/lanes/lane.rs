@@ -80,8 +80,13 @@ pub(super) struct Lane {
     /// Spilled messages wait in two lines, so that those that may go to another partition are found without a search.
     free: VecDeque<Offset>,
     pinned: VecDeque<Offset>,
-    /// The first message that the driver has taken out, and when.
-    taken: Option<(Offset, Instant)>,
+    /// The messages that the driver has taken out, ascending.
+    taken: Vec<Offset>,
+    taken_at: Option<Instant>,
+    /// The messages below this offset are parked. None of them is in `loads`.
+    pub(super) parked_to: Offset,
+    /// The oldest message at the last call of [`has_stalled`](Self::has_stalled).
+    seen: Option<Offset>,
     pub(super) has_driver: bool,
     /// Ends a wait of the driver.
     pub(super) wake: Arc<Notify>,
@@ -128,11 +133,52 @@ impl Lane {
 
     /// Returns the first message that is not in a partition yet.
     pub(super) fn oldest(&self) -> Option<Offset> {
-        let loaded = self.loads.front().and_then(|load| load.places.first()).map(|place| place.offset);
-        [self.taken.map(|(first, _)| first), loaded, self.free.front().copied(), self.pinned.front().copied()]
+        let loaded = self.loads.front().and_then(|load| load.places.first()).map(|place| &place.offset);
+        [self.taken.first(), loaded, self.free.front(), self.pinned.front()]
             .into_iter()
             .flatten()
             .min()
+            .copied()
+    }
+
+    /// Returns the first message that only the produce log has.
+    pub(super) fn oldest_unparked(&self) -> Option<Offset> {
+        let oldest = self.oldest()?;
+        if oldest >= self.parked_to {
+            return Some(oldest);
+        }
+        let loaded = self.loads.front().and_then(|load| load.places.first()).map(|place| &place.offset);
+        self.lines()
+            .into_iter()
+            .filter_map(|line| self.behind_parked(line).first())
+            .chain(loaded)
+            .min()
+            .copied()
+    }
+
+    /// Spills the lane, and returns up to `most` of the first messages that are not parked.
+    pub(super) fn unparked(&mut self, most: usize) -> Vec<Offset> {
+        self.spill();
+        let firsts = self.lines().into_iter().flat_map(|line| self.behind_parked(line).iter().take(most));
+        let mut offsets: Vec<Offset> = firsts.copied().collect();
+        offsets.sort_unstable();
+        offsets.truncate(most);
+        offsets
+    }
+
+    /// Returns true if a message that was spilled still waits.
+    pub(super) fn has(&self, offset: Offset) -> bool {
+        self.lines().iter().any(|line| line.binary_search(&offset).is_ok())
+    }
+
+    pub(super) fn has_parked(&self) -> bool {
+        self.has_below(self.parked_to)
+    }
+
+    /// Returns true if the oldest message is the same as at the last call.
+    pub(super) fn has_stalled(&mut self) -> bool {
+        let oldest = self.oldest();
+        std::mem::replace(&mut self.seen, oldest) == oldest && oldest.is_some()
     }
 
     /// Returns true if a message below `end` is not in a partition yet.
@@ -147,7 +193,7 @@ impl Lane {
 
     /// Returns how long the driver's commit has run, if there is one.
     pub(super) fn committing_for(&self) -> Option<Duration> {
-        self.taken.map(|(_, since)| since.elapsed())
+        self.taken_at.map(|since| since.elapsed())
     }
 
     /// Returns true if more messages would not make the next commit larger.
@@ -174,18 +220,22 @@ impl Lane {
         });
         self.held.records -= load.batch.len();
         self.held.bytes -= load.batch.size();
-        self.taken = load.places.first().map(|place| (place.offset, Instant::now()));
+        self.taken = load.places.iter().map(|place| place.offset).collect();
+        self.taken_at = self.taken.first().map(|_| Instant::now());
         load
     }
 
-    /// Ends a commit that has left over the messages `rest`. They go first again.
-    pub(super) fn put_back(&mut self, rest: Vec<Place>) {
-        self.taken = None;
+    /// Ends a commit that has left over the messages `rest`. They go first again. Returns the others.
+    pub(super) fn put_back(&mut self, rest: Vec<Place>) -> Vec<Offset> {
+        let mut done = std::mem::take(&mut self.taken);
+        self.taken_at = None;
         self.progress.notify_waiters();
         if !rest.is_empty() {
+            done.retain(|offset| rest.binary_search_by_key(offset, |place| place.offset).is_err());
             self.loads.push_front(Load::spilled(rest));
             self.spill();
         }
+        done
     }
 
     /// Frees the memory of all messages, and keeps their offsets.
@@ -196,14 +246,24 @@ impl Lane {
         self.held = Held::default();
     }
 
-    /// Removes the messages that `is_done`, and returns their number.
-    pub(super) fn remove(&mut self, is_done: impl Fn(Offset) -> bool) -> usize {
+    /// Removes the messages that `is_done`, and returns them.
+    pub(super) fn remove(&mut self, is_done: impl Fn(Offset) -> bool) -> Vec<Offset> {
         self.spill();
-        let before = self.free.len() + self.pinned.len();
+        let done = self.free.iter().chain(&self.pinned).copied().filter(|&offset| is_done(offset)).collect();
         self.free.retain(|&offset| !is_done(offset));
         self.pinned.retain(|&offset| !is_done(offset));
         self.progress.notify_waiters();
-        before - self.free.len() - self.pinned.len()
+        done
+    }
+
+    /// Returns the messages that are not in `loads`, as ascending parts.
+    fn lines(&self) -> [&[Offset]; 5] {
+        let (free, pinned) = (self.free.as_slices(), self.pinned.as_slices());
+        [&self.taken, free.0, free.1, pinned.0, pinned.1]
+    }
+
+    fn behind_parked<'a>(&self, line: &'a [Offset]) -> &'a [Offset] {
+        line.get(line.partition_point(|&offset| offset < self.parked_to)..).unwrap_or_default()
     }
 
     fn has_spilled(&self) -> bool {
@@ -302,7 +362,7 @@ mod tests {
         push(&mut lane, 2, false, true, &options);
         assert_eq!(lane.held().records, 1);
         assert!(lane.has_full_load(&options));
-        assert_eq!(lane.remove(|_| true), 3);
+        assert_eq!(lane.remove(|_| true).len(), 3);
         assert!(lane.is_unused());
     }
 
@@ -311,7 +371,7 @@ mod tests {
         let (mut lane, options) = of(2);
         push(&mut lane, 0, false, true, &options);
         let progress = Arc::clone(&lane.progress).notified_owned();
-        assert_eq!(lane.remove(|_| true), 1);
+        assert_eq!(lane.remove(|_| true).len(), 1);
         assert!(std::pin::pin!(progress).enable());
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Messages come in through `bundle.rs` and `entry.rs`, wait in `lane.rs`, and leave through `driver.rs` and
 //! `commit.rs`. `direct.rs` lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read
-//! the produce log.
+//! the produce log. `parking.rs` keeps a lane that is stuck from holding the checkpoint back.
 
 mod arrivals;
 mod bundle;
@@ -16,6 +16,7 @@ mod failing;
 mod gather;
 mod lane;
 mod leisure;
+mod parking;
 mod reload;
 mod rest;
 mod slots;

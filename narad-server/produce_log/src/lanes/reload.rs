@@ -1,4 +1,4 @@
-//! Reads spilled messages from the produce log, and decodes those of topics that encrypt.
+//! Reads spilled messages from the produce log or their parked copies, and decodes those of topics that encrypt.
 //!
 //! A message whose key or codec is missing is never dropped. It waits, and so do the later ones of its partition.
 
@@ -7,6 +7,7 @@ use std::{ops::Range, sync::Arc};
 use narad_core::{
     Error,
     format::{Offset, Record},
+    log::Log,
     store::TopicSpec,
 };
 
@@ -16,7 +17,10 @@ use super::{
     lane::{Load, Place},
 };
 use crate::{
-    log::destination::{self, Route, off_thread},
+    log::{
+        destination::{self, Route, off_thread},
+        parked,
+    },
     partitions::Lookup,
 };
 
@@ -48,35 +52,58 @@ impl Lanes {
     /// Reads the first messages at `offsets`. Also returns the offset that it has reached: what is missing below it was
     /// destroyed by damage.
     pub(super) async fn read(&self, offsets: Range<Offset>) -> Result<(Vec<Logged>, Offset), Error> {
-        let count = offsets.end.since(offsets.start).min(READ_RECORDS) as usize;
-        let read =
-            calmly(async { self.produce_log.read_batch_async(offsets.start, count, READ_BYTES).await });
-        let (records, next) = match read.await.flatten() {
-            Ok(read) if read.next > offsets.start => (read.records, read.next),
-            Ok(read) => return Err(Error::NotYet { offset: offsets.start, high_watermark: read.next }),
-            Err(Error::Expired { oldest, .. }) => (Vec::new(), oldest),
-            Err(error) => return Err(error),
-        };
-        let wanted = records.into_iter().take_while(|record| record.offset < offsets.end);
-        Ok((wanted.filter_map(Logged::of).collect(), next.min(offsets.end)))
+        let (records, next) = read_range(&self.produce_log, offsets).await?;
+        Ok((records.into_iter().filter_map(Logged::of).collect(), next))
+    }
+
+    /// Reads the records of the first messages at `offsets`, about as many as fit a commit. Also returns how many
+    /// offsets it has reached. Those without a record were destroyed by damage, or no longer wait.
+    pub(super) async fn fetch(&self, offsets: &[Offset]) -> Result<(Vec<Record>, usize), Error> {
+        let _reading = self.moving.read().await;
+        let (mut messages, mut bytes, mut reached) = (Vec::new(), 0, 0);
+        while (bytes < self.options.batch_bytes || messages.is_empty())
+            && let (copies, run) = self.next_run(offsets.get(reached..).unwrap_or_default())
+            && let (Some(&first), Some(last)) = (run.first(), run.last())
+        {
+            let log = copies.unwrap_or(&self.produce_log);
+            let (mut read, next) = read_range(log, first..last.saturating_add(1)).await?;
+            read.retain(|record| run.binary_search(&record.offset).is_ok());
+            if copies.is_some() {
+                read = read.into_iter().filter_map(parked::original).collect();
+            }
+            reached += run.partition_point(|&offset| offset < next);
+            bytes += read.iter().map(|record| record.parts().size()).sum::<usize>();
+            messages.append(&mut read);
+        }
+        Ok((messages, reached))
+    }
+
+    /// Returns where the first messages at `offsets` are, as far as one read finds them: the log of their copies if they
+    /// are parked, and the offsets to read.
+    fn next_run(&self, offsets: &[Offset]) -> (Option<&Log>, Vec<Offset>) {
+        let (mut copies, mut run) = (None::<&Log>, Vec::<Offset>::new());
+        for &offset in offsets.iter().take(READ_RECORDS as usize) {
+            let (log, at) = self.parked.locate(offset).unzip();
+            let at = at.unwrap_or(offset);
+            let is_near = |last: &Offset| (1..=NEAR).contains(&at.since(*last));
+            if run.last().is_some_and(|last| log.is_some() != copies.is_some() || !is_near(last)) {
+                break;
+            }
+            copies = log;
+            run.push(at);
+        }
+        (copies, run)
     }
 
     /// Fills a spilled load with the content of its first messages, and removes those that are lost.
     pub(super) async fn reload(&self, route: &Route, load: &mut Load) -> Result<(), Stop> {
         let limit = self.options.batch_bytes;
-        let (mut messages, mut bytes, mut rest) = (Vec::new(), 0, load.places.as_slice());
-        while (bytes < limit || messages.is_empty())
-            && let Some(run) = rest.chunk_by(|one, next| next.offset.since(one.offset) <= NEAR).next()
-            && let (Some(first), Some(last)) = (run.first(), run.last())
-        {
-            let (mut read, next) =
-                self.read(first.offset..last.offset.saturating_add(1)).await.map_err(Stop::Unread)?;
-            read.retain(|one| run.binary_search_by_key(&one.place.offset, |place| place.offset).is_ok());
-            let reached = run.partition_point(|place| place.offset < next);
-            lose(first.offset..next, (reached - read.len()) as u64);
-            bytes += read.iter().map(|one| one.message.parts().size()).sum::<usize>();
-            messages.append(&mut read);
-            rest = rest.get(reached..).unwrap_or_default();
+        let offsets: Vec<Offset> = load.places.iter().map(|place| place.offset).collect();
+        let (records, reached) = self.fetch(&offsets).await.map_err(Stop::Unread)?;
+        let messages: Vec<Logged> = records.into_iter().filter_map(Logged::of).collect();
+        let (passed, rest) = load.places.split_at_checked(reached).unwrap_or_default();
+        if let (Some(first), Some(last)) = (passed.first(), passed.last()) {
+            lose(first.offset..last.offset.saturating_add(1), (reached - messages.len()) as u64);
         }
         let (mut packed, lacks) = if messages.iter().any(|one| one.encrypted) {
             match self.partitions.topic(&route.topic, route.id).await {
@@ -91,6 +118,20 @@ impl Lanes {
         *load = packed;
         lacks.filter(|_| load.batch.is_empty()).map_or(Ok(()), |error| Err(Stop::Unread(error)))
     }
+}
+
+/// Reads the first records at `offsets`. Also returns the offset that it has reached.
+async fn read_range(log: &Log, offsets: Range<Offset>) -> Result<(Vec<Record>, Offset), Error> {
+    let count = offsets.end.since(offsets.start).min(READ_RECORDS) as usize;
+    let read = calmly(async { log.read_batch_async(offsets.start, count, READ_BYTES).await });
+    let (mut records, next) = match read.await.flatten() {
+        Ok(read) if read.next > offsets.start => (read.records, read.next),
+        Ok(read) => return Err(Error::NotYet { offset: offsets.start, high_watermark: read.next }),
+        Err(Error::Expired { oldest, .. }) => (Vec::new(), oldest),
+        Err(error) => return Err(error),
+    };
+    records.retain(|record| record.offset < offsets.end);
+    Ok((records, next.min(offsets.end)))
 }
 
 /// Makes a load of messages. It gets their content up to `limit` bytes, or up to a message that cannot be decoded yet;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{
-        Notify, Semaphore,
+        Notify, RwLock, Semaphore,
         futures::{Notified, OwnedNotified},
     },
     task::JoinSet,
@@ -30,7 +30,12 @@ use super::{
 };
 use crate::{
     ProduceLogOptions,
-    log::{commit_notes::CommitNotes, destination::Route},
+    log::{
+        commit_notes::CommitNotes,
+        destination::Route,
+        parked::{Found, Parked},
+        retention::DoneSegments,
+    },
     partitions::Partitions,
 };
 
@@ -44,6 +49,11 @@ pub(crate) struct Lanes {
     pub(super) partitions: Arc<dyn Partitions>,
     pub(super) options: Arc<ProduceLogOptions>,
     pub(super) commit_notes: Option<Arc<CommitNotes>>,
+    pub(crate) parked: Parked,
+    /// Held while `parked` is written.
+    pub(super) parking: tokio::sync::Mutex<()>,
+    /// Shared while messages are read, and exclusive while they get a new copy. The old one may be deleted next.
+    pub(super) moving: RwLock<()>,
     pub(super) slots: Slots,
     /// One permit for each byte that may wait for an fsync.
     pub(crate) pending: Arc<Semaphore>,
@@ -113,12 +123,13 @@ impl State {
 
 impl Lanes {
     /// Creates the lanes, which begin with the records from `checkpoint` on. Must be called within a tokio runtime.
-    pub(crate) fn start(
+    pub(crate) fn new(
         runtime: Runtime,
         produce_log: Log,
         partitions: Arc<dyn Partitions>,
         options: Arc<ProduceLogOptions>,
         commit_notes: Option<Arc<CommitNotes>>,
+        parked: Parked,
         checkpoint: Offset,
     ) -> Arc<Self> {
         let state = State {
@@ -127,7 +138,7 @@ impl Lanes {
             tasks: Some(JoinSet::new()),
             ..State::default()
         };
-        let lanes = Arc::new(Self {
+        Arc::new(Self {
             slots: Slots::new(options.parallel_commits),
             pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             runtime,
@@ -135,14 +146,28 @@ impl Lanes {
             partitions,
             options,
             commit_notes,
+            parked,
+            parking: tokio::sync::Mutex::default(),
+            moving: RwLock::default(),
             state: Mutex::new(state),
             backlog: AtomicU64::new(0),
             crowd: AtomicUsize::new(0),
             changed: Notify::new(),
             tokio: Handle::current(),
-        });
-        lanes.catch_up_to(&mut lanes.state.lock(), lanes.produce_log.high_watermark());
-        lanes
+        })
+    }
+
+    /// Begins to dispatch the messages of an earlier process: the parked ones, then those from the checkpoint on.
+    pub(crate) fn start(self: &Arc<Self>, found: Found, retention: Arc<DoneSegments>) {
+        self.enter_parked(found);
+        let state = &mut *self.state.lock();
+        self.catch_up_to(state, self.produce_log.high_watermark());
+        self.spawn(state, Arc::clone(self).watch_for_stuck(retention));
+    }
+
+    /// Returns true if an earlier process has committed this message to its partition.
+    pub(super) fn was_committed(&self, offset: Offset) -> bool {
+        self.commit_notes.as_ref().is_some_and(|notes| notes.is_committed(offset))
     }
 
     /// Returns the number of messages that the produce log has and their partitions have not.
@@ -150,14 +175,14 @@ impl Lanes {
         self.backlog.load(Ordering::Acquire)
     }
 
-    /// Returns the first message of the produce log that is not in its partition. Also forgets the unused lanes and
-    /// the topics that have paused.
+    /// Returns the first message of the produce log that is neither in its partition nor parked. Also forgets the unused
+    /// lanes and the topics that have paused.
     pub(crate) fn checkpoint(&self) -> Offset {
         self.slots.forget_idle_topics();
         let mut state = self.state.lock();
         state.arrivals.forget_paused();
         state.lanes.retain(|_, lane| !lane.is_unused());
-        state.lanes.values().filter_map(Lane::oldest).min().unwrap_or(state.entered)
+        state.lanes.values().filter_map(Lane::oldest_unparked).min().unwrap_or(state.entered)
     }
 
     /// Returns true if no message of the topic waits.
@@ -260,8 +285,19 @@ impl Lanes {
 
     /// Notes that the produce log now ends at `end`.
     pub(super) fn log_up_to(&self, state: &mut State, end: Offset) {
-        self.backlog.fetch_add(end.since(state.logged), Ordering::AcqRel);
+        self.add_to_backlog(end.since(state.logged));
         state.logged = end;
+    }
+
+    pub(super) fn add_to_backlog(&self, messages: u64) {
+        self.backlog.fetch_add(messages, Ordering::AcqRel);
+    }
+
+    /// Takes the messages that `is_done` out of a lane, and returns their number.
+    pub(super) fn remove(&self, state: &mut State, route: &Route, is_done: impl Fn(Offset) -> bool) -> usize {
+        let done = state.with_lane(route, |lane| lane.remove(is_done));
+        self.parked.release(&done);
+        done.len()
     }
 
     /// Notes that so many messages have reached their partition, or were dropped for good.

@@ -1,5 +1,5 @@
-//! Reads and writes the file `checkpoint`, which holds the first produce log offset that is not yet dispatched. The
-//! offset is 8 bytes big-endian and is overwritten in place.
+//! Reads and writes the file `checkpoint`, which holds the first produce log offset that is neither dispatched nor
+//! parked. The offset is 8 bytes big-endian and is overwritten in place.
 //!
 //! Every call does file I/O in the caller's thread. An unreadable or unwritable checkpoint costs duplicates at the next
 //! start, never a message. So no error here fails an open produce log.

@@ -38,7 +38,7 @@ const BOOT: &str = "committed-boot";
 const BOOT_LEN: usize = 128;
 /// A file of this size is full.
 const FULL: u64 = 64 << 10;
-/// No notes are written beyond this size. The files only grow that large while a partition fails.
+/// No notes are written beyond this size. The files only grow that large while the checkpoint cannot move.
 const LARGEST: u64 = 64 << 20;
 /// How many partitions a start opens at one time.
 const PARALLEL: usize = 16;

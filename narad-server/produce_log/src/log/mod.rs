@@ -5,4 +5,5 @@ pub(crate) mod commit_notes;
 pub(crate) mod destination;
 pub(crate) mod dispatched;
 pub(crate) mod heal;
+pub(crate) mod parked;
 pub(crate) mod retention;

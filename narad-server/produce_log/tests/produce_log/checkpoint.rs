@@ -87,6 +87,7 @@ async fn segments_behind_the_checkpoint_are_deleted_and_others_are_not() {
     let disk = SimDisk::new(seed());
     let mut options = quick();
     options.segment_bytes = 1000;
+    options.park_after = BOUND * 10;
     let segments = || {
         let paths = disk.paths();
         paths
@@ -106,7 +107,7 @@ async fn segments_behind_the_checkpoint_are_deleted_and_others_are_not() {
         produce_log.produce(vec![message(0, format!("{n}-{}", "x".repeat(300)))]).await.unwrap();
     }
     fake.wait_for("orders", ID, 0, 40).await;
-    produce_log.close(BOUND).await;
+    assert!(!produce_log.sync_checkpoint().await.unwrap());
     assert!(segments() > 5, "the message that is not done holds them: {}", segments());
     disk.crash_process();
     let (produce_log, fake) = open(&disk, options).await;

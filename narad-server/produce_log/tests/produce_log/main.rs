@@ -13,6 +13,7 @@ mod failures;
 mod gathering;
 mod lanes;
 mod leisure;
+mod parked;
 mod partitions;
 mod produce;
 mod reroute;
