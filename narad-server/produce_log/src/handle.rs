@@ -25,7 +25,7 @@ use tokio::{
 use tracing::Instrument;
 
 use crate::{
-    FailingPartition, ProduceLogError, ProduceLogOptions, Staged,
+    FailingPartition, ProduceLogError, ProduceLogOptions, Staged, Waiting,
     checkpoint_task::CheckpointTask,
     lanes::{Bundles, Direct, Lanes, Requests, SlowCommit, Tried},
     log::{
@@ -112,6 +112,7 @@ impl ProduceLog {
         let (log, notes) = (produce_log.clone(), commit_notes.clone());
         let lanes =
             Lanes::new(runtime.clone(), log, partitions, Arc::clone(&options), notes, parked, checkpoint);
+        lanes.count_unentered().await;
         lanes.start(found, Arc::clone(&retention));
         let checkpoints = Arc::new(CheckpointTask {
             runtime: runtime.clone(),
@@ -216,13 +217,25 @@ impl ProduceLog {
 
     /// Waits until the messages of the topic that were acknowledged before the call are in their partitions.
     pub async fn clear_of(&self, id: Incarnation) {
-        self.inner.lanes.clear_of(id, false).await;
+        self.inner.lanes.clear_of(Some(id), false).await;
     }
 
-    /// Like [`clear_of`](Self::clear_of), but leaves out the partitions whose last commit has failed.
+    /// Like [`clear_of`](Self::clear_of), but leaves out the partitions whose commits fail or hang.
     #[doc(hidden)]
     pub async fn clear_of_working(&self, id: Incarnation) {
-        self.inner.lanes.clear_of(id, true).await;
+        self.inner.lanes.clear_of(Some(id), true).await;
+    }
+
+    /// Like [`clear_of_working`](Self::clear_of_working), for all topics.
+    #[doc(hidden)]
+    pub async fn clear_of_all_working(&self) {
+        self.inner.lanes.clear_of(None, true).await;
+    }
+
+    /// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.
+    #[doc(hidden)]
+    pub fn count_waiting(&self, topic: Option<Incarnation>, waiting: &mut Waiting) {
+        self.inner.lanes.count_waiting(topic, waiting);
     }
 
     /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call.

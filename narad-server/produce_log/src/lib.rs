@@ -35,6 +35,8 @@ pub use error::ProduceLogError;
 pub use handle::ProduceLog;
 pub use lanes::FailingPartition;
 #[doc(hidden)]
+pub use lanes::Waiting;
+#[doc(hidden)]
 pub use log::dispatched::Dispatched;
 pub use options::ProduceLogOptions;
 pub use staged::Staged;

@@ -18,6 +18,7 @@ mod clean_stop;
 mod clock_steps;
 #[cfg(feature = "codec-aead")]
 mod codec_plugins;
+mod counts;
 mod durations;
 mod failed_changes;
 mod first_password;

@@ -7,7 +7,7 @@ use narad_queue::leases::{
     Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
 };
 
-use super::{Hosted, Shard, demand::reading, groups::InUse, reads};
+use super::{Hosted, Shard, demand::reading, groups::InUse, reads, waiting};
 use crate::{BrokerError, tasks::for_partitions};
 
 /// How long a purge waits for accepted messages to reach their partitions.
@@ -74,13 +74,21 @@ pub(super) async fn backlog(
     since_ms: Option<i64>,
 ) -> Result<Backlog, BrokerError> {
     let _reading = reading(shard, hosted).await;
+    let on_their_way = &shard.produce_logs.waiting(Some(hosted.topic.id)).await;
     let count = |partition| async move {
         let from = match since_ms {
             Some(since_ms) => reads::offset_at(shard, hosted, partition, since_ms).await?.offset,
             None => Offset::ZERO,
         };
         match shard.queues.backlog_since(hosted.queue()?, partition, from, since_ms).await {
-            Ok(count) => Ok(count),
+            Ok(mut count) => {
+                let more = on_their_way.of(hosted.topic.id, partition);
+                let delayed =
+                    waiting::delayed(shard, hosted, partition).saturating_sub(count.delayed).min(more);
+                count.delayed += delayed;
+                count.visible += more - delayed;
+                Ok(count)
+            }
             Err(error) => Err(failed(shard, hosted, error).await),
         }
     };

@@ -365,7 +365,7 @@ impl ShardApi for Shard {
     }
 
     async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
-        self.fanout.lags(epochs).await
+        stats::lags(self, epochs).await
     }
 
     async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64> {

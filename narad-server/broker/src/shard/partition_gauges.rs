@@ -15,6 +15,7 @@ use narad_core::{
     metrics::series::Labels,
     store::{PartitionStats, Store, TopicSpec},
 };
+use narad_produce_log::Waiting;
 use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
@@ -33,7 +34,7 @@ pub(crate) struct PartitionGauges {
     pub(crate) labels: Labels,
     pub(crate) bytes: u64,
     pub(crate) segments: usize,
-    /// Messages that are not acked; `None` when the files do not say where the log ends.
+    /// Accepted messages that are not acked; `None` when the files do not say where the log ends.
     pub(crate) lag: Option<u64>,
     /// The named groups, by id.
     pub(crate) groups: HashMap<u64, GroupGauges>,
@@ -120,6 +121,7 @@ impl PartitionGaugeCache {
     /// Scans every partition. Reads records for up to `reading` to find their age. Returns nothing if the disk does not
     /// respond.
     pub(super) async fn look(&self, shard: &Shard, reading: Duration) -> Vec<PartitionGauges> {
+        let waiting = shard.produce_logs.waiting(None).await;
         let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
         let opens = logs.iter().filter_map(|log| {
             let identity = log.identity();
@@ -131,7 +133,8 @@ impl PartitionGaugeCache {
         let now_ms = shard.runtime.clock().unix_ms();
         let look = move |known: &mut Known| {
             let until = Instant::now() + reading;
-            let mut look = Look { store: &store, queues: &queues, groups: &groups, now_ms, opens, until };
+            let mut look =
+                Look { store: &store, queues: &queues, groups: &groups, waiting, now_ms, opens, until };
             let before = std::mem::take(known);
             let mut found = Vec::new();
             for entry in &entries {
@@ -155,6 +158,7 @@ struct Look<'a> {
     store: &'a Store,
     queues: &'a Queues,
     groups: &'a Groups,
+    waiting: Waiting,
     now_ms: i64,
     opens: HashMap<(Incarnation, PartitionId), u64>,
     /// The deadline for reading records.
@@ -226,16 +230,17 @@ impl Look<'_> {
         let is_beyond = stats.high_watermark.is_some_and(|end| after(frontier.flatten()) > end);
         seen.frontier = if queue.is_some() || is_beyond { None } else { frontier };
         let known_heads = std::mem::take(&mut seen.heads);
+        let on_their_way = self.waiting.of(entry.topic.id, partition);
         let mut behind = |frontier: Option<Option<Offset>>| {
             let Some((head, end)) = frontier.map(|frontier| head(frontier, &stats)).zip(stats.high_watermark)
             else {
                 return (None, None);
             };
             if head >= end {
-                return (Some(0), Some(Duration::ZERO));
+                return (Some(on_their_way), Some(Duration::ZERO));
             }
             seen.heads.extend(known_heads.get(&head).map(|committed| (head, *committed)));
-            (Some(end.since(head)), self.age(spec, partition, head, &stats, &mut seen.heads))
+            (Some(end.since(head) + on_their_way), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
         let (lag, oldest_age) = behind(frontier);
         let uses_default_group = groups.is_empty()

@@ -11,7 +11,8 @@ use narad_core::{
     runtime::Runtime,
     store::Store,
 };
-use narad_produce_log::{FailingPartition, ProduceLog, ProduceLogOptions, partitions::Partitions};
+use narad_produce_log::{FailingPartition, ProduceLog, ProduceLogOptions, Waiting, partitions::Partitions};
+use tokio::time::timeout;
 
 use crate::{BrokerError, settings::Storage};
 
@@ -21,6 +22,8 @@ const REPLICA_PATIENCE: Duration = Duration::from_secs(1);
 /// checkpoints store every segment that is still there.
 const REPLICA_SEGMENT_BYTES: u64 = 256 << 10;
 const REPLICA_SWEEP: Duration = Duration::from_millis(50);
+/// How long a count waits for the messages that are on their way to a partition that works.
+const ARRIVAL: Duration = Duration::from_millis(250);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The produce logs of a shard.
@@ -132,6 +135,28 @@ impl ProduceLogs {
         for log in self.all() {
             log.clear_of_working(topic).await;
         }
+    }
+
+    /// Counts the accepted messages of one topic, or of all, that are not in their partitions. Call it before looking at
+    /// the partitions: a message that arrives in between then counts twice, but none is missed.
+    pub(super) fn waiting_now(&self, topic: Option<Incarnation>) -> Waiting {
+        let mut waiting = Waiting::default();
+        self.all().for_each(|log| log.count_waiting(topic, &mut waiting));
+        waiting
+    }
+
+    /// Like [`waiting_now`](Self::waiting_now), but first lets the messages arrive that are about to.
+    pub(super) async fn waiting(&self, topic: Option<Incarnation>) -> Waiting {
+        let arrival = async {
+            for log in self.all() {
+                match topic {
+                    Some(topic) => log.clear_of_working(topic).await,
+                    None => log.clear_of_all_working().await,
+                }
+            }
+        };
+        _ = Box::pin(timeout(ARRIVAL, arrival)).await;
+        self.waiting_now(topic)
     }
 
     /// See [`ProduceLog::close`].

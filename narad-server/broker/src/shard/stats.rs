@@ -9,7 +9,7 @@ use narad_core::{
     identity::PartitionId,
     store::{PartitionStats, Store, StoreCounts, TopicSpec},
 };
-use narad_queue::fanout::LinkStats;
+use narad_queue::fanout::{Lag, LinkStats};
 use tokio::time::timeout;
 
 use super::{Hosted, Shard, data_dir::Seen, demand::reading, leases};
@@ -39,6 +39,9 @@ pub struct PartitionReport {
     pub stats: Option<PartitionStats>,
     /// The highest offset up to which everything is acked; `None` if nothing is acked or it is not known.
     pub frontier: Option<Offset>,
+    /// How many accepted messages are still on their way to it.
+    #[serde(default)]
+    pub(crate) waiting: u64,
     /// The state of the partition.
     pub status: PartitionStatus,
     /// Why the partition is not served, and what to do about it, if that is known.
@@ -55,7 +58,7 @@ impl PartitionReport {
     /// Returns the report of a partition whose state could not be read.
     pub(crate) fn unavailable(partition: PartitionId, reason: Option<String>) -> Self {
         let status = PartitionStatus::Unavailable;
-        Self { partition, stats: None, frontier: None, status, reason, shard: None, owner: None }
+        Self { partition, stats: None, frontier: None, waiting: 0, status, reason, shard: None, owner: None }
     }
 
     /// Returns the end of the partition. Falls back to the next offset if the files of a closed partition do not state
@@ -77,10 +80,10 @@ impl PartitionReport {
         unacked.clamp(self.oldest(), self.end().max(self.oldest()))
     }
 
-    /// Returns how many messages there are from the oldest that is not acked to the end. This is meaningless without
-    /// [`stats`](Self::stats): the lag is unknown then, not 0.
+    /// Returns how many messages there are from the oldest that is not acked to the end, plus the accepted ones that have
+    /// not reached the partition. This is meaningless without [`stats`](Self::stats): the lag is unknown then, not 0.
     pub fn lag(&self) -> u64 {
-        self.end().since(self.unacked())
+        self.end().since(self.unacked()).saturating_add(self.waiting)
     }
 }
 
@@ -174,11 +177,15 @@ pub(super) async fn partitions(
         }
     };
     let _reading = reading(shard, hosted).await;
+    let waiting = shard.produce_logs.waiting(Some(hosted.topic.id)).await;
     let (store, spec) = (shard.store.clone(), Arc::clone(spec));
     let is_default = group.is_none();
     let look =
         move || wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect();
     let mut reports: Vec<PartitionReport> = shard.runtime.run_blocking(&hosted.topic.name, look).await;
+    for report in &mut reports {
+        report.waiting = waiting.of(hosted.topic.id, report.partition);
+    }
     if let Some(group) = group {
         leases::load_positions(shard, hosted).await?;
         for report in &mut reports {
@@ -205,10 +212,34 @@ pub(super) async fn gauges(shard: &Shard) -> Gauges {
         backlog: shard.produce_logs.backlog(),
         produce_log_failed: shard.produce_logs.failure().is_some(),
         available_bytes: available_bytes(shard).await,
-        links: timeout(PATIENCE, shard.fanout.stats()).await.unwrap_or_default(),
+        links: links(shard).await,
         store: shard.store.counts(),
         errors: shard.runtime.metrics().errors(),
     }
+}
+
+/// See [`ShardApi::lags`](super::ShardApi::lags). All links have the same parent.
+pub(super) async fn lags(shard: &Shard, epochs: &[u64]) -> Vec<Lag> {
+    let waiting = match epochs.iter().find_map(|&epoch| shard.fanout.parent_of(epoch)) {
+        Some(parent) => shard.produce_logs.waiting(Some(parent)).await.of_topic(parent),
+        None => 0,
+    };
+    let mut lags = shard.fanout.lags(epochs).await;
+    lags.iter_mut().for_each(|lag| lag.messages = lag.messages.saturating_add(waiting));
+    lags
+}
+
+async fn links(shard: &Shard) -> Vec<LinkStats> {
+    let waiting = shard.produce_logs.waiting_now(None);
+    let mut links = timeout(PATIENCE, shard.fanout.stats()).await.unwrap_or_default();
+    for link in &mut links {
+        for lag in &mut link.partitions {
+            lag.messages = lag
+                .messages
+                .map(|lag_in_log| lag_in_log.saturating_add(waiting.of(link.parent_id, lag.partition)));
+        }
+    }
+    links
 }
 
 async fn available_bytes(shard: &Shard) -> Option<u64> {

@@ -81,7 +81,11 @@ pub(super) fn check_room(shard: &Shard, hosted: &Hosted, staged: &[Staged]) -> R
 
 /// Returns how many messages are known to wait in a partition.
 fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
+    delayed(shard, hosted, partition).max(shard.queues.parked(hosted.topic.id, partition) as u64)
+}
+
+/// Returns how many of the messages that this process has accepted for a partition are not due.
+pub(super) fn delayed(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
     let now_ms = shard.runtime.clock().unix_ms();
-    let accepted = hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms));
-    accepted.max(shard.queues.parked(hosted.topic.id, partition) as u64)
+    hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms))
 }

@@ -195,7 +195,7 @@ struct ContentFields {
     high_watermark: u64,
     /// The oldest offset that is not acked.
     consumer_offset: u64,
-    /// Messages from `consumer_offset` to the high watermark.
+    /// Messages from `consumer_offset` to the high watermark, and accepted ones that have not reached the partition.
     lag_messages: u64,
     size_bytes: u64,
     /// Unix seconds.

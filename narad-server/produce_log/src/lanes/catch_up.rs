@@ -7,7 +7,7 @@ use narad_core::format::Offset;
 use tokio::time::sleep;
 
 use super::{
-    Lanes,
+    Lanes, Waiting,
     reload::{Logged, lose},
     table::State,
 };
@@ -50,10 +50,15 @@ impl Lanes {
         for Logged { route, place, message, encrypted } in messages {
             if !self.was_committed(place.offset) {
                 self.enter(state, route.clone(), [(*place, (!encrypted).then(|| message.parts()))], None);
+                state.unentered.remove_one(route.id, route.partition);
                 done -= 1;
             }
         }
         (state.entered, state.is_unreadable) = (next, false);
+        if next == state.logged {
+            // Lost messages were counted too.
+            state.unentered = Waiting::default();
+        }
         self.finish(done);
         next == state.logged
     }

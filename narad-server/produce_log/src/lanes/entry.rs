@@ -130,6 +130,11 @@ impl CommitObserver for Entry {
             lanes.log_up_to(&mut state, offsets.end);
             self.enter(&mut state, &requests);
         } else {
+            for run in requests.messages.chunk_by(Staged::goes_with) {
+                if let Some(first) = run.first() {
+                    state.unentered.add(first.id, first.partition, run.len());
+                }
+            }
             lanes.catch_up_to(&mut state, offsets.end);
         }
         state.answers.push((requests, offsets.start));

@@ -131,6 +131,11 @@ impl Lane {
         self.held
     }
 
+    /// Returns how many messages are not in a partition yet.
+    pub(super) fn count(&self) -> usize {
+        self.held.records + self.taken.len() + self.free.len() + self.pinned.len()
+    }
+
     /// Returns the first message that is not in a partition yet.
     pub(super) fn oldest(&self) -> Option<Offset> {
         let loaded = self.loads.front().and_then(|load| load.places.first()).map(|place| &place.offset);

@@ -30,11 +30,13 @@ impl Lanes {
 }
 
 impl State {
-    /// Ends the leisure of a topic's messages below `end`. Returns the lanes that have some.
-    pub(super) fn hurry_topic(&mut self, id: Incarnation, end: Offset) -> Vec<Route> {
+    /// Ends the leisure of the messages below `end`, in one topic or in all. Returns the lanes that have some.
+    pub(super) fn hurry_topic(&mut self, id: Option<Incarnation>, end: Offset) -> Vec<Route> {
         let mut routes = Vec::new();
-        for (route, lane) in
-            self.lanes.iter_mut().filter(|(route, lane)| route.id == id && lane.has_below(end))
+        for (route, lane) in self
+            .lanes
+            .iter_mut()
+            .filter(|(route, lane)| id.is_none_or(|id| route.id == id) && lane.has_below(end))
         {
             lane.hurried_to = lane.hurried_to.max(end);
             lane.hurried.notify_waiters();

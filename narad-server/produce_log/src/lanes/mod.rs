@@ -22,9 +22,11 @@ mod rest;
 mod slots;
 mod table;
 mod wait_budget;
+mod waiting;
 
 pub(crate) use bundle::Bundles;
 pub(crate) use direct::{Direct, SlowCommit, Tried};
 pub(crate) use entry::Requests;
 pub use failing::FailingPartition;
 pub(crate) use table::Lanes;
+pub use waiting::Waiting;

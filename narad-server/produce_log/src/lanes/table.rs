@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::{
-    FailingPartition,
+    FailingPartition, Waiting,
     arrivals::Arrivals,
     entry::Requests,
     failing::Failing,
@@ -74,6 +74,8 @@ pub(super) struct State {
     pub(super) logged: Offset,
     /// Every message below this offset has entered its lane. While it is below `logged`, `catch_up.rs` runs.
     pub(super) entered: Offset,
+    /// The messages from `entered` to `logged`.
+    pub(super) unentered: Waiting,
     /// No message below this offset gets leisure.
     pub(super) hurried_to: Offset,
     /// True while `catch_up.rs` cannot read the produce log.
@@ -192,18 +194,25 @@ impl Lanes {
             && state.lanes.iter().all(|(route, lane)| route.id != id || lane.oldest().is_none())
     }
 
-    /// Waits for the messages of the topic that the produce log has now. Once they are in their lanes, it neither
-    /// hurries other topics nor wakes for their commits.
-    pub(crate) async fn clear_of(&self, id: Incarnation, skips_failing: bool) {
+    /// Waits for the messages of one topic, or of all, that the produce log has now. Once they are in their lanes, it
+    /// neither hurries other topics nor wakes for their commits.
+    pub(crate) async fn clear_of(&self, id: Option<Incarnation>, skips_stuck: bool) {
         let end = self.state.lock().logged;
         for route in self.until(|state| (state.entered >= end).then(|| state.hurry_topic(id, end))).await {
             while let Some(progress) = self.progress_below(&route, end) {
-                if skips_failing && self.state.lock().failing.of(&route).is_some() {
+                if skips_stuck && self.is_stuck(&route) {
                     break;
                 }
                 progress.await;
             }
         }
+    }
+
+    /// Returns true if the last commit of a lane has failed, or the running one hangs.
+    fn is_stuck(&self, route: &Route) -> bool {
+        let state = self.state.lock();
+        state.failing.of(route).is_some()
+            || state.lanes.get(route).and_then(Lane::committing_for) > Some(self.options.park_after)
     }
 
     /// Returns a future for the next progress of a lane, if it still has a message below `end`.

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use narad_core::{
     format::Headers,
+    identity::PartitionId,
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
 };
-use narad_produce_log::{ProduceLog, ProduceLogError, ProduceLogOptions, Staged};
+use narad_produce_log::{ProduceLog, ProduceLogError, ProduceLogOptions, Staged, Waiting};
 
 use crate::support::{
     BOUND, CHECKPOINT, Fake, ID, PRODUCE_LOG, SEGMENT, message, open, open_with, produce_log_bytes, quick,
@@ -186,4 +187,31 @@ async fn a_full_backlog_of_parked_messages_refuses_only_their_partition() {
 
     assert!(matches!(produce_log.produce(vec![message(STUCK, "x")]).await, Err(ProduceLogError::Full)));
     produce_log.produce(vec![message(SOUND, "x")]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_messages_are_counted_wherever_they_are() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    // Two messages fill the memory, so later ones enter their lanes from the produce log.
+    options.memory_records = 2;
+    let count = |produce_log: &ProduceLog| {
+        let mut waiting = Waiting::default();
+        produce_log.count_waiting(Some(ID), &mut waiting);
+        waiting.of(ID, PartitionId(STUCK))
+    };
+    for round in 0..4 {
+        let (produce_log, _fake) = open_broken(&disk, options.clone()).await;
+        assert_eq!(count(&produce_log), round * 10);
+
+        for n in 1..=10 {
+            let batch = vec![message(STUCK, "x"), message(SOUND, "x"), message(2, "x"), message(3, "x")];
+            produce_log.produce(batch).await.unwrap();
+            assert_eq!(count(&produce_log), round * 10 + n);
+        }
+
+        if round % 2 == 0 {
+            produce_log.close(BOUND).await;
+        }
+        disk.crash_process();
+    }
 }

@@ -146,6 +146,12 @@ impl Fanout {
         }
     }
 
+    /// Returns the parent of a link.
+    #[doc(hidden)]
+    pub fn parent_of(&self, epoch: u64) -> Option<Incarnation> {
+        Some(self.shared.links.read().by_epoch.get(&epoch)?.link().parent_id)
+    }
+
     /// Returns what the child of each link has not received yet. Opens no log.
     pub async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
         let active: Vec<_> = {

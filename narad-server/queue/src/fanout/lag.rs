@@ -24,6 +24,7 @@ pub(super) async fn stats(shared: &Shared, mut links: Vec<Arc<ActiveLink>>) -> V
         let mut lags = of_siblings(shared, siblings.to_vec()).await.into_iter();
         stats.extend(siblings.iter().map(|active| LinkStats {
             parent: active.link().parent,
+            parent_id: active.link().parent_id,
             child: active.link().child,
             committed: active.committed.load(Ordering::Relaxed),
             dropped: active.dropped.load(Ordering::Relaxed),

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use narad_core::identity::PartitionId;
+use narad_core::identity::{Incarnation, PartitionId};
 
 /// The messages that a child has not received yet, including delayed ones that are not due.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Lag {
-    /// Messages committed to the parent and not yet copied, summed over the partitions where this is known.
+    /// Messages of the parent that are not yet copied, summed over the partitions where this is known.
     pub messages: u64,
     /// True if the count is known for every partition.
     pub complete: bool,
@@ -31,6 +31,9 @@ impl Lag {
 pub struct LinkStats {
     /// The parent.
     pub parent: Arc<str>,
+    /// The incarnation of the parent.
+    #[doc(hidden)]
+    pub parent_id: Incarnation,
     /// The child.
     pub child: Arc<str>,
     /// Messages copied, including repeats.
@@ -47,7 +50,7 @@ pub struct LinkStats {
 pub struct PartitionLag {
     /// The parent's partition.
     pub partition: PartitionId,
-    /// Messages committed and not yet copied; `None` if the log would have to be opened to count them.
+    /// Messages that are not yet copied; `None` if the log would have to be opened to count them.
     pub messages: Option<u64>,
     /// How long the first of them has been due, in seconds.
     pub due_seconds: u64,
