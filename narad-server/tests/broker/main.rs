@@ -44,6 +44,7 @@ mod retention_promises;
 mod simulated;
 mod stock_plugins;
 mod topic_plugins;
+mod turns;
 mod unread_topics;
 mod wake_http;
 

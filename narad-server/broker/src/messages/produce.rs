@@ -35,13 +35,15 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
         let _producing = entry.life.turns.producing();
-        let staged = self.stage(&entry, messages, None)?;
-        self.admit(&entry, &staged, payer).await?;
+        let (staged, turn) = self.stage(&entry, messages, None)?;
+        let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
+        self.admit(&entry, &staged, payer).await.inspect_err(refused)?;
         if !self.shards.is_direct(&entry.hosted) {
-            return self.write_to_shards(&entry, staged, None, Origin::Producer).await;
+            return self.write_to_shards(&entry, staged, None, Origin::Producer).await.inspect_err(refused);
         }
         write(&entry, staged, |staged| self.shards.home.store(&entry.hosted, staged, first_run), |()| true)
             .await
+            .inspect_err(refused)
     }
 
     /// Like [`produce`](Self::produce), but stores nothing if a request with this key was stored before. Once it has
@@ -86,7 +88,7 @@ impl Messages {
         let used: BTreeSet<_> =
             messages.iter().map(|message| message.partition(partitions, || turn)).collect();
         let (admitted, staged) = match self.stage(entry, messages, Some(turn)) {
-            Ok(staged) => (self.try_admit(entry, &staged, payer).await, staged),
+            Ok((staged, _)) => (self.try_admit(entry, &staged, payer).await, staged),
             Err(refusal) => (Err(refusal), Vec::new()),
         };
         if let Err(refusal) = &admitted {
@@ -134,7 +136,7 @@ impl Messages {
         }
         let count = messages.len() as u64;
         messages.iter_mut().for_each(|message| message.partition = Some(partition));
-        let staged = self.stage(&entry, messages, None)?;
+        let (staged, _) = self.stage(&entry, messages, None)?;
         self.admit(&entry, &staged, payer).await?;
         let first =
             write(&entry, staged, |staged| self.shards.append(&entry.hosted, staged), |_| true).await?;

@@ -73,12 +73,17 @@ impl Messages {
         let opened =
             envelopes.into_iter().enumerate().map(|(index, one)| one.open().map_err(|error| error.at(index)));
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
-        let mut staged = self.stage_with(&entry, messages, None, |_| Ok(()))?;
+        let (mut staged, turn) = self.stage_with(&entry, messages, None, |_| Ok(()))?;
+        let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         match self.try_admit(&entry, &staged, payer).await {
             Err(refusal @ BrokerError::Quota(Exceeded::Storage { .. })) => {
-                Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal)).await?
+                Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal))
+                    .await
+                    .inspect_err(refused)?
             }
-            admitted => admitted.inspect_err(|refusal| count_refusal(&entry, &staged, refusal))?,
+            admitted => admitted
+                .inspect_err(|refusal| count_refusal(&entry, &staged, refusal))
+                .inspect_err(refused)?,
         }
         if !entry.hosted.topic.expects_default_group() {
             Box::pin(self.shards.note_default_group(&entry.hosted.topic)).await;
@@ -86,9 +91,9 @@ impl Messages {
         let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());
         staged.iter_mut().for_each(|one| one.pinned = true);
         if staged.is_sorted_by(|one, next| one.partition == next.partition) {
-            return self.publish_part(&entry, staged, names).await;
+            return self.publish_part(&entry, staged, names).await.inspect_err(refused);
         }
-        Box::pin(self.publish_parts(&entry, staged, names)).await
+        Box::pin(self.publish_parts(&entry, staged, names)).await.inspect_err(refused)
     }
 
     /// Admits a batch that a full topic has refused, if it fits without its repeats.

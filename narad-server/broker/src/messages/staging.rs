@@ -1,6 +1,6 @@
 //! Checks the messages of a producer, and gives each its partition: by number, by key or round-robin.
 
-use std::{cell::LazyCell, mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
@@ -10,9 +10,15 @@ use narad_core::{
 };
 use narad_meta::MAX_DELAY_MS;
 use narad_produce_log::{Staged, partitioner};
+use narad_security::quotas::Exceeded;
 
 use super::{Messages, headers};
-use crate::{BrokerError, error::check_time, shard::ShardApi, topics::TopicEntry};
+use crate::{
+    BrokerError,
+    error::check_time,
+    shard::ShardApi,
+    topics::{TopicEntry, Turn},
+};
 
 /// The largest payload of a message, in bytes.
 pub const MAX_PAYLOAD_BYTES: usize = 1 << 20;
@@ -70,7 +76,8 @@ pub enum DeliverTime {
 
 impl Messages {
     /// Checks a batch and gives each message its partition. Messages without key and partition all go to the same one:
-    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `turn` names that partition.
+    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `chosen` names that partition.
+    /// Without it, they take a turn of the topic, which is returned too.
     ///
     /// # Errors
     /// `Message` names the first refused message.
@@ -78,9 +85,9 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         messages: impl MessageList,
-        turn: Option<PartitionId>,
-    ) -> Result<Vec<Staged>, BrokerError> {
-        self.stage_with(entry, messages, turn, |headers| headers::check_headers(headers.iter()))
+        chosen: Option<PartitionId>,
+    ) -> Result<(Vec<Staged>, Option<Turn>), BrokerError> {
+        self.stage_with(entry, messages, chosen, |headers| headers::check_headers(headers.iter()))
     }
 
     /// Like [`stage`](Self::stage), with another check of the headers.
@@ -88,9 +95,9 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         mut messages: impl MessageList,
-        turn: Option<PartitionId>,
+        chosen: Option<PartitionId>,
         check: fn(&Headers) -> Result<(), BrokerError>,
-    ) -> Result<Vec<Staged>, BrokerError> {
+    ) -> Result<(Vec<Staged>, Option<Turn>), BrokerError> {
         let count = messages.as_mut().len();
         check_takes_produce(entry, count)?;
         if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
@@ -103,20 +110,34 @@ impl Messages {
             self.prepare(entry, message).map_err(|refusal| refusal.at(index))?;
         }
         let (turns, partitions) = (&entry.life.turns, entry.topic.settings.partitions);
-        let turn = LazyCell::new(|| match (turn, count) {
-            (Some(turn), _) => turn,
-            (None, 1) => turns.for_one(partitions, self.clock.monotonic()),
-            (None, _) => turns.next(partitions),
-        });
+        let mut turn = None;
+        let take_turn = || if count == 1 { turns.for_one(self.clock.monotonic()) } else { turns.for_batch() };
         let stager = entry.hosted.stager()?;
         // This pass cannot fail, so `collect` writes each message straight into the vector.
         let staged = messages.into_iter().map(|message| {
-            let partition = message.partition(partitions, || *turn);
+            let in_turn =
+                || chosen.unwrap_or_else(|| turn.get_or_insert_with(take_turn).partition(partitions));
+            let partition = message.partition(partitions, in_turn);
             let mut staged = stager(partition, message.key, message.payload, message.headers);
             staged.pinned |= message.partition.is_some();
             staged
         });
-        Ok(staged.collect())
+        let staged = staged.collect();
+        Ok((staged, turn))
+    }
+
+    /// Gives back the turn of a refused request. If its partition may be the cause, the next request moves on instead.
+    pub(super) fn give_back(&self, entry: &TopicEntry, turn: Option<Turn>, refusal: &BrokerError) {
+        let is_for_any_partition = match refusal {
+            BrokerError::Quota(Exceeded::Waiting { .. }) => false,
+            BrokerError::Quota(_) | BrokerError::Message { .. } => true,
+            // Another shard may have its own disk.
+            BrokerError::DiskFull | BrokerError::ReplicaAway => self.shards.is_direct(&entry.hosted),
+            _ => false,
+        };
+        if let Some(turn) = turn.filter(|_| is_for_any_partition) {
+            entry.life.turns.give_back(turn);
+        }
     }
 
     /// Checks a message, and adds its trace context and delivery time to its headers.

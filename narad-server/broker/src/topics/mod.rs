@@ -22,6 +22,7 @@ pub(crate) use self::{
     counters::{Outcome, TopicLife},
     groups::check_group_name,
     state::{TopicEntry, Topics},
+    turns::Turn,
 };
 pub use self::{
     groups::ConsumerGroup,

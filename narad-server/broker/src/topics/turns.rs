@@ -1,4 +1,4 @@
-//! Picks the partition for messages without a key: each in turn.
+//! Picks the partition for messages without a key: each in turn. A refused request gives its turn back.
 //!
 //! While many producers send single messages at once, they stay with a partition for a moment. Their messages then
 //! share its fsync, and the cost of a message does not grow with the number of partitions.
@@ -7,6 +7,7 @@
 //! happens once in a few milliseconds. If each message went to another file, almost every fsync would pay for that.
 
 use std::{
+    collections::VecDeque,
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
@@ -32,14 +33,33 @@ pub(crate) struct Turns {
 
 #[derive(Debug, Default)]
 struct State {
-    /// How many turns have begun.
+    /// How many turns have begun, without those that were given back before.
     turns: u32,
+    /// The turns that were given back. They come first.
+    returned: VecDeque<u32>,
+    /// The current turn, and how many requests have it and were not refused.
+    current: u32,
+    users: u32,
     /// When the current turn ends for a crowd, by the monotonic clock.
     ends_at: Duration,
     crowded_until: Duration,
     /// How many single messages have come since the last pause.
     in_a_row: u32,
     last_at: Duration,
+}
+
+/// The turn of a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Turn {
+    number: u32,
+    /// True if later requests may share it.
+    is_shared: bool,
+}
+
+impl Turn {
+    pub(crate) fn partition(self, partitions: u32) -> PartitionId {
+        PartitionId(self.number.checked_rem(partitions).unwrap_or(0))
+    }
 }
 
 /// A running produce.
@@ -60,11 +80,16 @@ impl Turns {
 
     /// Returns the next partition.
     pub(crate) fn next(&self, partitions: u32) -> PartitionId {
-        self.state.lock().take(true, partitions)
+        self.for_batch().partition(partitions)
     }
 
-    /// Returns the partition for a single message.
-    pub(crate) fn for_one(&self, partitions: u32, now: Duration) -> PartitionId {
+    /// Returns the next turn.
+    pub(crate) fn for_batch(&self) -> Turn {
+        self.state.lock().take(true, false)
+    }
+
+    /// Returns the turn for a single message.
+    pub(crate) fn for_one(&self, now: Duration) -> Turn {
         let mut state = self.state.lock();
         let moves_on = now >= state.ends_at.min(state.crowded_until);
         if moves_on {
@@ -76,14 +101,35 @@ impl Turns {
         if state.in_a_row >= STREAM || self.producers.load(Ordering::Relaxed) >= CROWD {
             state.crowded_until = now.saturating_add(STAY);
         }
-        state.take(moves_on, partitions)
+        let is_shared = !moves_on || now < state.crowded_until;
+        state.take(moves_on, is_shared)
+    }
+
+    /// Gives the turn of a refused request to the next one, unless another request may have used it.
+    pub(crate) fn give_back(&self, turn: Turn) {
+        let mut state = self.state.lock();
+        if turn.number == state.current && state.users > 0 {
+            state.users -= 1;
+            if state.users == 0 {
+                state.returned.push_back(turn.number);
+            }
+        } else if !turn.is_shared {
+            state.returned.push_back(turn.number);
+        }
     }
 }
 
 impl State {
-    fn take(&mut self, moves_on: bool, partitions: u32) -> PartitionId {
-        self.turns = self.turns.wrapping_add(moves_on.into());
-        PartitionId(self.turns.wrapping_sub(1).checked_rem(partitions).unwrap_or(0))
+    fn take(&mut self, moves_on: bool, is_shared: bool) -> Turn {
+        if moves_on || self.users == 0 {
+            self.current = self.returned.pop_front().unwrap_or_else(|| {
+                self.turns = self.turns.wrapping_add(1);
+                self.turns.wrapping_sub(1)
+            });
+            self.users = 0;
+        }
+        self.users = self.users.saturating_add(1);
+        Turn { number: self.current, is_shared }
     }
 }
 
@@ -95,7 +141,7 @@ mod tests {
     fn a_crowd_stays_with_each_partition_for_a_moment_and_few_producers_do_not() {
         let turns = Turns::default();
         let at = |times: &[u64]| -> Vec<u32> {
-            times.iter().map(|&ms| turns.for_one(3, Duration::from_millis(ms)).0).collect()
+            times.iter().map(|&ms| turns.for_one(Duration::from_millis(ms)).partition(3).0).collect()
         };
         let few: Vec<_> = (1..CROWD).map(|_| turns.producing()).collect();
         assert_eq!(at(&[0, 0, 0, 0]), [0, 1, 2, 0]);
@@ -109,9 +155,33 @@ mod tests {
     }
 
     #[test]
+    fn a_turn_that_is_given_back_comes_next_even_after_later_ones() {
+        let turns = Turns::default();
+        let [first, _accepted, third] = [(); 3].map(|()| turns.for_batch());
+
+        turns.give_back(first);
+        turns.give_back(third);
+
+        assert_eq!([(); 3].map(|()| turns.next(4).0), [0, 2, 3]);
+    }
+
+    #[test]
+    fn a_crowd_uses_up_a_turn_only_if_one_of_its_messages_is_accepted() {
+        let turns = Turns::default();
+        let _crowd: Vec<_> = (0..CROWD).map(|_| turns.producing()).collect();
+        let at = |ms| turns.for_one(Duration::from_millis(ms));
+
+        [at(0), at(1)].into_iter().for_each(|turn| turns.give_back(turn));
+        let [refused, accepted] = [at(100), at(101)];
+        turns.give_back(refused);
+
+        assert_eq!([accepted, at(200)].map(|turn| turn.partition(4).0), [0, 1]);
+    }
+
+    #[test]
     fn a_long_stream_stays_with_each_partition_until_it_pauses() {
         let turns = Turns::default();
-        let at = |ms| turns.for_one(10, Duration::from_millis(ms)).0;
+        let at = |ms| turns.for_one(Duration::from_millis(ms)).partition(10).0;
         assert!((0..STREAM).all(|number| at(0) == number % 10));
 
         assert_eq!([0, 19, 20, 21, 270, 270].map(at), [9, 9, 0, 0, 1, 1]);
