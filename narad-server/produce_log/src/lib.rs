@@ -4,8 +4,8 @@
 //! A message is acknowledged once it is synced in the produce log. All topics share this log, so messages that arrive
 //! during one fsync share the next. Each message then enters the lane of its partition, which commits it there.
 //! The checkpoint is the first record that is neither in its partition nor parked, and a restart resumes there. Messages
-//! are parked in a second log while their partition is stuck. A crash loses no acknowledged message.
-//! It repeats at most the messages between the checkpoint on disk and the last commit.
+//! are parked in a second log while their partition is stuck. A crash loses no acknowledged message. It repeats at most
+//! the messages between the checkpoint on disk and the last commit.
 //!
 //! Three kinds of requests skip the produce log, as the running commit of an empty lane: a lone message on an idle
 //! broker, a large request for one partition, and an append, whose caller needs the offsets.
