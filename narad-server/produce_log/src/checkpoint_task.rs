@@ -90,7 +90,8 @@ impl CheckpointTask {
         self.runtime.run_blocking(&self.produce_log.identity().name, work).await
     }
 
-    /// Writes the checkpoint. If `sync` is true, or the disk needs the room, also makes it durable and deletes the segments behind it.
+    /// Writes the checkpoint. If `sync` is true, or the disk needs the room, also makes it durable and deletes the
+    /// segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
         let task = Arc::clone(self);
         let work = move || {

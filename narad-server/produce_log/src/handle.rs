@@ -278,9 +278,8 @@ impl ProduceLog {
     }
 
     /// Stops taking messages and dispatches what it can within `deadline`. Then writes the checkpoint durably and
-    /// closes the produce log. The remaining messages are parked while time is left, and dispatched after the next open.
-    /// If the close fails, the error
-    /// is logged; no acknowledged message is lost. A second call does nothing.
+    /// closes the produce log. The remaining messages are parked while time is left, and dispatched after the next
+    /// open. If the close fails, the error is logged; no acknowledged message is lost. A second call does nothing.
     pub async fn close(&self, deadline: Duration) {
         let inner = &*self.inner;
         let until = after(deadline);

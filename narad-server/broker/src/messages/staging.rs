@@ -76,8 +76,8 @@ pub enum DeliverTime {
 
 impl Messages {
     /// Checks a batch and gives each message its partition. Messages without key and partition all go to the same one:
-    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `chosen` names that partition.
-    /// Without it, they take a turn of the topic, which is returned too.
+    /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `chosen` names
+    /// that partition. Without it, they take a turn of the topic, which is returned too.
     ///
     /// # Errors
     /// `Message` names the first refused message.
