@@ -43,7 +43,9 @@ pub use cluster::ClusterCommand;
 pub use command::{Command, adopt, broker_with_topic, run, run_cluster, run_server};
 pub use error::{CliError, Outcome};
 pub use log::OpenBucket;
-pub use output::{Format, Output, complain, complaint, human_bytes, program, table};
+#[doc(hidden)]
+pub use output::complaint;
+pub use output::{Format, Output, complain, human_bytes, program, table};
 pub use server::ServerCommand;
 pub use target::Target;
 pub use terminal::block_on;

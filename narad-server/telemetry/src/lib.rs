@@ -10,6 +10,7 @@ mod logging;
 mod otlp;
 pub mod settings;
 mod start;
+#[doc(hidden)]
 pub mod stderr;
 
 pub use start::{Telemetry, start};

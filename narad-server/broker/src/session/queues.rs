@@ -108,6 +108,7 @@ impl Consumer<'_> {
     ///
     /// # Errors
     /// `NoTopic`; a partition of the dead-letter topic is away or cannot be opened.
+    #[doc(hidden)]
     pub async fn ack_dead_letter(
         &self,
         receipt: Receipt,
