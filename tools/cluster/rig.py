@@ -115,6 +115,19 @@ def refuses(broker: Node, reason: str) -> None:
     require(broker.end() == 1 and reason in broker.log.read_text(), f"{broker.name} is refused because of {reason}")
 
 
+def etcd_cluster(root: pathlib.Path, name: str, size: int) -> tuple[list[Process], list[str]]:
+    """Returns the servers of one etcd, and their URLs for clients. They are not started."""
+    clients, peers = ([f"http://127.0.0.1:{free_port()}" for _ in range(size)] for _ in range(2))
+    members = ",".join(f"{name}{index}={url}" for index, url in enumerate(peers))
+    servers = list[Process]()
+    for index, (client, peer) in enumerate(zip(clients, peers, strict=True)):
+        command = ["etcd", f"--name={name}{index}", "--data-dir=data", f"--initial-cluster={members}"]
+        command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+        command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
+        servers.append(Process(root, f"{name}{index}", command, {}))
+    return servers, clients
+
+
 class Rig:
     """The processes of one cluster."""
 
@@ -128,14 +141,7 @@ class Rig:
             "AWS_ENDPOINT_URL": endpoint,
             "NARAD_CLUSTER_SECRET": secrets.token_hex(16),
         }
-        clients, peers = ([f"http://127.0.0.1:{free_port()}" for _ in range(etcd_servers)] for _ in range(2))
-        members = ",".join(f"etcd{index}={url}" for index, url in enumerate(peers))
-        self.etcd_urls, self.etcd = clients, list[Process]()
-        for index, (client, peer) in enumerate(zip(clients, peers, strict=True)):
-            command = ["etcd", f"--name=etcd{index}", "--data-dir=data", f"--initial-cluster={members}"]
-            command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
-            command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
-            self.etcd.append(Process(root, f"etcd{index}", command, {}))
+        self.etcd, self.etcd_urls = etcd_cluster(root, "etcd", etcd_servers)
         self.all += [self.store, *self.etcd]
         self.nodes = [self.node(name) for name in "abc"]
 
