@@ -3,9 +3,10 @@
 //! The store takes an entry even if those before it are gone, and no later owner could read that log. So each write
 //! also asks for its predecessor.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{collections::HashSet, sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use tokio::time::Instant;
 
@@ -15,6 +16,9 @@ use crate::{
     store::{self, Created},
     take_over::{entries_from, list_log},
 };
+
+/// The number of objects that are asked for at the same time.
+const READS: usize = 16;
 
 /// Objects are missing that the next owner needs.
 #[derive(Debug, Clone)]
@@ -43,6 +47,13 @@ impl SharedLog {
         self.loss.lock().get_or_insert_with(|| Loss { object, since: Instant::now(), count: 0 }).count += 1;
     }
 
+    /// Like [`note_loss`](Self::note_loss), but fails if there is a newer owner, which deletes what it does not need.
+    pub(crate) async fn report_loss(&self, object: Path) -> Result<(), Error> {
+        self.check_is_newest().await?;
+        self.note_loss(object);
+        Ok(())
+    }
+
     /// Ends `loss`, unless more was missed meanwhile.
     pub(crate) fn note_repaired(&self, loss: &Loss) {
         if self.loss.lock().take_if(|now| now.count == loss.count).is_some() {
@@ -53,6 +64,20 @@ impl SharedLog {
     /// Returns true if the bucket has an object.
     pub(crate) async fn has(&self, path: &Path) -> Result<bool, object_store::Error> {
         store::repeat(|| store::exists(&*self.store, path), self.deadline()).await
+    }
+
+    /// Returns one of these data objects that the bucket lacks.
+    pub(crate) async fn missing_data(
+        &self,
+        objects: HashSet<Position>,
+    ) -> Result<Option<Position>, object_store::Error> {
+        let unless_there = |object: Position| async move {
+            self.has(&self.names.data(object)).await.map(|is_there| (!is_there).then_some(object))
+        };
+        let asked: Vec<_> = objects.into_iter().map(unless_there).collect();
+        let answers: Vec<Option<Position>> =
+            stream::iter(asked).buffer_unordered(READS).try_collect().await?;
+        Ok(answers.into_iter().flatten().min())
     }
 
     /// Creates the entry at `at`, and checks that the one before it is still there.

@@ -2,10 +2,14 @@
 //!
 //! Checkpoints go on meanwhile. So an object is lost only if it was needed both before and after the listing.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 
 use super::{
@@ -13,9 +17,6 @@ use super::{
     tree::FileState,
 };
 use crate::{Error, Position, loss::Loss, store};
-
-/// The number of objects of one file that are asked for at the same time.
-const READS: usize = 16;
 
 impl FileState {
     fn objects(&self) -> impl Iterator<Item = Position> {
@@ -52,16 +53,9 @@ impl Shared {
             tokio::try_join!(self.missing_content(), self.log.missing_entry(), self.missing_sessions());
         let (content, entry, sessions) = found?;
         if let Some(object) = content.or(entry).or(sessions.into_iter().next().map(|(name, _)| name)) {
-            self.report_loss(object).await?;
+            self.log.report_loss(object).await?;
+            self.log_is_long.notify_one();
         }
-        Ok(())
-    }
-
-    async fn report_loss(&self, object: Path) -> Result<(), Error> {
-        // A newer owner deletes what it does not need.
-        self.log.check_is_newest().await?;
-        self.log.note_loss(object);
-        self.log_is_long.notify_one();
         Ok(())
     }
 
@@ -106,20 +100,22 @@ impl Shared {
         Ok(missing)
     }
 
-    /// Returns true if the bucket has all objects of a file, so that its local copy may go.
-    pub(super) async fn is_in_bucket(&self, file: u64) -> Result<bool, Error> {
-        let objects: HashSet<Position> =
-            self.with_file(file, |file| file.objects().collect()).unwrap_or_default();
-        let unless_there = |object: Position| async move {
-            self.log.has(&self.log.names.data(object)).await.map(|is_there| (!is_there).then_some(object))
-        };
-        let asked: Vec<_> = objects.into_iter().map(unless_there).collect();
-        let answers: Result<Vec<_>, _> = stream::iter(asked).buffer_unordered(READS).try_collect().await;
-        let Some(object) = answers.map_err(Error::Unavailable)?.into_iter().flatten().min() else {
-            return Ok(true);
-        };
+    /// Returns true if the bucket has all objects of a file, so that its local copy may go. Can run in any thread.
+    ///
+    /// # Errors
+    /// The bucket has not said it within `time`.
+    pub(super) async fn is_in_bucket(&self, file: u64, time: Duration) -> io::Result<bool> {
+        let objects = self.with_file(file, |file| file.objects().collect()).unwrap_or_default();
+        let log = Arc::clone(&self.log);
+        let ask =
+            async move { store::within(time, log.missing_data(objects)).await.map_err(io::Error::other) };
+        let Some(object) = self.on_runtime(ask).await? else { return Ok(true) };
         if self.with_file(file, |file| file.objects().any(|used| used == object)) == Some(true) {
-            self.report_loss(self.log.names.data(object)).await?;
+            let log = Arc::clone(&self.log);
+            let report =
+                async move { log.report_loss(log.names.data(object)).await.map_err(io::Error::other) };
+            // After a failure, the next audit finds the loss.
+            _ = self.on_runtime(report).await;
         }
         Ok(false)
     }

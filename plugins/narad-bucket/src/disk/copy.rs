@@ -198,7 +198,7 @@ impl Shared {
 
     /// Copies a file to `path`, and then gives the copy the file's name. Nothing is synced: each read checks the copy.
     async fn copy(&self, file: u64, known: &FileState, path: &Path) -> io::Result<()> {
-        self.evict_for(known.len)?;
+        self.evict_for(known.len).await?;
         // An earlier attempt may have left it.
         _ = self.local.remove_file(path);
         let copy = {

@@ -1,14 +1,17 @@
 //! Removes local copies when they take too much space, or when the disk is full.
 
-use std::{cmp::Reverse, io, sync::Arc};
+use std::{cmp::Reverse, io, sync::Arc, time::Duration};
 
 use narad_core::disk::OpenMode;
 
 use super::{
-    blocking::run_blocking,
+    blocking::{block_on, run_blocking},
     state::Shared,
     tree::{CopyId, FileState},
 };
+
+/// How long a full disk waits for the bucket to confirm a copy.
+const ASKING: Duration = Duration::from_secs(1);
 
 impl FileState {
     /// Returns true for a segment that is completely stored in data objects and is not open.
@@ -63,7 +66,7 @@ impl Shared {
             if bytes <= limit || self.log.loss().is_some() {
                 return;
             }
-            let Ok(is_in_bucket) = self.is_in_bucket(file).await else { return };
+            let Ok(is_in_bucket) = self.is_in_bucket(file, self.log.patience).await else { return };
             let shared = Arc::clone(self);
             if is_in_bucket && run_blocking(move || shared.drop_copy(file, id)).await.unwrap_or(false) {
                 bytes -= len;
@@ -84,11 +87,18 @@ impl Shared {
     }
 
     /// Removes spare copies until the disk has room for a new one of `len` bytes.
-    pub(super) fn evict_for(&self, len: u64) -> io::Result<()> {
+    pub(super) async fn evict_for(&self, len: u64) -> io::Result<()> {
         while self.local.available_bytes(&self.dir)? < len {
-            let mut spare = self.candidates().1.into_iter().filter(|copy| copy.is_spare);
-            if !spare.any(|copy| self.drop_copy(copy.file, copy.id)) {
-                return Err(io::ErrorKind::StorageFull.into());
+            let mut spare = self.candidates().1;
+            spare.retain(|copy| copy.is_spare);
+            let mut spare = spare.into_iter();
+            loop {
+                let copy = spare.next().ok_or(io::ErrorKind::StorageFull)?;
+                if self.is_in_bucket(copy.file, self.log.patience).await?
+                    && self.drop_copy(copy.file, copy.id)
+                {
+                    break;
+                }
             }
         }
         Ok(())
@@ -96,7 +106,10 @@ impl Shared {
 
     /// Removes one copy because the disk is full, even one that is in use. Returns false if there is none left.
     pub(super) fn make_room(&self) -> bool {
-        self.candidates().1.into_iter().any(|copy| self.drop_copy(copy.file, copy.id))
+        // A bucket that does not answer must not hold up the topics that it does not keep.
+        let may_go =
+            |file| self.away_for() >= ASKING || block_on(self.is_in_bucket(file, ASKING)).unwrap_or(true);
+        self.candidates().1.into_iter().any(|copy| may_go(copy.file) && self.drop_copy(copy.file, copy.id))
     }
 
     /// Repeats `work` while the disk is full and local copies can make room. No lock may be held.
