@@ -288,7 +288,7 @@ impl Ownership {
 }
 
 /// Removes the local copy of a shard that another node has. A directory that is no copy of the bucket stays, and so does
-/// one that is ahead of it.
+/// one with content that the bucket has lost.
 pub(crate) async fn remove_copy(shared: Arc<Shared>, shard: u32, dir: PathBuf) {
     fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut entries = disk.list(dir)?;
@@ -306,8 +306,28 @@ pub(crate) async fn remove_copy(shared: Arc<Shared>, shard: u32, dir: PathBuf) {
         return;
     }
     let prefix = shards::prefix_of(&services.prefix, shard);
-    if let Err(error) = BucketDisk::check_copy(&local, &*services.store, &prefix).await {
-        return tracing::error!(shard, %error, "the local copy of a shard stays");
+    let check = async {
+        let mut failures = 0;
+        while let Err(error) = BucketDisk::check_copy(&local, &services.store, &prefix).await {
+            // The owner can delete an object just before it is read.
+            failures += usize::from(error.is_lasting());
+            if failures == TRIES {
+                tracing::error!(shard, %error, "the local copy of a shard stays");
+                return false;
+            }
+            sleep(shared.lease.beat()).await;
+        }
+        true
+    };
+    // This task keeps the node from opening the shard, and from leaving.
+    let (mut state, mut phase) = (shared.state.subscribe(), shared.phase.subscribe());
+    let is_in_bucket = tokio::select! {
+        is_in_bucket = Box::pin(check) => is_in_bucket,
+        true = async { state.wait_for(|state| state.owner(shard) == Some(shared.name())).await.is_ok() } => false,
+        true = async { phase.wait_for(|phase| *phase == Phase::Leaving).await.is_ok() } => false,
+    };
+    if !is_in_bucket {
+        return;
     }
     if let Ok(Err(error)) = spawn_blocking(move || remove(&*local.disk, &local.dir)).await {
         tracing::warn!(shard, %error, "the local copy of a shard could not be removed");

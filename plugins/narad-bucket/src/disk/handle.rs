@@ -97,14 +97,14 @@ impl BucketDisk {
         restore::check(local, store, prefix).await
     }
 
-    /// Checks that the bucket has not gone back behind a local copy, which is to be removed. Takes no lock.
+    /// Checks that the bucket has all that a local copy has, before that is removed. Takes no lock.
     ///
     /// # Errors
-    /// As [`check`](Self::check).
+    /// As [`check`](Self::check). `Damaged` and `Replaced` if an object is missing, or the owner has just deleted it.
     #[doc(hidden)]
     pub async fn check_copy(
         local: &Local,
-        store: &dyn ObjectStore,
+        store: &Arc<dyn ObjectStore>,
         prefix: &object_store::path::Path,
     ) -> Result<(), Error> {
         restore::check_copy(local, store, prefix).await

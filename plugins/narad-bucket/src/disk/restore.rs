@@ -21,7 +21,7 @@ use crate::{
     names::Names,
     progress::has_reached,
     store,
-    take_over::{TakeOver, list_log},
+    take_over::{TakeOver, list_log, look},
 };
 
 /// The pause after a failure.
@@ -155,12 +155,24 @@ pub(super) async fn check(
 /// See [`BucketDisk::check_copy`](super::BucketDisk::check_copy).
 pub(super) async fn check_copy(
     Local { disk, dir }: &Local,
-    store: &dyn ObjectStore,
+    store: &Arc<dyn ObjectStore>,
     prefix: &object_store::path::Path,
 ) -> Result<(), Error> {
     let note = disk.open(&dir.join(note::NAME), OpenMode::Read);
     let note = note.map_err(|source| Error::Directory { path: dir.clone(), source })?;
-    compare(&**disk, dir, &*note, store, prefix, Options::default().patience).await.map(drop)
+    let (names, patience) = (Names::new(prefix), Options::default().patience);
+    let LocalFiles::CopySince(note) = compare(&**disk, dir, &*note, &**store, prefix, patience).await? else {
+        return Ok(());
+    };
+    // The owner moves content meanwhile. An old object that is needed after the listing must be in it.
+    let listed =
+        store::list(&**store, &names.all_data(), None, patience).await.map_err(Error::Unavailable)?;
+    let (log, entries) = look(Arc::clone(store), names.clone(), Options::default()).await?;
+    let found = Found::read(&log, entries).await?;
+    let objects = found.tree.files().flat_map(|(_, file)| file.extents.pieces()).map(|piece| piece.object);
+    let lost =
+        objects.filter(|at| at.session <= note.session && !listed.contains_key(&names.data(*at))).min();
+    lost.map_or(Ok(()), |at| Err(Error::Damaged { at, reason: "is missing from the bucket's folder `data`" }))
 }
 
 /// Returns what identifies the bucket: the content of its first session. `None` for a new one.
@@ -187,7 +199,7 @@ async fn compare(
     let local_error = |source| Error::Directory { path: dir.to_owned(), source };
     let bucket = bucket_of(store, &names, Instant::now() + patience).await?;
     let note = match note::read(note) {
-        // Only a copy has this file, and a start that keeps none of its files does no harm to a copy.
+        // Only a copy has this file. The start then treats it as the oldest possible copy.
         Err(error) if error.kind() == io::ErrorKind::InvalidData && bucket.is_some() => {
             return Ok(LocalFiles::CopySince(Note::default()));
         }

@@ -180,3 +180,21 @@ async fn sh_13_a_lost_segment_is_named_and_comes_back_with_a_machine_that_has_it
     open(&disk, &bucket).await.unwrap().close().await.unwrap();
     assert!(segment(&open(&SimDisk::new(2), &bucket).await.unwrap().shared).await == content);
 }
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_a_copy_may_be_removed_only_if_the_bucket_has_all_its_objects() {
+    for lost in ["a/data/", "a/state/"] {
+        let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+        let owned = open(&disk, &bucket).await.unwrap();
+        put(&owned, "0.log").await.unwrap();
+        owned.close().await.unwrap();
+        let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
+        let store: Arc<dyn object_store::ObjectStore> = Arc::new(bucket.clone());
+        BucketDisk::check_copy(&local, &store, &"a".into()).await.unwrap();
+
+        lose(&bucket, lost).await;
+
+        let refused = BucketDisk::check_copy(&local, &store, &"a".into()).await.unwrap_err();
+        assert!(refused.to_string().contains("is missing"), "{refused}");
+    }
+}
