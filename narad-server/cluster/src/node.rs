@@ -27,6 +27,8 @@ use crate::{
 const GIVING_UP: Duration = Duration::from_secs(5);
 /// How long a node without shards still answers other nodes.
 const LAST_CALLS: Duration = Duration::from_millis(250);
+/// How long the leader's name servers may take to find this node.
+const LOOK_UP: Duration = Duration::from_secs(60);
 
 /// A node of a cluster. Dropping it is like a crash: call [`leave`](Self::leave) first.
 pub struct Node {
@@ -106,7 +108,10 @@ impl Node {
             return Err(error.into());
         }
         let mut unreachable = host.why_unreachable().await;
-        while let Some(why) = unreachable.take_if(|why| why.ends_with(SLOW_LOOK_UP)) {
+        // The leader's answer is only a text.
+        let until = Instant::now() + LOOK_UP;
+        while let Some(why) = unreachable.take_if(|why| why.contains(SLOW_LOOK_UP) && Instant::now() < until)
+        {
             on_wait(format!("the leader {why}"));
             unreachable = host.why_unreachable().await;
         }
