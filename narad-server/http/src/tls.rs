@@ -146,7 +146,11 @@ impl Tls {
         let all: Vec<_> = ALL.read().iter().filter_map(Weak::upgrade).collect();
         for tls in all {
             match tokio::time::timeout(LOOK, Arc::clone(&tls.looked).lock_owned()).await {
-                Ok(looked) => tls.reload(looked).await,
+                Ok(looked) => {
+                    // The log leaves out repeated warnings, but each reload that was asked for needs its answer.
+                    let outcome = tls.reload(looked).await;
+                    tracing::info!(file = %tls.files.cert.display(), outcome, "the TLS files were read again");
+                }
                 Err(_) => tracing::warn!(file = %tls.files.cert.display(), "reading the TLS files hangs"),
             }
         }
@@ -196,17 +200,25 @@ impl Tls {
         }
     }
 
-    async fn reload(self: &Arc<Self>, mut looked: OwnedMutexGuard<Instant>) {
+    /// Returns the outcome, in words.
+    async fn reload(self: &Arc<Self>, mut looked: OwnedMutexGuard<Instant>) -> String {
         let tls = Arc::clone(self);
         // The thread keeps the lock. So if the files hang, for example on a dead mount, no second thread hangs too.
         let look = tokio::task::spawn_blocking(move || {
-            tls.read_again();
+            let read = tls.read_again();
             *looked = Instant::now();
+            read
         });
-        _ = tokio::time::timeout(LOOK, look).await;
+        match tokio::time::timeout(LOOK, look).await {
+            Ok(Ok(Ok(true))) => "renewed".to_owned(),
+            Ok(Ok(Ok(false))) => "unchanged".to_owned(),
+            Ok(Ok(Err(error))) => format!("refused: {error}"),
+            _ => "not finished".to_owned(),
+        }
     }
 
-    fn read_again(&self) {
+    /// Returns true if a new certificate is in use.
+    fn read_again(&self) -> Result<bool, TlsError> {
         let read = self.files.read().and_then(|contents| {
             if contents == self.current.read().contents {
                 return Ok(false);
@@ -219,11 +231,12 @@ impl Tls {
             *self.current.write() = new;
             Ok(true)
         });
-        match read {
+        match &read {
             Ok(true) => tracing::info!(file = %self.files.cert.display(), "a new TLS certificate is in use"),
             Ok(false) => {}
             Err(error) => tracing::warn!(%error, "the new TLS certificate cannot be used; the old one stays"),
         }
+        read
     }
 }
 
@@ -313,7 +326,7 @@ mod tests {
         (http.tls_cert_file, http.tls_key_file) = (Some(cert.clone()), Some(key.clone()));
         let tls = Tls::load(&http).unwrap().unwrap();
         let in_use = || {
-            tls.read_again();
+            _ = tls.read_again();
             tls.current.read().validity.unwrap().until()
         };
         assert_eq!(in_use(), expired);
