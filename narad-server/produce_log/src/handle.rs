@@ -95,15 +95,13 @@ impl ProduceLog {
         let work = move || open_log(&opening, &dir, &bounds);
         let Opened { produce_log, retention, file, checkpoint, commit_notes, parked, mut found } =
             runtime.run_blocking(name, work).await?;
-        // New messages will get the offsets that a damaged produce log has lost, so the copies must go first.
         let lost: Vec<Offset> = found.split_off(&produce_log.high_watermark()).into_keys().collect();
         if !lost.is_empty() {
             tracing::error!(
                 messages = lost.len(),
-                "the produce log has lost its end; the parked messages from there are dropped"
+                "the produce log has lost its end; the parked messages from there enter it again"
             );
-            parked.release(&lost);
-            parked.write_releases().await?;
+            Box::pin(parked.put_back(&lost, &produce_log)).await?;
         }
         if let Some(commit_notes) = &commit_notes {
             commit_notes.check(&*partitions, runtime).await;

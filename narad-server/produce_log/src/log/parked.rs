@@ -38,6 +38,8 @@ const FOLDER: &str = "parked";
 const OFFSET_LEN: usize = 8;
 /// Most offsets in one release, and most records of one read.
 const AT_ONCE: usize = 4096;
+/// So many of the largest messages fit into one commit.
+const PUT_BACK_AT_ONCE: usize = 16;
 /// More than a record takes on disk besides its content.
 const OVERHEAD: u64 = 64;
 
@@ -204,6 +206,24 @@ impl Parked {
             }
         }
         self.count.store(copies.len() as u64, Ordering::Release);
+    }
+
+    /// Commits the messages again that the produce log has `lost` with its end. Call it before any sweep.
+    pub(crate) async fn put_back(&self, lost: &[Offset], produce_log: &Log) -> Result<(), Error> {
+        let copies: Vec<_> = lost.iter().filter_map(|&offset| self.locate(offset)).collect();
+        // Other messages will get their offsets, so the copies must lose those names first.
+        self.release(lost);
+        self.write_releases().await?;
+        for copies in copies.chunks(PUT_BACK_AT_ONCE) {
+            let mut batch = Batch::default();
+            for &(log, at) in copies {
+                if let Some(message) = original(log.read_async(at).await?) {
+                    batch.push_parts(message.parts());
+                }
+            }
+            produce_log.commit_async(batch).await?;
+        }
+        Ok(())
     }
 
     /// Makes the releases durable.

@@ -162,7 +162,7 @@ async fn the_checkpoint_stays_while_the_copy_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_messages_are_not_taken_for_the_parked_ones_of_a_lost_produce_log() {
+async fn parked_messages_survive_the_loss_of_the_produce_log_and_new_ones_get_their_offsets() {
     let disk = SimDisk::new(seed());
     let (produce_log, _fake) = open_broken(&disk, quick()).await;
     produce_log.produce(vec![message(STUCK, "old")]).await.unwrap();
@@ -173,7 +173,7 @@ async fn new_messages_are_not_taken_for_the_parked_ones_of_a_lost_produce_log() 
     produce_log.produce(vec![message(STUCK, "new")]).await.unwrap();
     disk.crash_process();
 
-    assert_eq!(after_a_repair(&disk).await[0], ["new"]);
+    assert_eq!(after_a_repair(&disk).await[0], ["old", "new"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
