@@ -113,6 +113,7 @@ impl Lanes {
         };
         loop {
             let _parking = self.parking.lock().await;
+            self.write_releases_meanwhile().await;
             let next = self.next_to_park(&routes, end);
             if next.is_empty() {
                 return Ok(());
@@ -129,6 +130,12 @@ impl Lanes {
             }
             self.announce();
         }
+    }
+
+    /// Keeps long work under the lock `parking` from holding back releases, which a crash would turn into repeats.
+    async fn write_releases_meanwhile(&self) {
+        // The next step tries again, and reports the error.
+        _ = self.parked.write_releases().await;
     }
 
     /// Returns the first messages below `end` that these lanes have not parked.
@@ -153,6 +160,7 @@ impl Lanes {
         let in_the_way = self.parked.sweep().await;
         let mut rest = in_the_way.as_slice();
         while !rest.is_empty() {
+            self.write_releases_meanwhile().await;
             let (messages, reached) = self.fetch(rest).await?;
             let copies = self.parked.copy(&messages).await?;
             let _moving = self.moving.write().await;
