@@ -88,8 +88,8 @@ fn log_dirs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Vec<PathBuf>>> {
 
 fn logs_of_shard(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut logs = Vec::new();
-    for name in ["produce", "produce/parked", "local"] {
-        let produce_log = dir.join("ingress").join(name);
+    for name in ["ingress/produce", "ingress/produce/parked", "ingress-local", "ingress-local/parked"] {
+        let produce_log = dir.join(name);
         match disk.list(&produce_log) {
             Ok(entries) if is_partition(&entries) => logs.push(produce_log),
             Ok(_) => {}
