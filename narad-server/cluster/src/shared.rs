@@ -166,7 +166,16 @@ impl Shared {
             phase => phase,
         };
         let (front_ends, local_shards) = (self.front_ends.lock().clone(), self.local_shards.lock().clone());
-        Record { advertise, front_ends, addr, version, protocols: (PROTOCOL, PROTOCOL), phase, local_shards }
+        Record {
+            advertise,
+            front_ends,
+            addr,
+            version,
+            protocols: (PROTOCOL, PROTOCOL),
+            phase,
+            local_shards,
+            knows_parked_messages: true,
+        }
     }
 
     fn why_unfit(&self) -> Option<String> {

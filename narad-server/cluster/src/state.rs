@@ -74,6 +74,8 @@ pub(crate) struct Record {
     pub(crate) phase: Phase,
     /// The shards that lie on its disk.
     pub(crate) local_shards: Vec<u32>,
+    /// True if it reads the parked messages of a produce log.
+    pub(crate) knows_parked_messages: bool,
 }
 
 /// What the last owner of a shard says about it.
@@ -176,10 +178,35 @@ impl State {
         };
         let mut view = View::default();
         view.members = self.members.iter().map(member).collect();
+        view.know_parked_messages = self.members.values().all(|member| member.value.knows_parked_messages);
         view.local_shards = crate::local::owners(self);
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
         view.epochs = (0..).take(view.owners.len()).map(|shard| self.served(shard)?.epoch).collect();
         view
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_are_parked_only_once_no_member_is_of_6e924cd7() {
+        let view_of = |records: [&str; 2]| {
+            let entry = |(name, record): (&str, &str)| Entry {
+                key: member_key(name),
+                value: record.to_owned(),
+                lease: 1,
+                revision: 1,
+            };
+            let entries = ["a", "b"].into_iter().zip(records).map(entry).collect();
+            State::of(Listing { revision: 1, entries }).view(1)
+        };
+        let old = r#"{"protocols":[1,1],"phase":"ready"}"#;
+        let new = r#"{"protocols":[1,1],"phase":"ready","knows_parked_messages":true}"#;
+
+        assert!(!view_of([new, old]).know_parked_messages);
+        assert!(view_of([new, new]).know_parked_messages);
     }
 }

@@ -64,6 +64,12 @@ pub trait Partitions: Send + Sync + 'static {
         true
     }
 
+    /// Returns false while a program may open the produce log next that knows no parked messages. Never waits.
+    #[doc(hidden)]
+    fn may_park(&self) -> bool {
+        true
+    }
+
     /// Commits copies of `records` to a partition that is in another store.
     async fn copy_elsewhere(
         &self,

@@ -116,6 +116,10 @@ impl OtherShards for Shards {
         self.node.as_ref().is_some_and(|node| node.following.trouble().is_some())
     }
 
+    fn know_parked_messages(&self) -> bool {
+        self.view().is_none_or(|view| view.know_parked_messages)
+    }
+
     fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
         Box::pin(async move {
             if self.node.is_none() {

@@ -56,6 +56,8 @@ pub(crate) struct Fake {
     topic: Mutex<Option<Arc<TopicSpec>>>,
     /// The next lane that asks takes this leisure.
     pub(crate) next_leisure: Mutex<Duration>,
+    /// True while an older program may open the produce log next.
+    pub(crate) forbids_parking: Mutex<bool>,
     thread_lender: OnceLock<Arc<ThreadLender>>,
     pub(crate) in_tasks: Arc<InTasks>,
 }
@@ -96,6 +98,7 @@ impl Fake {
             too_large: Mutex::default(),
             topic: Mutex::default(),
             next_leisure: Mutex::default(),
+            forbids_parking: Mutex::default(),
             thread_lender: OnceLock::new(),
             in_tasks: Arc::default(),
         })
@@ -220,6 +223,10 @@ impl Fake {
 
 #[async_trait]
 impl Partitions for Fake {
+    fn may_park(&self) -> bool {
+        !*self.forbids_parking.lock()
+    }
+
     async fn topic(&self, _: &str, id: Incarnation) -> Lookup<Arc<TopicSpec>> {
         if self.gone.lock().contains(&id) {
             return Lookup::Gone;
