@@ -110,8 +110,14 @@ impl Topic {
     /// Returns true if the default group is owed all messages, also in a shard from which it has never consumed.
     #[doc(hidden)]
     pub fn expects_default_group(&self) -> bool {
-        // SQS clients read in that group. The record must say so alone, because the broker may run without that front end.
-        self.has_default_group || self.table.keys().any(|key| key.starts_with("sqs."))
+        self.has_default_group || self.is_queue()
+    }
+
+    /// Returns true if an SQS client has created or changed the topic. Such clients read in the default group. The record
+    /// must say so alone, because the broker may run without that front end.
+    #[doc(hidden)]
+    pub fn is_queue(&self) -> bool {
+        self.table.keys().any(|key| key.starts_with("sqs."))
     }
 
     /// Returns the partitions that `shard` keeps.

@@ -164,13 +164,17 @@ async fn a_queue_keeps_its_messages_for_a_first_receive_that_comes_after_its_oth
     bed.create("made", json!({})).await;
     create("sent-to", json!({ "retention": "consumed", "partitions": 1 })).await;
     create("no-queue", json!({ "retention": "consumed", "partitions": 1 })).await;
+    create("dead", json!({ "retention": "consumed", "partitions": 1 })).await;
+    bed.create("source", json!({ "RedrivePolicy": redrive("dead", 1) })).await;
+    bed.send("source", "job").await;
+    bed.hide("source", &bed.receive("source").await[0], 0).await.unwrap();
     bed.send("sent-to", "job").await;
     for name in ["made", "no-queue"] {
         let message = Message { payload: "job".into(), ..Message::default() };
         bed.session.producer(name).unwrap().produce(message).await.unwrap();
     }
 
-    for name in ["made", "sent-to", "no-queue"] {
+    for name in ["made", "sent-to", "dead", "no-queue"] {
         let group = bed.session.consumer(name).unwrap().in_group("audit", GroupStart::Earliest);
         let taken = group.consume(Consume { wait: PATIENCE, ..Consume::default() }).await.unwrap();
         group.settle(taken[0].receipt, Settle::Ack).await.unwrap();
@@ -178,12 +182,12 @@ async fn a_queue_keeps_its_messages_for_a_first_receive_that_comes_after_its_oth
     bed.pass(100);
     // Retention has emptied the topic that is no queue. It has noted the readers of the others, or emptied them too.
     until(async || bed.counts("no-queue").await == [0, 0, 0]).await;
-    for name in ["made", "sent-to"] {
+    for name in ["made", "sent-to", "dead"] {
         let is_noted = || bed.disk_has(&format!("/data/topics/{name}/p00000/consumer.offset"));
         until(async || is_noted() || bed.counts(name).await == [0, 0, 0]).await;
     }
 
-    for name in ["made", "sent-to"] {
+    for name in ["made", "sent-to", "dead"] {
         assert_eq!(bodies(&bed.receive(name).await), ["job"], "{name}");
     }
 }

@@ -69,6 +69,9 @@ impl Messages {
         }
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
         let target = &self.topics.get(&name).await?;
+        if entry.topic.is_queue() && !target.topic.expects_default_group() {
+            Box::pin(self.shards.note_default_group(&target.topic)).await;
+        }
         // Each shard fails alone. What the others have stored must not be copied again.
         let mut parts: BTreeMap<u32, (Vec<Staged>, Vec<&mut bool>)> = BTreeMap::new();
         for (letter, is_copied) in zip(letters, copied) {
