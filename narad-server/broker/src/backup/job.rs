@@ -32,6 +32,8 @@ const KEPT: usize = 20;
 const STOP_WAIT: Duration = Duration::from_secs(1);
 /// How often a backup of several shards looks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(100);
+/// How long the parts of a cancelled backup may take to end. A file that they write after the clean-up would stay.
+const LAST_WRITES: Duration = Duration::from_secs(5);
 /// The error of a backup that was cancelled.
 const CANCELLED: &str = "it was cancelled";
 
@@ -233,6 +235,7 @@ impl Backups {
                 Ok(written) => break written.map_err(io::Error::other)?,
                 Err(RecvTimeoutError::Timeout) if !job.progress.is_cancelled.load(Relaxed) => {}
                 Err(_) => {
+                    _ = outcome.recv_timeout(LAST_WRITES);
                     writing.abort();
                     return Err(io::Error::other("the broker is shutting down"));
                 }
