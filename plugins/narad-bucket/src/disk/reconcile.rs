@@ -8,7 +8,7 @@ use super::{
     copy::complete,
     excluded,
     state::{SET_ASIDE, is_local_only, is_of_file_system},
-    tree::{FileState, Name, Tree, below},
+    tree::{FileState, Name, Tree, below, is_segment},
 };
 
 /// Which local copies a start keeps. It drops those that can differ from the bucket without being damaged.
@@ -48,15 +48,17 @@ pub(super) fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, 
     Ok(found)
 }
 
-/// Makes the local directory match the tree. Returns the directories whose content stays here.
+/// Makes the local directory match the tree. Returns the directories whose content stays here. If the directory
+/// `may_be_ahead` of the bucket, segments with bytes that the bucket lacks are set aside.
 pub(super) fn reconcile(
     disk: &dyn Disk,
     root: &Path,
     tree: &mut Tree,
     keep: Keep,
+    may_be_ahead: bool,
 ) -> io::Result<Vec<String>> {
     let mut originals = Vec::new();
-    reconcile_dir(disk, root, "", tree, keep, &mut originals)?;
+    reconcile_dir(disk, root, "", tree, keep, may_be_ahead, &mut originals)?;
     for (path, _) in tree.names().filter(|(_, name)| *name == Name::Dir) {
         match disk.create_dir(&root.join(path)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -72,6 +74,7 @@ fn reconcile_dir(
     dir: &str,
     tree: &mut Tree,
     keep: Keep,
+    may_be_ahead: bool,
     originals: &mut Vec<String>,
 ) -> io::Result<()> {
     for entry in disk.list(&root.join(dir))? {
@@ -104,12 +107,19 @@ fn reconcile_dir(
             continue;
         }
         if is_dir {
-            reconcile_dir(disk, root, &name, tree, keep, originals)?;
+            reconcile_dir(disk, root, &name, tree, keep, may_be_ahead, originals)?;
             // A file system may be mounted there.
             if tree.get(&name) != Some(Name::Dir) && disk.list(&path)?.is_empty() {
                 disk.remove_dir(&path)?;
             }
             continue;
+        }
+        if may_be_ahead && is_segment(&name) {
+            let known = if let Some(Name::File(file)) = tree.get(&name) { tree.file(file) } else { None };
+            if disk.metadata(&path)?.len > known.map_or(0, |file| file.len) {
+                set_aside(disk, root, &path)?;
+                continue;
+            }
         }
         let is_completed = |file: &FileState| {
             keep.includes(file, || disk.metadata(&path).ok().map(|local| local.len))

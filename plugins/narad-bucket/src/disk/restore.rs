@@ -67,7 +67,10 @@ impl Shared {
                 // If this process dies now, the next one must know that the local files are not originals.
                 note::write(&*note, &Note { bucket: bucket.clone(), ..last.clone() }).map_err(local_error)?;
                 disk.sync_dir(&dir).map_err(local_error)?;
-                originals = reconcile(&*disk, &dir, &mut found.tree, keep).map_err(local_error)?;
+                // Without the progress, what the bucket has forgotten looks like what it never confirmed.
+                let may_be_ahead = last.progress.is_none() && (last.session == 0 || keep != Keep::Sealed);
+                originals =
+                    reconcile(&*disk, &dir, &mut found.tree, keep, may_be_ahead).map_err(local_error)?;
             }
             LocalFiles::Original => found.tree.add(files_of(&*disk, &dir).map_err(local_error)?),
         }

@@ -84,7 +84,7 @@ impl FileState {
 }
 
 /// Returns true for the segments of a log.
-fn is_segment(path: &str) -> bool {
+pub(super) fn is_segment(path: &str) -> bool {
     path.ends_with(".log")
 }
 

@@ -198,3 +198,26 @@ async fn sh_13_a_copy_may_be_removed_only_if_the_bucket_has_all_its_objects() {
         assert!(refused.to_string().contains("is missing"), "{refused}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_a_start_that_cannot_tell_how_far_the_bucket_was_sets_newer_segments_aside() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    let owned = open(&disk, &bucket).await.unwrap();
+    put(&owned, "old.log").await.unwrap();
+    let earlier = objects_of(&bucket).await;
+    owned.open(&path("old.log"), OpenMode::ReadWrite).unwrap().write_all_at(b", more", 7).unwrap();
+    put(&owned, "new.log").await.unwrap();
+    drop(owned);
+    disk.crash_process();
+    // Older programs write only the first line.
+    disk.alter(path("BUCKET"), |note| {
+        let end = note.iter().position(|&byte| byte == b'\n').unwrap();
+        note.truncate(end + 1);
+    });
+    go_back(&bucket, earlier).await;
+
+    open(&disk, &bucket).await.unwrap();
+
+    assert_eq!(disk.contents(path("set-aside/old.log")).unwrap(), b"old.log, more");
+    assert_eq!(disk.contents(path("set-aside/new.log")).unwrap(), b"new.log");
+}
