@@ -124,6 +124,10 @@ impl History {
             self.mend_partition().await;
         }
         self.machine.confirm_copies().await;
+        // A shard that is opened again counts losses to retention anew.
+        for topic in self.model.topics.values_mut() {
+            topic.groups.values_mut().for_each(|group| group.has_restarted = true);
+        }
         for _ in 0..if moves { self.rng.random_range(1..=2) } else { 0 } {
             let topic = self.pick([ORDERS, ORDERS, AUDIT, DEAD]);
             self.order_move(topic).await;
