@@ -273,11 +273,13 @@ async fn serves_all(dir: &Path, files: u64) {
     let asking = Asking::of(&broker);
     let (anew, stop) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
     // Begin before the partitions are open.
-    let health = tokio::spawn(stays_healthy(asking.clone(), Arc::clone(&anew), Arc::clone(&stop)));
+    let health = tokio::spawn(stays_healthy(Asking::of(&broker), Arc::clone(&anew), Arc::clone(&stop)));
     broker.ready().await;
     anew.store(false, Ordering::SeqCst);
     // Let a running request finish first.
     tokio::time::sleep(Duration::from_secs(1)).await;
+    // Each of the two clients has its connection before the crowd takes all others.
+    assert_eq!(asking.get("/healthz").await.0, 200);
     crowded(&broker, &asking, files).await;
     anew.store(true, Ordering::SeqCst);
     let written = SEGMENTS * RECORDS;

@@ -58,6 +58,10 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     let mut broker = start(&store, own.path(), &store.url("moves")).await;
     create(&broker, "orders", "local").await;
+    // On a busy machine, the load may not reach this partition in its time.
+    assert_eq!(broker.client("orders").try_produce("?partition=0", "first").await, Some(202));
+    ledger.lock().answered("first", true);
+    broker.client("orders").settled().await;
     let tasks = load(&broker, &ledger, "1");
     tokio::time::sleep(Duration::from_millis(700)).await;
     broker.kill();
