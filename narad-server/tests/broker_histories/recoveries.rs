@@ -240,7 +240,7 @@ impl History {
         self.machine.lose_partition(&topic, partition);
         self.machine.start().await;
         let session = self.machine.session();
-        session.begin_backup("sim://incomplete").await.unwrap();
+        session.begin_backup(&format!("sim://incomplete-{}", self.trace.len())).await.unwrap();
         let state = self.end_of_backup().await;
         let names_it =
             matches!(&state, BackupState::Failed { error } if error.contains(&format!("orders/{partition}")));
