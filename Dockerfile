@@ -1,4 +1,4 @@
-# `docker build -t narad .` builds an image of the broker. docs/install.md says how to run it.
+# `docker build -t narad .` builds an image of the broker. docs/operate/install.md says how to run it.
 # The build needs BuildKit, the default since Docker 23, or Podman.
 FROM rust:1.95-slim-trixie AS build
 # `--build-arg PROFILE=quick` builds a slower broker in less time.

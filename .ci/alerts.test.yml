@@ -15,7 +15,7 @@ tests:
           - exp_labels: {instance: a, component: storage, kind: damage, severity: critical}
             exp_annotations:
               summary: "a: the disk fails or has damaged messages"
-              description: "Run `narad log verify` on the data directory; docs/troubleshooting.md says what to do."
+              description: "Run `narad log verify` on the data directory; docs/operate/troubleshooting.md says what to do."
       - {eval_time: 40m, alertname: NaradDamage}
   - name: a broker that is down is heard of after a minute
     interval: 1m

@@ -1,8 +1,8 @@
-# Prometheus alert rules for narad. Each alert says what to check; docs/observability.md explains how.
+# Prometheus alert rules for narad. Each alert says what to check; docs/operate/observability.md explains how.
 groups:
   - name: narad
     rules:
-      # While a broker cannot be scraped, no other alert here can fire. docs/observability.md defines the job.
+      # While a broker cannot be scraped, no other alert here can fire. docs/operate/observability.md defines the job.
       - alert: NaradDown
         expr: up{job="narad"} == 0
         for: 1m
@@ -89,7 +89,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the disk fails or has damaged messages"
-          description: "Run `narad log verify` on the data directory; docs/troubleshooting.md says what to do."
+          description: "Run `narad log verify` on the data directory; docs/operate/troubleshooting.md says what to do."
       - alert: NaradBucketAway
         expr: narad_bucket_away_seconds > 30
         labels: {severity: critical}

@@ -88,7 +88,7 @@ def has_same_signatures(described: set[str]) -> bool:
 def main() -> int:
     """Returns the exit status."""
     crates, narad = build()
-    offered = program.offered(narad, ROOT / "docs/metrics.md") | features()
+    offered = program.offered(narad, ROOT / "docs/reference/metrics.md") | features()
     pages = rust.document(crates)
     described = signatures.describe(pages)
     if sys.argv[1:] == ["--record"]:

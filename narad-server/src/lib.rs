@@ -37,5 +37,5 @@ pub use narad_produce_log as produce_log;
 pub use narad_queue::{fanout, leases as queue};
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/plugins.md")]
+#[doc = include_str!("../../docs/embed/plugins.md")]
 struct PluginGuide;

@@ -1,4 +1,4 @@
-//! Checks the error messages quoted in docs/plugin-errors.md.
+//! Checks the error messages quoted in docs/reference/plugin-errors.md.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{
@@ -27,14 +27,17 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt},
 };
 
-const GUIDE: &str = include_str!("../../docs/plugin-errors.md");
+const GUIDE: &str = include_str!("../../docs/reference/plugin-errors.md");
 
 /// Asserts that the guide quotes this message in a block.
 #[track_caller]
 fn is_told(said: &str) {
     let mut blocks = GUIDE.split("```").filter(|block| block.starts_with("text\n"));
     let lines = format!("\n{said}\n");
-    assert!(blocks.any(|block| block.contains(&lines)), "docs/plugin-errors.md does not have{lines}");
+    assert!(
+        blocks.any(|block| block.contains(&lines)),
+        "docs/reference/plugin-errors.md does not have{lines}"
+    );
 }
 
 /// The retention policy from the guide.

@@ -34,8 +34,15 @@ fn exists(series: &str) -> bool {
 
 #[test]
 fn every_series_that_is_named_exists() {
-    let pages =
-        ["backup", "cluster", "limits", "metrics", "observability", "shared-storage", "troubleshooting"];
+    let pages = [
+        "operate/backup",
+        "operate/bucket",
+        "operate/cluster",
+        "operate/observability",
+        "operate/troubleshooting",
+        "reference/limits",
+        "reference/metrics",
+    ];
     let pages = pages.map(|page| format!("docs/{page}.md"));
     for file in pages.iter().map(String::as_str).chain(["ops/alerts.yml", "ops/grafana-dashboard.json"]) {
         let text = read(file);
@@ -46,10 +53,14 @@ fn every_series_that_is_named_exists() {
 
 #[test]
 fn every_series_is_documented_and_shown() {
-    let (docs, dashboard) = (read("docs/metrics.md"), read("ops/grafana-dashboard.json"));
+    let (docs, dashboard) = (read("docs/reference/metrics.md"), read("ops/grafana-dashboard.json"));
     let in_dashboard = names_in(&dashboard);
     for metric in metric_names::ALL {
-        assert!(names_in(&docs).contains(metric.name), "docs/metrics.md does not name {}", metric.name);
+        assert!(
+            names_in(&docs).contains(metric.name),
+            "docs/reference/metrics.md does not name {}",
+            metric.name
+        );
         let shown = in_dashboard.iter().any(|series| {
             series
                 .strip_prefix(metric.name)

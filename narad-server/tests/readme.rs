@@ -11,7 +11,7 @@ use documented::{ADDRESS, blocks, can_run};
 use real_broker::Broker;
 
 const README: &str = include_str!("../../README.md");
-const COMMAND: &str = include_str!("../../docs/command.md");
+const COMMAND: &str = include_str!("../../docs/use/command.md");
 
 /// Returns the commands of the section with this heading.
 fn commands(page: &str, heading: &str) -> String {
@@ -101,7 +101,17 @@ fn leads_somewhere(page: &Path, link: &str) -> bool {
 #[test]
 fn every_link_of_the_manual_leads_somewhere() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let entries = ["", "docs", "docs/api"].into_iter().flat_map(|dir| fs::read_dir(root.join(dir)).unwrap());
+    let folders = [
+        "",
+        "docs",
+        "docs/use",
+        "docs/embed",
+        "docs/operate",
+        "docs/reference",
+        "docs/reference/api",
+        "docs/internals",
+    ];
+    let entries = folders.into_iter().flat_map(|dir| fs::read_dir(root.join(dir)).unwrap());
     let pages =
         entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension() == Some("md".as_ref()));
 

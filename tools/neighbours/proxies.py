@@ -38,7 +38,7 @@ http {{
     fastcgi_temp_path fastcgi;
     uwsgi_temp_path uwsgi;
     scgi_temp_path scgi;
-    # As docs/sqs.md says: signatures cover the host and its port.
+    # As docs/use/sqs.md says: signatures cover the host and its port.
     proxy_set_header Host $http_host;
 {servers}
 }}

@@ -22,7 +22,7 @@ use serde::Deserialize;
 pub(crate) struct Rot13;
 
 impl Rot13 {
-    /// Numbers from 1024 are free to use: see `docs/format.md`.
+    /// Numbers from 1024 are free to use: see `docs/reference/format.md`.
     pub(crate) const NUMBER: CodecNumber = match CodecNumber::new(1_300_013) {
         Some(number) => number,
         None => unreachable!(),

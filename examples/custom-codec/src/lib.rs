@@ -8,7 +8,7 @@ use narad_core::{
     plugin::{Codec, FrameContext, PluginError, Registry, RegistryError},
 };
 
-/// The codec's number on disk. It can never change. Numbers from 1024 are free: see docs/format.md.
+/// The codec's number on disk. It can never change. Numbers from 1024 are free: see docs/reference/format.md.
 pub const NUMBER: CodecNumber = const { CodecNumber::new(5001).expect("a codec number") };
 
 /// Stores each run of equal bytes as its length and the byte.

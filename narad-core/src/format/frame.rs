@@ -23,7 +23,7 @@ const CRC_START: usize = 2;
 const CRC_END: usize = 23;
 
 /// Identifies a codec on disk. 0-6 fit in the frame header (0 none, 1 zstd, 2 lz4); 7 is never a codec; 8-1023 are
-/// assigned in `docs/format.md`; 1024 and above are free for private use.
+/// assigned in `docs/reference/format.md`; 1024 and above are free for private use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CodecNumber(u32);
 

@@ -1,6 +1,6 @@
 //! The on-disk format: bytes in, bytes out. Nothing here touches a file, a clock or a thread.
 //!
-//! `docs/format.md` describes it byte for byte.
+//! `docs/reference/format.md` describes it byte for byte.
 
 #[cfg_attr(
     not(feature = "engine"),

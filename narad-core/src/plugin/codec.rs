@@ -73,7 +73,7 @@ pub trait StoredFrames {
 /// Transforms the records of a frame on their way to disk and back, for example by compression or encryption.
 ///
 /// # Contract
-/// 1. `number` and `name` never change. The number identifies the codec on disk forever (see `docs/format.md`).
+/// 1. `number` and `name` never change. The number identifies the codec on disk forever (see `docs/reference/format.md`).
 /// 2. `encode` appends at least one byte to `out` and does not change the bytes before it.
 /// 3. If `decode` gets the output of `encode` and an equal context, it appends exactly the bytes that `encode` was
 ///    given.

@@ -1,4 +1,4 @@
-//! Segment files written only from docs/format.md, without any engine code, so that tests can check the engine against
+//! Segment files written only from docs/reference/format.md, without any engine code, so that tests can check the engine against
 //! them.
 #![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
 

@@ -1,4 +1,4 @@
-//! Every test named in docs/durability.md exists under the name that `cargo test` uses, and docs/rules.md explains the
+//! Every test named in docs/internals/durability.md exists under the name that `cargo test` uses, and docs/internals/rules.md explains the
 //! rule codes in the names of tests.
 #![allow(clippy::disallowed_methods, reason = "it reads sources")]
 
@@ -50,7 +50,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn every_test_that_the_durability_table_names_exists() {
-    let table = fs::read_to_string(repository().join("docs/durability.md")).unwrap();
+    let table = fs::read_to_string(repository().join("docs/internals/durability.md")).unwrap();
     let tests = tests();
     assert!(tests.len() > 300, "{} tests found", tests.len());
     let (mut rows, mut unknown) = (0, Vec::new());
@@ -75,12 +75,12 @@ fn every_test_that_the_durability_table_names_exists() {
         }
     }
     assert!(rows > 40, "{rows} rows found");
-    assert!(unknown.is_empty(), "docs/durability.md names what is no test: {unknown:?}");
+    assert!(unknown.is_empty(), "docs/internals/durability.md names what is no test: {unknown:?}");
 }
 
 #[test]
 fn every_rule_in_the_name_of_a_test_is_explained() {
-    let rules = fs::read_to_string(repository().join("docs/rules.md")).unwrap();
+    let rules = fs::read_to_string(repository().join("docs/internals/rules.md")).unwrap();
     let code_of = |test: &str| {
         let (letters, rest) = test.split_once('_')?;
         let number = rest.split('_').next()?;
@@ -93,5 +93,5 @@ fn every_rule_in_the_name_of_a_test_is_explained() {
 
     assert!(codes.len() > 70, "{} codes found", codes.len());
     let unexplained: Vec<_> = codes.iter().filter(|code| !rules.contains(&format!("| {code} |"))).collect();
-    assert!(unexplained.is_empty(), "docs/rules.md does not explain {unexplained:?}");
+    assert!(unexplained.is_empty(), "docs/internals/rules.md does not explain {unexplained:?}");
 }

@@ -1,4 +1,4 @@
-//! WR-02 (see docs/rules.md): the engine follows the sync policy's decisions, and no record stays unsynced.
+//! WR-02 (see docs/internals/rules.md): the engine follows the sync policy's decisions, and no record stays unsynced.
 
 use std::{
     sync::{

@@ -3,7 +3,7 @@
 import { get } from "./api.js"
 import { h } from "./dom.js"
 
-// The first pattern that matches gives the advice. docs/troubleshooting.md says more.
+// The first pattern that matches gives the advice. docs/operate/troubleshooting.md says more.
 const ADVICE = [
   [/^produce log: /, "The broker accepts no messages while this lasts. Look at the disk and its free space. It goes on by itself."],
   [/^bucket: /, "New messages wait, and are refused after 10 seconds. Check the network to the object store. The broker goes on by itself."],

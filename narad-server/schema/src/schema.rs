@@ -71,7 +71,7 @@ impl Schema {
         self.value == other.value
     }
 
-    /// Checks that this schema accepts every document that `current` accepts. `docs/api/topics.md` states the rule.
+    /// Checks that this schema accepts every document that `current` accepts. `docs/reference/api/topics.md` states the rule.
     ///
     /// # Errors
     /// The first place where this schema is, or might be, stricter.

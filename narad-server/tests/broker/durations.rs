@@ -174,7 +174,7 @@ async fn a_parameter_that_is_no_duration_is_400_and_one_too_long_is_clamped() {
         let message = narad.get(&format!("/v1/topics/t/consume?wait={wait}")).await.error(400);
         assert!(message.contains("wait"), "{wait}: {message}");
     }
-    // Negative values mean no wait, as docs/api/messages.md says. Values above the limit mean the limit.
+    // Negative values mean no wait, as docs/reference/api/messages.md says. Values above the limit mean the limit.
     for wait in ["0", "-0", "-1s", "-99999999999h", "0.0000001ns", "1ns", "0.01s"] {
         let answer = narad.get(&format!("/v1/topics/t/consume?wait={wait}")).await.is(204);
         assert!(!answer.headers.contains_key("x-narad-wait-clamped"), "{wait}");

@@ -140,7 +140,7 @@ fn the_schema_takes_what_the_server_takes() {
 
 /// Returns the settings in the manual's tables: key, variable, default.
 fn documented() -> Vec<[String; 3]> {
-    let manual = include_str!("../../../docs/configuration.md");
+    let manual = include_str!("../../../docs/reference/configuration.md");
     let cell = |text: &str| text.trim().trim_matches('`').to_owned();
     manual
         .lines()
@@ -158,7 +158,11 @@ fn the_manual_lists_every_setting_with_its_variable_and_default() {
     let names = |rows: &[[String; 3]]| {
         rows.iter().map(|[key, ..]| key.clone()).collect::<std::collections::BTreeSet<_>>()
     };
-    assert_eq!(names(&documented), settings.keys().cloned().collect(), "docs/configuration.md, and the tree");
+    assert_eq!(
+        names(&documented),
+        settings.keys().cloned().collect(),
+        "docs/reference/configuration.md, and the tree"
+    );
     for [key, variable, default] in documented {
         if key != "node.id" {
             let value = &settings[&key]["value"];

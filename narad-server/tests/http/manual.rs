@@ -1,4 +1,4 @@
-//! Runs every example in docs/api with curl and compares the answers. Every route must have an example.
+//! Runs every example in docs/reference/api with curl and compares the answers. Every route must have an example.
 //!
 //! `documented/mod.rs` describes the format of the examples.
 
@@ -11,10 +11,10 @@ use crate::{
 
 /// The pages, in the order in which their examples build on each other.
 const PAGES: [&str; 4] = [
-    include_str!("../../../docs/api/README.md"),
-    include_str!("../../../docs/api/topics.md"),
-    include_str!("../../../docs/api/messages.md"),
-    include_str!("../../../docs/api/admin.md"),
+    include_str!("../../../docs/reference/api/README.md"),
+    include_str!("../../../docs/reference/api/topics.md"),
+    include_str!("../../../docs/reference/api/messages.md"),
+    include_str!("../../../docs/reference/api/admin.md"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,7 +57,7 @@ fn every_route_has_an_example() {
         })
         .map(|(method, route)| format!("{method} {route}"))
         .collect();
-    assert!(missing.is_empty(), "docs/api has no example of {missing:#?}");
+    assert!(missing.is_empty(), "docs/reference/api has no example of {missing:#?}");
 }
 
 /// Returns the method and path of every route.

@@ -9,7 +9,7 @@ terraform {
 variable "endpoint" { type = string }
 variable "changed" { default = false }
 
-# docs/sqs.md shows this block.
+# docs/use/sqs.md shows this block.
 provider "aws" {
   region                      = "us-east-1"
   skip_credentials_validation = true
