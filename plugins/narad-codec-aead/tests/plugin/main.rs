@@ -1,0 +1,11 @@
+//! The crate's tests. They are one program, so that shared code is compiled once.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
+
+mod conformance;
+mod engine;
+mod files_underneath;
+mod frames;
+mod keys;
+mod properties;
+mod registry;
+mod support;
