@@ -15,6 +15,8 @@ mod store_support;
 mod threads;
 #[path = "../common/write_path.rs"]
 mod write_path;
+#[path = "../common/written.rs"]
+mod written;
 
 mod cm_03_every_fault;
 mod cm_04_group_commit;
@@ -43,6 +45,7 @@ mod po_poison;
 mod rc_01_open;
 mod rc_02_torn_tail;
 mod rc_03_two_damages;
+mod rc_04_any_damage;
 mod rc_04_inner_frames;
 mod rc_04_linear;
 mod rc_04_one_damaged_frame;
@@ -64,6 +67,7 @@ mod sg_03_roll_age;
 mod sg_07_preallocation;
 mod sg_roll;
 mod sh_03_missing_partitions;
+mod sim_disk;
 mod st_06_idle_files;
 mod st_06_store_descriptors;
 mod store_background;
@@ -75,6 +79,7 @@ mod store_no_sync_is_idle;
 mod store_retention;
 mod store_slow_disk;
 mod store_snapshot;
+mod wk_announcements;
 mod wr_02_sync_policy;
 mod wr_03_timers;
 mod wr_drain;

@@ -8,8 +8,8 @@ use narad_core::{
     log::inspect::{Inspected, inspect},
 };
 
+use super::case::Case;
 use crate::{
-    case::Case,
     common::codecs,
     disk::{DIR, Rig, read_ranges},
     written::Frame,

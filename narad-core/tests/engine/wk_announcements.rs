@@ -1,10 +1,4 @@
 //! Tests wake notifications: when they happen, who receives them, what they cost, and what they must not affect.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-
-#[path = "common/threads.rs"]
-mod threads;
-#[path = "common/write_path.rs"]
-mod write_path;
 
 use std::{
     path::Path,
@@ -21,8 +15,11 @@ use narad_core::{
     testkit::{CallKind, Failure, SimDisk},
 };
 use parking_lot::Mutex;
-use threads::{PATIENCE, bounded, runtime, wait};
-use write_path::{Bench, DIR, offset, options, payloads, record};
+
+use crate::{
+    threads::{PATIENCE, bounded, runtime, wait},
+    write_path::{Bench, DIR, offset, options, payloads, record},
+};
 
 /// Records the announcements that it gets.
 #[derive(Debug, Default)]

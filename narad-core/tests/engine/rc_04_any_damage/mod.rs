@@ -3,21 +3,15 @@
 //! `narad log verify` reports what is lost.
 //!
 //! `NARAD_SEED` sets the first seed, and `NARAD_CASES` the number of damaged directories that each test tries.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod case;
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../common/disk.rs"]
-mod disk;
 mod draw;
 mod judge;
-#[path = "../common/written.rs"]
-mod written;
 
 use case::Case;
 use draw::{Damage, Draw};
-use written::Written;
+
+use crate::written::Written;
 
 /// The number of damaged copies of each directory.
 const DAMAGES: u64 = 50;

@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use crate::{
-    draw::Damage,
-    written::{Frame, HEADER, Written},
-};
+use super::draw::Damage;
+use crate::written::{Frame, HEADER, Written};
 
 const MAGIC: [u8; 2] = [0xCA, 0xFE];
 /// The position of the stored length in a header.

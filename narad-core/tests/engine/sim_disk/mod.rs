@@ -1,12 +1,5 @@
 //! Tests of the simulated disk itself, because every crash test of the engine relies on it.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::disallowed_methods,
-    missing_docs,
-    reason = "a test"
-)]
+#![allow(clippy::disallowed_methods, reason = "a test")]
 
 mod faults;
 mod properties;
