@@ -14,7 +14,7 @@
 //! `NARAD` names another program to measure. `produce` compares it in turns with `NARAD_BEFORE`, if that is set.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a tool")]
 
-#[path = "../tests/simulated_s3/mod.rs"]
+#[path = "../tests/built/simulated_s3.rs"]
 mod simulated_s3;
 
 use std::{

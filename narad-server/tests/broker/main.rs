@@ -52,3 +52,8 @@ mod wake_http;
 fn session(broker: &narad_server::broker::Broker) -> narad_server::broker::Session {
     broker.session(narad_server::security::Caller::anybody())
 }
+mod config_layers;
+mod docs_plugins;
+mod field_slow_disk;
+mod ops_names;
+mod security_guesses;

@@ -1,13 +1,20 @@
-//! Tests of the built `narad` on real files: killed, without disk space or file descriptors, and with failing system
-//! calls.
+//! Tests of the built `narad` on real files: its commands, the manual's examples, and a broker that is killed, runs out
+//! of disk space or file descriptors, or meets failing system calls.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
+#[path = "../documented/mod.rs"]
+mod documented;
+#[path = "../http_support/mod.rs"]
+mod http_support;
 #[path = "../real_broker/mod.rs"]
 mod real_broker;
+#[path = "../saved/mod.rs"]
+mod saved;
+#[path = "../secured/mod.rs"]
+mod secured;
 #[cfg(feature = "bucket")]
-#[path = "../simulated_s3/mod.rs"]
 mod simulated_s3;
 
 mod backup;
@@ -17,9 +24,12 @@ mod bucket;
 mod bucket_damage;
 #[cfg(feature = "bucket")]
 mod bucket_troubles;
+mod cli;
 mod crash_children;
 mod crash_kill9;
 mod damaged_directory;
+#[cfg(target_os = "linux")]
+mod deaf_stderr;
 mod disk_full;
 mod few_descriptors;
 mod field_descriptors;
@@ -30,6 +40,10 @@ mod hung_fsync;
 mod local_topics;
 mod lone_message;
 mod missing_directory;
+#[cfg(feature = "otlp")]
+mod otlp;
+mod python_examples;
+mod readme;
 #[cfg(all(feature = "codec-aead", feature = "cluster", feature = "sqs"))]
 mod releases;
 mod repeated_requests;

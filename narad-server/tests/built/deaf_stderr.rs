@@ -1,8 +1,4 @@
 //! A broker that cannot write its log still accepts and keeps messages.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-#![cfg(target_os = "linux")]
-
-mod clean_env;
 
 use std::{
     fs::OpenOptions,
@@ -13,6 +9,8 @@ use std::{
     process::{Child, Command, Stdio},
     time::Duration,
 };
+
+use crate::clean_env;
 
 struct Killed(Child);
 

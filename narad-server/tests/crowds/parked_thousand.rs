@@ -1,19 +1,18 @@
 //! The built binary with thousands of consumers that wait on an idle topic. They use no CPU time, one message wakes one
 //! of them, and other clients are still served.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-#![cfg(target_os = "linux")]
-
-mod clean_env;
-mod real_broker;
 
 use std::time::Duration;
 
-use real_broker::{Broker, serve};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     io::AsyncWriteExt,
     net::TcpStream,
     time::{Instant, timeout},
+};
+
+use crate::{
+    clean_env,
+    real_broker::{self, Broker, serve},
 };
 
 const BOUND: Duration = Duration::from_secs(60);

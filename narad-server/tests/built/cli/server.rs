@@ -2,11 +2,8 @@
 
 use serde_json::json;
 
-use crate::{
-    http_support::Narad,
-    secured::Secured,
-    stub::{Answer, Stub, narad},
-};
+use super::stub::{Answer, Stub, narad};
+use crate::{http_support::Narad, secured::Secured};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_is_one_page_without_a_name_in_it() {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
 
-use crate::stub::{Answer, Asked, Stub};
+use super::stub::{Answer, Asked, Stub};
 
 /// Payloads as `/v1` returns them, with the original bytes.
 const PAYLOADS: [(&str, &[u8]); 5] = [
@@ -243,13 +243,13 @@ async fn a_broker_that_restarts_is_waited_for() {
         // The next consume loses its answer, and then no server listens for a moment.
         let (connection, _) = listener.accept().unwrap();
         read_request(&connection);
-        crate::stub::close(listener);
+        super::stub::close(listener);
         drop(connection);
         let listener = std::net::TcpListener::bind(&at).unwrap();
         answer_one(&listener, &batch(1));
         answer_one(&listener, r#"{"results":[{"status":204}]}"#);
     });
-    let ran = crate::stub::narad(&address, &["sub", "t", "--max", "2", "--raw"], b"").await;
+    let ran = super::stub::narad(&address, &["sub", "t", "--max", "2", "--raw"], b"").await;
     assert_eq!(
         (ran.status, &ran.stdout[..]),
         (0, &b"{\"a\": 1.0,  \"b\":[1]}\n 42 \n"[..]),
@@ -266,7 +266,7 @@ async fn a_broker_that_does_not_come_back_is_an_error() {
     let server = std::thread::spawn(move || {
         answer_one(&listener, &format!(r#"{{"messages":[{}]}}"#, message(0)));
     });
-    let ran = crate::stub::narad(&address, &["sub", "t", "--no-ack", "--raw", "--wait", "5s"], b"").await;
+    let ran = super::stub::narad(&address, &["sub", "t", "--no-ack", "--raw", "--wait", "5s"], b"").await;
     server.join().unwrap();
     assert_eq!(ran.status, 1);
     assert_eq!(ran.stdout, b"{\"a\": 1.0,  \"b\":[1]}\n", "what had come was written");

@@ -2,22 +2,18 @@
 //! wakes one consumer, later clients wait for a free connection, and the server still answers.
 //!
 //! Needs 4096 descriptors on each side. If the hard limit of open files is below 8400, the test says so and is skipped.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-#![cfg(target_os = "linux")]
-
-mod clean_env;
-mod real_broker;
 
 use std::{collections::BTreeSet, io::ErrorKind, net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use real_broker::{Broker, serve};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},
     time::timeout,
 };
+
+use crate::real_broker::{Broker, serve};
 
 const BOUND: Duration = Duration::from_secs(120);
 /// The default of `http.max_connections`.

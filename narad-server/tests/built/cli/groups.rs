@@ -2,10 +2,8 @@
 
 use serde_json::json;
 
-use crate::{
-    http_support::Narad,
-    stub::{self, Ran},
-};
+use super::stub::{self, Ran};
+use crate::http_support::Narad;
 
 /// Runs `narad` with these words. It must succeed.
 async fn narad(broker: &Narad, words: &str) -> Ran {

@@ -1,14 +1,12 @@
 //! The programs in examples/python run, and are short enough to copy.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-
-mod clean_env;
-mod documented;
-mod real_broker;
 
 use std::path::Path;
 
-use documented::can_run;
-use real_broker::{Broker, serve};
+use crate::{
+    clean_env,
+    documented::can_run,
+    real_broker::{Broker, serve},
+};
 
 /// Runs a program against a new broker, and returns what it prints.
 async fn run(program: &str) -> Option<String> {

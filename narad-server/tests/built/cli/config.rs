@@ -140,7 +140,7 @@ fn the_schema_takes_what_the_server_takes() {
 
 /// Returns the settings in the manual's tables: key, variable, default.
 fn documented() -> Vec<[String; 3]> {
-    let manual = include_str!("../../../docs/reference/configuration.md");
+    let manual = include_str!("../../../../docs/reference/configuration.md");
     let cell = |text: &str| text.trim().trim_matches('`').to_owned();
     manual
         .lines()

@@ -2,7 +2,7 @@
 
 use std::{net::TcpListener, time::Duration};
 
-use crate::stub::{Answer, Stub, narad};
+use super::stub::{Answer, Stub, narad};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_refusal_is_reported() {

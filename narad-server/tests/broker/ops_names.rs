@@ -1,5 +1,4 @@
 //! The dashboard, the alert rules and the documents name only metrics that exist.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{collections::BTreeSet, path::Path};
 

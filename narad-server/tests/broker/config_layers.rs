@@ -1,5 +1,4 @@
 //! Settings: which layer takes precedence, and which errors prevent the start.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{path::Path, time::Duration};
 

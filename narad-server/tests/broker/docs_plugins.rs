@@ -1,5 +1,4 @@
 //! Checks the error messages quoted in docs/reference/plugin-errors.md.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{
     fmt::Debug,
@@ -27,7 +26,7 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt},
 };
 
-const GUIDE: &str = include_str!("../../docs/reference/plugin-errors.md");
+const GUIDE: &str = include_str!("../../../docs/reference/plugin-errors.md");
 
 /// Asserts that the guide quotes this message in a block.
 #[track_caller]

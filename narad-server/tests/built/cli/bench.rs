@@ -8,10 +8,8 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{
-    http_support::Narad,
-    stub::{Answer, Stub},
-};
+use super::stub::{Answer, Stub};
+use crate::http_support::Narad;
 
 async fn broker(produce: impl Fn() -> Answer + Send + Sync + 'static) -> Stub {
     Stub::start(move |asked| {
@@ -38,7 +36,7 @@ async fn everything_produced_is_consumed_again_and_measured() {
     let address = narad.server.addr().to_string();
     let args =
         ["--json", "bench", "t", "--messages", "300", "--duration", "60s", "--size", "1KiB", "--consume"];
-    let ran = crate::stub::narad(&address, &args, b"").await;
+    let ran = super::stub::narad(&address, &args, b"").await;
     assert_eq!(ran.status, 0, "{}", ran.stderr);
     let phases = ran.objects();
     assert_eq!((&phases[0]["phase"], &phases[1]["phase"]), (&json!("produce"), &json!("consume")));
@@ -54,7 +52,7 @@ async fn everything_produced_is_consumed_again_and_measured() {
     let lag: u64 = described["partition_stats"].as_array().unwrap().iter().map(lag_of).sum();
     assert_eq!(lag, 0);
 
-    let ran = crate::stub::narad(&address, &["bench", "t", "--messages", "20", "--rate", "2000"], b"").await;
+    let ran = super::stub::narad(&address, &["bench", "t", "--messages", "20", "--rate", "2000"], b"").await;
     let text = ran.text();
     assert!(
         text.starts_with("produce: 20 messages in ") && text.contains("latency of a produce: p50 "),
@@ -75,7 +73,7 @@ async fn batches_are_counted_by_their_messages_and_timed_by_their_requests() {
     let address = narad.server.addr().to_string();
     let run = async |more: &[&str]| {
         let args = [&["--json", "bench", "t", "--duration", "60s", "--consume"], more].concat();
-        let ran = crate::stub::narad(&address, &args, b"").await;
+        let ran = super::stub::narad(&address, &args, b"").await;
         assert_eq!(ran.status, 0, "{}", ran.stderr);
         ran.objects()
     };
@@ -96,7 +94,7 @@ async fn batches_are_counted_by_their_messages_and_timed_by_their_requests() {
 
     let rated = ["bench", "t", "--messages", "90", "--batch", "30", "--rate", "300", "--connections", "1"];
     let began = std::time::Instant::now();
-    let text = crate::stub::narad(&address, &rated, b"").await.text();
+    let text = super::stub::narad(&address, &rated, b"").await.text();
     // The third batch is due when sixty messages are due.
     assert!(began.elapsed() >= std::time::Duration::from_millis(200), "{text}");
     assert!(text.starts_with("produce: 90 messages in ") && text.contains(" in batches of 30: "), "{text}");
@@ -188,7 +186,7 @@ async fn a_short_run_reports_no_more_than_its_rate() {
     let rated = ["--json", "bench", "t", "--messages", "1", "--rate", "1", "--connections", "1"];
 
     let phase: Value =
-        serde_json::from_str(&crate::stub::narad(stub.address(), &rated, b"").await.text()).unwrap();
+        serde_json::from_str(&super::stub::narad(stub.address(), &rated, b"").await.text()).unwrap();
 
     assert!(phase["messages"] == 1 && phase["messages_per_second"].as_f64().unwrap() <= 1.0, "{phase}");
 }
@@ -212,7 +210,7 @@ async fn connections_above_the_brokers_limit_are_left_out_and_the_limit_is_named
     narad.create("t").await;
     let args = ["--json", "bench", "t", "--messages", "500", "--connections", "40", "--consume"];
 
-    let ran = crate::stub::narad(&narad.url(""), &args, b"").await;
+    let ran = super::stub::narad(&narad.url(""), &args, b"").await;
 
     assert!(ran.status == 0 && ran.stderr.contains("http.max_connections"), "{}", ran.stderr);
     let phases = ran.objects();
@@ -310,7 +308,7 @@ async fn answers_of_a_proxy_are_read_in_each_framing_and_a_closed_connection_is_
         "--duration",
         "10m",
     ];
-    let ran = crate::stub::narad(&format!("http://ann:secret@{address}/base"), &args, b"").await;
+    let ran = super::stub::narad(&format!("http://ann:secret@{address}/base"), &args, b"").await;
 
     let phase = &ran.objects()[0];
     assert_eq!(phase["messages"], 8, "{phase}");
@@ -335,7 +333,7 @@ async fn connections_are_opened_before_a_message_needs_them() {
         counted.send(listener.incoming().take(3).flatten().count())
     });
 
-    crate::stub::narad(&address, &["bench", "t", "--messages", "1", "--connections", "3"], b"").await;
+    super::stub::narad(&address, &["bench", "t", "--messages", "1", "--connections", "3"], b"").await;
 
     assert_eq!(count.recv_timeout(std::time::Duration::from_secs(20)), Ok(3));
 }

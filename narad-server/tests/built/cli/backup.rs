@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::stub::{Answer, Stub};
+use super::stub::{Answer, Stub};
 
 fn backup(id: &str, state: &str) -> Value {
     json!({"id": id, "to": "/backups/monday", "state": state, "took_ms": 1, "files": 0, "total_bytes": 0,

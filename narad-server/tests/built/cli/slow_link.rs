@@ -11,7 +11,8 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{http_support::Narad, stub::narad};
+use super::stub::narad;
+use crate::http_support::Narad;
 
 /// Starts a proxy that passes on 10,000 bytes of answers a second. Returns its address, and all that clients send.
 async fn slow_link(broker: &Narad) -> (String, Arc<Mutex<String>>) {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::stub::{Answer, Asked, Stub, narad};
+use super::stub::{Answer, Asked, Stub, narad};
 
 const ACCEPTED: u16 = 202;
 
@@ -10,7 +10,7 @@ async fn accepting() -> Stub {
     Stub::start(|_| Answer::status(ACCEPTED)).await
 }
 
-fn last_object(ran: &crate::stub::Ran) -> serde_json::Value {
+fn last_object(ran: &super::stub::Ran) -> serde_json::Value {
     ran.objects().pop().unwrap()
 }
 
@@ -170,7 +170,7 @@ async fn a_line_whose_answer_is_lost_may_have_been_accepted() {
     // Reads one request and disappears without an answer, as after `kill -9`.
     let server = std::thread::spawn(move || {
         let (mut connection, _) = listener.accept().unwrap();
-        crate::stub::close(listener);
+        super::stub::close(listener);
         let mut request = Vec::new();
         while !request.ends_with(b"only") {
             let mut byte = [0];

@@ -1,10 +1,6 @@
 //! The built binary with an OTLP collector that works, and with several that fail.
-#![cfg(feature = "otlp")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
-mod clean_env;
-mod real_broker;
-#[path = "../../examples/otel/src/receiver.rs"]
+#[path = "../../../examples/otel/src/receiver.rs"]
 mod receiver;
 
 use std::{
@@ -16,8 +12,9 @@ use opentelemetry_proto::tonic::{
     common::v1::{KeyValue, any_value::Value},
     trace::v1::{Span, span::SpanKind},
 };
-use real_broker::{Broker, Client, serve};
 use receiver::{Manner, Received, Receiver};
+
+use crate::real_broker::{Broker, Client, serve};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";

@@ -1,17 +1,15 @@
 //! The two five-minute tours work as written, and the links of the manual lead somewhere.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-
-mod clean_env;
-mod documented;
-mod real_broker;
 
 use std::{fs, path::Path, process::Output};
 
-use documented::{ADDRESS, blocks, can_run};
-use real_broker::Broker;
+use crate::{
+    clean_env,
+    documented::{ADDRESS, blocks, can_run},
+    real_broker::Broker,
+};
 
-const README: &str = include_str!("../../README.md");
-const COMMAND: &str = include_str!("../../docs/use/command.md");
+const README: &str = include_str!("../../../README.md");
+const COMMAND: &str = include_str!("../../../docs/use/command.md");
 
 /// Returns the commands of the section with this heading.
 fn commands(page: &str, heading: &str) -> String {
@@ -78,7 +76,7 @@ async fn five_minutes_with_the_command() {
 fn ci_runs_the_test_command_of_the_readme() {
     let command = README.lines().find(|line| line.starts_with("cargo test")).unwrap();
 
-    assert!(include_str!("../../.ci/run").lines().any(|line| line.ends_with(command)), "{command}");
+    assert!(include_str!("../../../.ci/run").lines().any(|line| line.ends_with(command)), "{command}");
 }
 
 /// Returns the text of a page without its blocks of code.

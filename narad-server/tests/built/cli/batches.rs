@@ -4,10 +4,8 @@ use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::{Value, json};
 
-use crate::{
-    http_support::Narad,
-    stub::{Answer, Asked, Ran, Stub, narad},
-};
+use super::stub::{Answer, Asked, Ran, Stub, narad};
+use crate::http_support::Narad;
 
 /// Publishes `lines` from a file, to the topic `t`.
 async fn publish(address: &str, lines: &[String], options: &[&str]) -> Ran {

@@ -1,8 +1,5 @@
 //! Fsyncs that hang must not block the whole API. Health is answered within a tenth of a second, other topics work, and
 //! no unsynced message is acknowledged.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-
-mod clean_env;
 
 use std::{
     net::Ipv4Addr,
@@ -22,6 +19,8 @@ use narad_server::{
 };
 use reqwest::{Client, Method, Response};
 use tokio::net::TcpListener;
+
+use crate::clean_env;
 
 /// Longer than anything that a test waits for.
 const BOUND: Duration = Duration::from_secs(30);

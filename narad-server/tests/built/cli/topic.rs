@@ -2,10 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::{
-    http_support::Narad,
-    stub::{self, Answer, Stub},
-};
+use super::stub::{self, Answer, Stub};
+use crate::http_support::Narad;
 
 fn topic(name: &str) -> Value {
     json!({"name": name, "id": "00000000000000aa", "partitions": 3, "retention_ms": 604_800_000,

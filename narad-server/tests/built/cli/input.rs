@@ -4,12 +4,8 @@ use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 
-use crate::{
-    http_support::Narad,
-    saved::forms,
-    secured::ROOT_PASSWORD,
-    stub::{Answer, Stub, narad},
-};
+use super::stub::{Answer, Stub, narad};
+use crate::{http_support::Narad, saved::forms, secured::ROOT_PASSWORD};
 
 fn save(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> String {
     fs::write(dir.join(name), content).unwrap();

@@ -1,5 +1,4 @@
 //! The cost of password guesses. A guess counts even if the client does not wait for the answer.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 use std::{path::Path, sync::Arc, time::Duration};
 

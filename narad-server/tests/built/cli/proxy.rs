@@ -13,10 +13,8 @@ use axum::{
 };
 use serde_json::json;
 
-use crate::{
-    http_support::Narad,
-    stub::{Answer, Stub, narad},
-};
+use super::stub::{Answer, Stub, narad};
+use crate::http_support::Narad;
 
 /// What the proxy does with a request.
 #[derive(Debug, Clone, Copy)]

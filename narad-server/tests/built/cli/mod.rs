@@ -1,0 +1,20 @@
+//! Tests of the `narad` commands, run as processes.
+
+mod backup;
+mod batches;
+mod bench;
+mod config;
+mod groups;
+mod input;
+mod log;
+mod plugin;
+mod proxy;
+mod publish;
+mod self_signed;
+mod server;
+mod slow_link;
+mod stub;
+mod subscribe;
+mod topic;
+mod user;
+mod waiting;
