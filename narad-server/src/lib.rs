@@ -39,3 +39,19 @@ pub use narad_queue::{fanout, leases as queue};
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embed/plugins.md")]
 struct PluginGuide;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/embed/front-ends.md")]
+struct FrontEndGuide;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/embed/tutorial.md")]
+struct Tutorial;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+struct Readme;
+
+#[cfg(doctest)]
+#[doc = include_str!("../produce_log/README.md")]
+struct ProduceLogReadme;
