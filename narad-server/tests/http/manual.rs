@@ -1,11 +1,12 @@
 //! Runs every example in docs/reference/api with curl and compares the answers. Every route must have an example.
 //!
-//! `documented/mod.rs` describes the format of the examples.
+//! `documented/mod.rs` describes the format of the examples. Those in `console cluster` blocks show a cluster's answers.
+//! They run only to check that a single broker refuses them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    documented::{blocks, can_run, examples, same_body},
+    documented::{Example, blocks, can_run, examples, same_body},
     http_support::{Narad, contract},
 };
 
@@ -16,6 +17,24 @@ const PAGES: [&str; 4] = [
     include_str!("../../../docs/reference/api/messages.md"),
     include_str!("../../../docs/reference/api/admin.md"),
 ];
+
+const NO_CLUSTER: &str = "HTTP/1.1 404 Not Found\n\n{\"error\":\"this broker is no node of a cluster\"}";
+
+/// Returns the examples in the `console cluster` blocks of `page`.
+fn cluster_examples(page: &str) -> Vec<Example> {
+    examples(&page.replace("```console\n", "```text\n").replace("```console cluster\n", "```console\n"))
+}
+
+/// Returns the cluster's examples with the answer of a single broker. It serves only the list of members.
+fn refused_examples() -> Vec<Example> {
+    let refused = |example: Example| Example {
+        line: example.line,
+        command: example.command.replacen("curl -i ", "curl ", 1).replacen("curl ", "curl -i ", 1),
+        answer: NO_CLUSTER.to_owned(),
+    };
+    let all = PAGES.into_iter().flat_map(cluster_examples);
+    all.filter(|example| example.request().1 != "/v1/cluster/members").map(refused).collect()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_gets_the_answer_that_it_states() {
@@ -30,7 +49,7 @@ async fn every_example_gets_the_answer_that_it_states() {
     let (address, dir) = (narad.server.addr().to_string(), tempfile::tempdir().unwrap());
     tokio::task::spawn_blocking(move || {
         let mut known = BTreeMap::new();
-        for example in PAGES.into_iter().flat_map(examples) {
+        for example in PAGES.into_iter().flat_map(examples).chain(refused_examples()) {
             example.check(&address, dir.path(), &mut known);
         }
     })
@@ -48,8 +67,8 @@ fn every_curl_in_the_manual_is_an_example() {
 
 #[test]
 fn every_route_has_an_example() {
-    let shown: BTreeSet<(String, String)> =
-        PAGES.into_iter().flat_map(examples).map(|example| example.request()).collect();
+    let all = PAGES.into_iter().flat_map(examples).chain(PAGES.into_iter().flat_map(cluster_examples));
+    let shown: BTreeSet<(String, String)> = all.map(|example| example.request()).collect();
     let missing: Vec<String> = routes()
         .into_iter()
         .filter(|(method, route)| {
