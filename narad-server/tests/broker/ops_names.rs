@@ -37,10 +37,14 @@ fn every_series_that_is_named_exists() {
         "operate/backup",
         "operate/bucket",
         "operate/cluster",
+        "operate/containers",
         "operate/observability",
         "operate/troubleshooting",
+        "reference/bucket",
+        "reference/cluster",
         "reference/limits",
         "reference/metrics",
+        "reference/telemetry",
     ];
     let pages = pages.map(|page| format!("docs/{page}.md"));
     for file in pages.iter().map(String::as_str).chain(["ops/alerts.yml", "ops/grafana-dashboard.json"]) {

@@ -15,7 +15,7 @@ const COMMAND: &str = include_str!("../../../docs/use/command.md");
 fn commands(page: &str, heading: &str) -> String {
     let (_, section) = page.split_once(&format!("\n## {heading}\n")).expect("the section is there");
     let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
-    blocks(section, "").into_iter().map(|(_, text)| text).collect()
+    blocks(section, "sh").into_iter().map(|(_, text)| text).collect()
 }
 
 fn start(home: &Path) -> Broker {

@@ -1,4 +1,4 @@
-//! Runs every example in docs/reference/api with curl and compares the answers. Every route must have an example.
+//! Runs every example in docs/reference/api and docs/use with curl and compares the answers. Every route must have an example.
 //!
 //! `documented/mod.rs` describes the format of the examples. Those in `console cluster` blocks show a cluster's answers.
 //! They run only to check that a single broker refuses them.
@@ -17,6 +17,10 @@ const PAGES: [&str; 4] = [
     include_str!("../../../docs/reference/api/messages.md"),
     include_str!("../../../docs/reference/api/admin.md"),
 ];
+
+/// The guides, in the same order. They need a broker of their own.
+const GUIDES: [&str; 2] =
+    [include_str!("../../../docs/use/producing.md"), include_str!("../../../docs/use/consuming.md")];
 
 const NO_CLUSTER: &str = "HTTP/1.1 404 Not Found\n\n{\"error\":\"this broker is no node of a cluster\"}";
 
@@ -38,6 +42,17 @@ fn refused_examples() -> Vec<Example> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_gets_the_answer_that_it_states() {
+    check(PAGES.into_iter().flat_map(examples).chain(refused_examples()).collect()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_example_of_the_guides_gets_the_answer_that_it_states() {
+    check(GUIDES.into_iter().flat_map(examples).collect()).await;
+}
+
+/// Runs examples in their order against a new broker.
+async fn check(examples: Vec<Example>) {
+    assert!(!examples.is_empty());
     if !can_run("curl") {
         return;
     }
@@ -49,7 +64,7 @@ async fn every_example_gets_the_answer_that_it_states() {
     let (address, dir) = (narad.server.addr().to_string(), tempfile::tempdir().unwrap());
     tokio::task::spawn_blocking(move || {
         let mut known = BTreeMap::new();
-        for example in PAGES.into_iter().flat_map(examples).chain(refused_examples()) {
+        for example in examples {
             example.check(&address, dir.path(), &mut known);
         }
     })

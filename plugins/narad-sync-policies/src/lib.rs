@@ -1,7 +1,7 @@
 //! Sync policies for narad logs. They decide when to sync records that were appended but not committed, and how long a
 //! commit waits for others.
 //!
-//! A commit always syncs, whatever the policy. A crash can only lose records that were appended with [`Log::append`].
+//! A commit always syncs, whatever the policy. A crash can only lose records that were appended with `Log::append`.
 //!
 //! | name | a crash of the process loses | a power loss, or a crash of the system, loses | configuration |
 //! | --- | --- | --- | --- |
@@ -25,8 +25,6 @@
 //! assert_eq!(policy.name(), "adaptive");
 //! # Ok::<(), narad_core::plugin::RegistryError>(())
 //! ```
-//!
-//! [`Log::append`]: https://docs.rs/narad-core/latest/narad_core/log/struct.Log.html#method.append
 
 mod adaptive;
 mod budget;
