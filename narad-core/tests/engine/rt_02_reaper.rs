@@ -5,10 +5,14 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     format::Batch,
     log::Log,
+    store::StoreOptions,
     testkit::{CallKind, Fault, Gate},
 };
 
-use crate::store_support::{Bench, TakeAll, at, p, topic};
+use crate::{
+    store_support::{Bench, TakeAll, at, p, topic},
+    threads::bounded,
+};
 
 fn commit(log: &Log) {
     log.commit(Batch::of(b"key", b"payload")).unwrap();
@@ -17,7 +21,11 @@ fn commit(log: &Log) {
 #[test]
 fn rt_02_a_reaper_that_hangs_is_replaced_and_the_other_logs_are_swept() {
     let bench = Bench::new(1);
-    let store = bench.open();
+    let mut options = StoreOptions::default();
+    // Any other thread that is at work when the clock jumps would count as hung too.
+    options.cold_walk = None;
+    options.codec_maintenance = Duration::from_secs(3600);
+    let store = bench.open_with(options);
     let logs: Vec<_> = ["one", "other"]
         .map(|name| {
             let mut spec = topic(name, 1);
@@ -38,7 +46,15 @@ fn rt_02_a_reaper_that_hangs_is_replaced_and_the_other_logs_are_swept() {
     // The watch thread does the same every few seconds.
     store.tick();
     assert_eq!(store.counts().reaper_restarts, 1);
-    let swept = logs.iter().filter(|log| log.oldest_offset() == at(2)).count();
+    // Either the tick or the new reaper has taken the sweep.
+    let swept = bounded(move || {
+        loop {
+            match logs.iter().filter(|log| log.oldest_offset() == at(2)).count() {
+                0 => std::thread::yield_now(),
+                swept => break swept,
+            }
+        }
+    });
     assert_eq!(swept, 1, "the log that it does not hang on");
     // A hung reaper is replaced only once.
     bench.clock.advance(Duration::from_secs(10));
