@@ -7,7 +7,7 @@ use narad_core::format::{
 };
 use narad_fuzz::golden::GOLDEN;
 
-use crate::DECODER_TIME;
+use crate::inputs::{drawn, fixed_bytes};
 
 const HEADER: usize = 36;
 
@@ -19,13 +19,15 @@ fn fuzz_ahead() {
             check_slots(bytes);
         }
     }
-    check!().with_test_time(DECODER_TIME).with_max_len(3 * AHEAD_SLOT_LEN).for_each(|input: &[u8]| {
+    let target = |input: &[u8]| {
         check_eight_bytes(input);
         check_eight_bytes(input.get(..8).unwrap_or_default());
         check_slots(input);
         check_slots(&made_valid(input));
         check_encoding(input);
-    });
+    };
+    fixed_bytes(3 * AHEAD_SLOT_LEN, target);
+    check!().with_iterations(drawn()).with_max_len(3 * AHEAD_SLOT_LEN).for_each(target);
 }
 
 fn check_eight_bytes(bytes: &[u8]) {

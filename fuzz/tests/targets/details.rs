@@ -3,14 +3,14 @@
 use bolero::check;
 use narad_core::format::DetailsRecord;
 
-use crate::DECODER_TIME;
+use crate::inputs::{drawn, fixed_bytes};
 
 /// Magic, sequence, length and CRC.
 const HEADER: usize = 28;
 
 #[test]
 fn fuzz_details() {
-    check!().with_test_time(DECODER_TIME).with_max_len(512).for_each(|input: &[u8]| {
+    let target = |input: &[u8]| {
         check_decoding(input);
         // Any input is content. The first bytes of it say what is damaged.
         let sequence = u64::from(input.first().copied().unwrap_or_default());
@@ -24,7 +24,9 @@ fn fuzz_details() {
         let at = usize::from(*at) % bytes.len();
         bytes[at] ^= bits;
         assert_eq!(DetailsRecord::decode(&bytes), None, "byte {at} is damaged");
-    });
+    };
+    fixed_bytes(512, target);
+    check!().with_iterations(drawn()).with_max_len(512).for_each(target);
 }
 
 fn check_decoding(bytes: &[u8]) {

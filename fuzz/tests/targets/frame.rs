@@ -7,7 +7,7 @@ use narad_core::format::{
 };
 use narad_fuzz::{golden::GOLDEN, harm::make_valid, slow::candidates};
 
-use crate::DECODER_TIME;
+use crate::inputs::{drawn, fixed_bytes};
 
 #[test]
 fn fuzz_frame() {
@@ -16,11 +16,13 @@ fn fuzz_frame() {
             check_frame(&bytes[frame.at.clone()]);
         }
     }
-    check!().with_test_time(DECODER_TIME).with_max_len(256).for_each(|input: &[u8]| {
+    let target = |input: &[u8]| {
         check_frame(input);
         check_frame(&plausible(input));
         check_extended(input);
-    });
+    };
+    fixed_bytes(256, target);
+    check!().with_iterations(drawn()).with_max_len(256).for_each(target);
 }
 
 /// Turns the input into a frame with valid fields and a valid CRC, which random input never has.

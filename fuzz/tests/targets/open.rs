@@ -14,16 +14,16 @@ use narad_fuzz::{
     slow::{Records, Scan},
 };
 
-use crate::DIRECTORY_TIME;
+use crate::inputs::{drawn, fixed_values};
 
 #[test]
 fn fuzz_open() {
     Start::all().for_each(|start| check_open(start, &[]));
     let harms = produce::<Vec<DirHarm>>().with().len(1usize..7);
-    check!()
-        .with_generator((produce::<Start>(), harms))
-        .with_test_time(DIRECTORY_TIME)
-        .for_each(|(start, harms)| check_open(*start, harms));
+    let inputs = (produce::<Start>(), harms);
+    let target = |(start, harms): &(Start, Vec<DirHarm>)| check_open(*start, harms);
+    fixed_values(&inputs, target);
+    check!().with_generator(inputs).with_iterations(drawn()).for_each(target);
 }
 
 fn check_open(start: Start, harms: &[DirHarm]) {

@@ -15,7 +15,7 @@ use narad_fuzz::{
     rig::Rig,
 };
 
-use crate::DIRECTORY_TIME;
+use crate::inputs::{drawn, fixed_values};
 
 const DATA: &str = "/data";
 const PARTITION: &str = "/data/topics/orders/p00000";
@@ -25,10 +25,10 @@ const P: PartitionId = PartitionId(0);
 fn fuzz_position() {
     Start::all().for_each(|start| check_position(start, &[]));
     let harms = produce::<Vec<DirHarm>>().with().len(1usize..7);
-    check!()
-        .with_generator((produce::<Start>(), harms))
-        .with_test_time(DIRECTORY_TIME)
-        .for_each(|(start, harms)| check_position(*start, harms));
+    let inputs = (produce::<Start>(), harms);
+    let target = |(start, harms): &(Start, Vec<DirHarm>)| check_position(*start, harms);
+    fixed_values(&inputs, target);
+    check!().with_generator(inputs).with_iterations(drawn()).for_each(target);
 }
 
 fn check_position(start: Start, harms: &[DirHarm]) {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use narad_core::format::{Batch, FULL_RECORD_VERSION, Offset, RECORD_VERSION, Record, split_records};
 use narad_fuzz::{golden::GOLDEN, slow::candidates};
 
-use crate::DECODER_TIME;
+use crate::inputs::{drawn, fixed_bytes};
 
 #[test]
 fn fuzz_record() {
@@ -14,7 +14,7 @@ fn fuzz_record() {
             check_records(&bytes[frame.at.start + 27..frame.at.end], frame.header.count);
         }
     }
-    check!().with_test_time(DECODER_TIME).with_max_len(512).for_each(|input: &[u8]| {
+    let target = |input: &[u8]| {
         let Some((count, rest)) = input.split_first_chunk::<4>() else { return };
         let count = u32::from_le_bytes(*count);
         check_records(rest, count);
@@ -35,7 +35,9 @@ fn fuzz_record() {
             framed.extend_from_slice(record);
         }
         check_records(&framed, rest.len().min(8) as u32);
-    });
+    };
+    fixed_bytes(512, target);
+    check!().with_iterations(drawn()).with_max_len(512).for_each(target);
 }
 
 fn check_records(raw: &[u8], count: u32) {

@@ -16,7 +16,7 @@ use narad_fuzz::{
     slow::{Records, Scan, chain},
 };
 
-use crate::DIRECTORY_TIME;
+use crate::inputs::{drawn, fixed_values};
 
 #[test]
 fn fuzz_scan() {
@@ -24,13 +24,14 @@ fn fuzz_scan() {
         check_segment(bytes.to_vec());
     }
     let harms = produce::<Vec<Harm>>().with().len(0usize..6);
-    check!().with_generator((produce::<Source>(), harms)).with_test_time(DIRECTORY_TIME).for_each(
-        |(source, harms)| {
-            let mut bytes = source.bytes().to_vec();
-            harms.iter().for_each(|harm| harm.apply(&mut bytes));
-            check_segment(bytes);
-        },
-    );
+    let inputs = (produce::<Source>(), harms);
+    let target = |(source, harms): &(Source, Vec<Harm>)| {
+        let mut bytes = source.bytes().to_vec();
+        harms.iter().for_each(|harm| harm.apply(&mut bytes));
+        check_segment(bytes);
+    };
+    fixed_values(&inputs, target);
+    check!().with_generator(inputs).with_iterations(drawn()).for_each(target);
 }
 
 /// Returns the records that were served.
