@@ -5,11 +5,14 @@
   boto3   our tests with boto3 (JSON protocol): under --dev, with signatures, and over TLS
   query   the same tests with botocore 1.31.80 (query protocol), and the AWS CLI 1
   cli     the AWS CLI 2: under --dev, and with signatures over TLS
-  rust    our test with aws-sdk-sqs, with signatures
   node    our tests with @aws-sdk/client-sqs and sqs-consumer: under --dev, and with signatures over TLS
   celery  Celery does every task while workers and brokers are killed. NARAD_SEED repeats a plan of kills
 
-The part `terraform` runs only when it is named, because its AWS provider takes 1.3 GB. OpenTofu creates, changes and destroys queues.
+These run only when they are named:
+
+  rust       our test with aws-sdk-sqs, with signatures. The SDK takes minutes to compile, so `.ci/apart` says when
+  terraform  OpenTofu creates, changes and destroys queues. Its AWS provider takes 1.3 GB
+
 Longer runs: `bash .ci/sqs celery --tasks 10000`, also with `--nodes 3`, which needs etcd and SeaweedFS as `.ci/cluster` does.
 """
 
@@ -186,7 +189,7 @@ def main() -> None:
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"there is no part {', '.join(unknown)}")
 
-    parts = options.parts or [name for name in PARTS if name != "terraform"]
+    parts = options.parts or [name for name in PARTS if name not in ("rust", "terraform")]
     if "rust" in parts:
         # Its build would disturb the suites that measure time. The part reports a failure.
         with contextlib.suppress(Missing, subprocess.CalledProcessError):
