@@ -44,6 +44,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns true if the bucket lacks an object, and false if it has one that cannot be understood.
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(self, Self::Damaged { reason, .. } if reason.starts_with("is missing"))
+    }
+
     /// Returns false if the store did not answer, so that the same call may succeed later.
     pub fn is_lasting(&self) -> bool {
         match self {

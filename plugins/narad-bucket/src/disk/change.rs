@@ -6,7 +6,8 @@ use prost::{Message, Oneof};
 /// The payload of a log entry: a run of consecutive changes.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Changes {
-    /// The number of the first change. Numbering continues across owners.
+    /// The number of the first change. Numbering continues across owners. In the confirmation of a checkpoint, it is the
+    /// first change that the checkpoint lacks, or 0 from an older release.
     #[prost(uint64, tag = "1")]
     pub(super) first: u64,
     /// The time of the changes, in Unix milliseconds.

@@ -91,7 +91,8 @@ impl Shared {
             }
         };
         // Fails if another process has taken over, because that process does not know this checkpoint.
-        let confirmation = Changes { checkpoint: Some(at.slot), ..Changes::default() };
+        let confirmation =
+            Changes { first: moment.next_change, checkpoint: Some(at.slot), ..Changes::default() };
         let confirmed = self.log.append_patiently(&confirmation.encode_to_vec()).await?;
         self.adopt(&moment, confirmed);
         self.objects.lock().supersede(at, base, &used, &self.log.names);

@@ -27,7 +27,7 @@ const SMALL_FETCH: u64 = 1 << 20;
 const LEAST_FETCHES: u64 = 16;
 const BYTES_PER_WAIT: u64 = 4 << 20;
 /// The end of the name of a copy while it is fetched.
-const UNFINISHED: &str = ".fetched";
+pub(super) const UNFINISHED: &str = ".fetched";
 
 /// An open local copy.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use narad_core::disk::OpenMode;
 
 use super::{
     blocking::{block_on, run_blocking},
-    state::Shared,
+    state::{Shared, State},
     tree::{CopyId, FileState},
 };
 
@@ -122,14 +122,22 @@ impl Shared {
         }
     }
 
-    /// Removes a local copy. Its handles go on with memory and the bucket. Returns false if the file is gone, or if the
-    /// bucket lacks some of its bytes.
+    /// Removes a local copy. Its handles go on with memory and the bucket. Returns false if the file is gone, if the
+    /// bucket lacks some of its bytes, or if the inventory cannot be removed.
     pub(super) fn drop_copy(&self, file: u64, id: CopyId) -> bool {
         let _names = self.names.lock();
         let _changing = self.lock_of(file).write();
+        let must_stay = |state: &State| {
+            self.log.loss().is_some() || state.tree.file(file).is_none_or(|file| state.is_original(file))
+        };
+        // A copy that stays must not cost the inventory.
+        if must_stay(&self.state.lock()) {
+            return false;
+        }
         let (path, is_open) = {
+            let Ok(_no_inventory) = self.withdraw_inventory() else { return false };
             let mut state = self.state.lock();
-            if self.log.loss().is_some() || state.tree.file(file).is_none_or(|file| state.is_original(file)) {
+            if must_stay(&state) {
                 return false;
             }
             let Some(file) = state.tree.file_mut(file).filter(|file| file.copy == Some(id)) else {

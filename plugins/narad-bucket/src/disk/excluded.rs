@@ -242,7 +242,7 @@ mod tests {
     use super::*;
     use crate::{
         BucketDisk, Local, Options,
-        disk::tests::content_of,
+        disk::tests::{content_of, is_from_a_loss},
         testkit::{Faults, SimBucket},
     };
 
@@ -274,6 +274,7 @@ mod tests {
             match Shared::take_over(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await {
                 Ok(shared) => return BucketDisk { shared, tasks: Vec::new() },
                 Err(Error::Damaged { at, reason }) => panic!("{at} {reason}"),
+                Err(error) if is_from_a_loss(&error) => panic!("{error}"),
                 Err(_) => sleep(Duration::from_millis(100)).await,
             }
         }

@@ -19,6 +19,8 @@ use crate::{Entries, Error, Position, SharedLog, store};
 const READS: usize = 32;
 /// The most bytes of segments that are preloaded. The rest is fetched when its log opens.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };
+/// The reason in the error for a lost data object.
+pub(super) const MISSING_DATA: &str = "is missing from the bucket's folder `data`";
 
 /// The state of the directory as read from the bucket.
 #[derive(Default)]
@@ -63,7 +65,11 @@ impl Found {
         Ok(found)
     }
 
-    fn apply(&mut self, at: Position, Changes { first, unix_ms, changes, .. }: Changes) -> Result<(), Error> {
+    pub(super) fn apply(
+        &mut self,
+        at: Position,
+        Changes { first, unix_ms, changes, .. }: Changes,
+    ) -> Result<(), Error> {
         let damaged = |reason| Error::Damaged { at, reason };
         for (number, change) in (first..).zip(changes) {
             // An entry can be in the log twice, and the checkpoint can already cover part of the first entry.
@@ -78,6 +84,17 @@ impl Found {
             self.next += 1;
         }
         Ok(())
+    }
+
+    /// Fails if the bucket lacks a piece that [`preload`](Self::preload) leaves out, of a file that is no segment.
+    pub(super) async fn check_large_pieces(&self, log: &SharedLog) -> Result<(), Error> {
+        let files = self.tree.files().filter(|(_, file)| !file.is_segment());
+        let large = files.flat_map(|(_, file)| file.extents.pieces()).filter(|piece| piece.len() >= SMALL);
+        let objects = large.map(|piece| piece.object).collect();
+        match log.missing_data(objects).await.map_err(Error::Unavailable)? {
+            Some(object) => log.required(Ok(None), object, MISSING_DATA).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Reads the small pieces that a start needs into memory, with one request for all that share an object. Leaves
@@ -115,10 +132,7 @@ async fn load(log: &SharedLog, object: Position, pieces: Vec<&Piece>) -> Result<
         return Ok(());
     };
     let read = store::read_range(&*log.store, &log.names.data(object), all.clone(), log.deadline()).await;
-    let found = Span {
-        at: all.start,
-        bytes: log.required(read, object, "is missing from the bucket's folder `data`").await?,
-    };
+    let found = Span { at: all.start, bytes: log.required(read, object, MISSING_DATA).await? };
     for (piece, range) in pieces.iter().zip(ranges()) {
         // A piece that fails its check is read again when it is used.
         if let Some(content) = found.get(&range).filter(|content| piece.is(content)) {

@@ -111,15 +111,16 @@ impl BucketDisk {
     }
 
     /// Takes the directory over from its owner, if it has one, and brings the local copy up to date. If the bucket has
-    /// nothing below `prefix`, the content of the local directory goes there first.
+    /// nothing below `prefix`, the content of the local directory goes there first. So it does if the bucket has lost an
+    /// object, and the directory is a complete copy from the last owner, written since the machine started.
     ///
     /// Must be called within a tokio runtime with more than one thread. The calls of the disk may block; do not call
     /// them in async code.
     ///
     /// # Errors
-    /// The errors of [`SharedLog::take_over`], and `Directory` if the local directory cannot be used, or is ahead of
-    /// the bucket. Once this call has stopped the old owner,
-    /// it waits for a store that does not answer, so that no retry stops an owner again.
+    /// The errors of [`SharedLog::take_over`], and `Directory` if the local directory cannot be used, is ahead of
+    /// the bucket, or cannot replace a lost object. Once this call has stopped the old owner, it waits for a store that
+    /// does not answer, so that no retry stops an owner again.
     pub async fn open(
         local: Local,
         store: Arc<dyn ObjectStore>,
@@ -260,6 +261,9 @@ impl Disk for BucketDisk {
         if shared.is_kept_dir(&to_name) && shared.state.lock().tree.children(&to_name).next().is_some() {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
+        if shared.get(&to_name).is_some() {
+            shared.take_inventory();
+        }
         let moved = shared.in_kept_dir(parent_of(to), || shared.local.rename(from, to));
         if self.unless_copy_is_missing(&from_name, moved)?.is_none() && shared.find(&to_name).is_some() {
             if_there(shared.local.remove_file(to))?;
@@ -271,6 +275,7 @@ impl Disk for BucketDisk {
         let shared = &self.shared;
         let Some(name) = shared.name_of(path)? else { return shared.local.remove_file(path) };
         let _names = shared.names.lock();
+        shared.take_inventory();
         self.unless_copy_is_missing(&name, shared.local.remove_file(path))?;
         shared.record(Kind::Remove(name))
     }
@@ -287,6 +292,7 @@ impl Disk for BucketDisk {
                 if_there(shared.local.remove_file(&path.join(entry.name)))?;
             }
         }
+        shared.take_inventory();
         self.unless_copy_is_missing(&name, shared.local.remove_dir(path))?;
         shared.record(Kind::Remove(name))
     }

@@ -22,6 +22,7 @@
 //!
 //! If the bucket loses objects, or goes back to an earlier state of the running session, syncs wait until a checkpoint
 //! has stored everything again from memory and the local copies. A start refuses a bucket that is behind its directory.
+//! A start that misses an object stores all local files again, if it can prove that they are complete and the newest.
 
 mod audit;
 mod blocking;
@@ -37,12 +38,14 @@ mod file;
 mod found;
 mod handle;
 mod held;
+mod inventory;
 mod local_file;
 mod manifest;
 mod note;
 mod objects;
 mod piece;
 mod plan;
+mod rebuild;
 mod reconcile;
 mod restore;
 mod send;

@@ -1,7 +1,8 @@
 //! The local file `BUCKET`: records which bucket the directory is a copy of, and how far that bucket had got.
 //!
 //! Its first line has the bucket and the session. Its second line has the progress of that session. That line is
-//! rewritten after each entry without a sync, so after a power loss it can be older or damaged.
+//! rewritten after each entry without a sync, so after a power loss it can be older or damaged. A third line, if there is
+//! one, has the [`Inventory`].
 //!
 //! The file is locked as long as the directory is open.
 
@@ -9,6 +10,7 @@ use std::{io, path::Path};
 
 use narad_core::disk::{Disk, File, FileExt};
 
+use super::inventory::Inventory;
 use crate::progress::Progress;
 
 /// The broker refuses a directory with this file if it is started without a bucket.
@@ -21,6 +23,8 @@ pub(super) struct Note {
     /// The last session that opened the directory, or 0.
     pub(super) session: u64,
     pub(super) progress: Option<Progress>,
+    /// Only [`NoteFile::set_inventory`] writes it.
+    pub(super) inventory: Option<Inventory>,
 }
 
 /// The locked file of an open directory.
@@ -38,6 +42,18 @@ impl NoteFile {
         let (line, at) = (second_line(self.note.session, progress), first_line(&self.note).len());
         self.file.write_all_at(line.as_bytes(), at as u64).map_err(|(_, error)| error)
     }
+
+    /// Writes or removes the third line, without a sync.
+    pub(super) fn set_inventory(&self, inventory: Option<Inventory>) -> io::Result<()> {
+        let at =
+            (first_line(&self.note).len() + second_line(self.note.session, self.note.progress).len()) as u64;
+        match inventory {
+            Some(inventory) => {
+                self.file.write_all_at(third_line(inventory).as_bytes(), at).map_err(|(_, error)| error)
+            }
+            None => self.file.set_len(at),
+        }
+    }
 }
 
 /// Locks the directory.
@@ -53,12 +69,16 @@ pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
         return Ok(None);
     }
     let text = String::from_utf8_lossy(&bytes);
-    let (first, second) = text.split_once('\n').unwrap_or((&text, ""));
+    let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
+    let (second, third) = rest.split_once('\n').unwrap_or((rest, ""));
     // Format 2 has no checksum.
     let fields = if first.contains(" #") { checked(first) } else { Some(first.trim_end()) };
     let note = fields.and_then(|fields| fields.split_once(' ')).and_then(|(bucket, session)| {
         let session = session.parse().ok()?;
-        Some(Note { bucket: bucket.to_owned(), session, progress: progress_in(second, session) })
+        let progress = progress_in(second, session);
+        // Only the progress tells this session from another one with its number.
+        let inventory = progress.and(inventory_in(third));
+        Some(Note { bucket: bucket.to_owned(), session, progress, inventory })
     });
     note.map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file BUCKET is damaged"))
 }
@@ -66,6 +86,18 @@ pub(super) fn read(file: &dyn File) -> io::Result<Option<Note>> {
 fn progress_in(line: &str, session: u64) -> Option<Progress> {
     let (identity, entries) = checked(line)?.strip_prefix(&format!("{session} "))?.split_once(' ')?;
     Some(Progress { identity: identity.parse().ok()?, entries: entries.parse().ok()? })
+}
+
+fn inventory_in(line: &str) -> Option<Inventory> {
+    let mut fields = checked(line)?.split(' ');
+    let mut next = || fields.next()?.parse().ok();
+    Some(Inventory {
+        boot: next()?,
+        trusted_from: next()?,
+        changes: next()?,
+        names: next()?,
+        absent: next()?,
+    })
 }
 
 /// Returns the fields of a line whose checksum is right.
@@ -92,6 +124,12 @@ fn second_line(session: u64, progress: Option<Progress>) -> String {
     progress.map(fields).unwrap_or_default()
 }
 
+/// Its length never changes.
+fn third_line(Inventory { boot, trusted_from, changes, names, absent }: Inventory) -> String {
+    line(&format!("{boot:020} {trusted_from:020} {changes:020} {names:020} {absent:020}"))
+}
+
+/// Writes the first two lines durably, and removes the inventory.
 pub(super) fn write(file: &dyn File, note: &Note) -> io::Result<()> {
     let text = first_line(note) + &second_line(note.session, note.progress);
     file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| error)?;

@@ -33,7 +33,7 @@ impl Keep {
 }
 
 /// Returns what a local directory holds, except for the files that belong to the machine.
-pub(super) fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, Metadata)>> {
+pub(super) fn walk_all(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, Metadata)>> {
     let mut found = Vec::new();
     for entry in disk.list(root)? {
         let name = entry.name.to_str().ok_or_else(|| io::Error::other("a name is not valid UTF-8"))?;
@@ -41,7 +41,12 @@ pub(super) fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, 
             found.extend(excluded::walk(disk, root, name)?);
         }
     }
-    // Directories that were excluded from a previous bucket are included in this one.
+    Ok(found)
+}
+
+/// Like [`walk_all`], for a new bucket. Directories that were excluded from a previous bucket are included in this one.
+pub(super) fn files_of(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(String, Metadata)>> {
+    let found = walk_all(disk, root)?;
     for (path, _) in found.iter().filter(|(_, metadata)| metadata.kind == FileKind::Directory) {
         excluded::unmark(disk, &root.join(path))?;
     }

@@ -8,9 +8,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Local, excluded,
-    found::Found,
+    found::{Found, MISSING_DATA},
     held::Held,
+    inventory::boot_of,
     note::{self, Note, NoteFile},
+    rebuild,
     reconcile::{Keep, files_of, reconcile},
     state::{Shared, State, is_local_only},
 };
@@ -42,7 +44,8 @@ struct Read {
     found: Found,
     /// See [`Note::bucket`].
     bucket: String,
-    keep: Keep,
+    /// `None` if the bucket has lost an object, and `found` has the local files in its place.
+    keep: Option<Keep>,
 }
 
 impl Shared {
@@ -60,10 +63,14 @@ impl Shared {
         let (log, take_over) = TakeOver::begin(store, Names::new(prefix), &options).await?;
         let log = Arc::new(log);
         let (Read { mut found, bucket, keep }, heartbeat) =
-            read_patiently(&log, take_over, &files, &options).await?;
+            read_patiently(&log, take_over, &local, &files, &options).await?;
         let mut originals = Vec::new();
-        match &files {
-            LocalFiles::CopySince(last) => {
+        let boot = boot_of(&*disk);
+        let mut trusted_from = 0;
+        match (&files, keep) {
+            // The note stays as it is, so that the next start can repeat the rebuild.
+            (LocalFiles::CopySince(_), None) => log.writer.lock().await.needed = found.log_end,
+            (LocalFiles::CopySince(last), Some(keep)) => {
                 // If this process dies now, the next one must know that the local files are not originals.
                 note::write(&*note, &Note { bucket: bucket.clone(), ..last.clone() }).map_err(local_error)?;
                 disk.sync_dir(&dir).map_err(local_error)?;
@@ -71,8 +78,12 @@ impl Shared {
                 let may_be_ahead = last.progress.is_none() && (last.session == 0 || keep != Keep::Sealed);
                 originals =
                     reconcile(&*disk, &dir, &mut found.tree, keep, may_be_ahead).map_err(local_error)?;
+                if found.tree.files().any(|(_, file)| file.is_segment() && file.copy.is_some()) {
+                    let holds = last.inventory.filter(|last| Some(last.boot) == boot && keep != Keep::Sealed);
+                    trusted_from = holds.map_or(found.next, |last| last.trusted_from);
+                }
             }
-            LocalFiles::Original => found.tree.add(files_of(&*disk, &dir).map_err(local_error)?),
+            (LocalFiles::Original, _) => found.tree.add(files_of(&*disk, &dir).map_err(local_error)?),
         }
         for name in originals {
             found.tree.add(excluded::walk(&*disk, &dir, &name).map_err(local_error)?);
@@ -80,16 +91,20 @@ impl Shared {
         let Found { tree, next, log_end, log_size, checkpoints, .. } = found;
         let held = Held::new(log_size, Arc::clone(&options.held_bytes));
         let state = State { tree, next, stored: next, promised: next, log_end, held, ..State::default() };
-        let opened = Note { bucket, session: log.session, progress: Some(log.progress().await) };
+        let opened =
+            Note { bucket, session: log.session, progress: Some(log.progress().await), inventory: None };
         let shared =
             Self::new(local, NoteFile { file: note, note: opened.clone() }, (log, heartbeat), state, options);
         shared.objects.lock().needed_checkpoints = checkpoints;
-        if let LocalFiles::Original = files {
+        if matches!(files, LocalFiles::Original) || keep.is_none() {
             // The bucket lacks the existing local files until this is done.
             shared.checkpoint().await?;
         }
         let progress = Some(shared.log.progress().await);
         note::write(&*shared.note.file, &Note { progress, ..opened }).map_err(local_error)?;
+        if let Some(boot) = boot {
+            Box::pin(shared.begin_inventory(boot, trusted_from)).await;
+        }
         Ok(shared)
     }
 }
@@ -99,13 +114,21 @@ impl Shared {
 async fn read_patiently(
     log: &Arc<SharedLog>,
     mut take_over: TakeOver,
+    local: &Local,
     files: &LocalFiles,
     options: &Options,
 ) -> Result<(Read, Heartbeat), Error> {
     // Only the first attempt sends heartbeats. After a failure, a standby that works better may take over.
     let mut heartbeat = Some(Heartbeat::of(log, options));
     loop {
-        match read(log, &mut take_over, files).await {
+        let outcome = match (read(log, &mut take_over, files).await, files) {
+            (Err(loss), LocalFiles::CopySince(last)) if loss.is_loss() => {
+                let found = Box::pin(rebuild::read(log, local, last, &loss)).await;
+                found.map(|found| Read { found, bucket: last.bucket.clone(), keep: None })
+            }
+            (outcome, _) => outcome,
+        };
+        match outcome {
             Ok(read) => return Ok((read, heartbeat.unwrap_or_else(|| Heartbeat::of(log, options)))),
             Err(error) if error.is_lasting() => return Err(error),
             Err(error) => tracing::warn!(%error, "the takeover waits for the bucket"),
@@ -119,7 +142,8 @@ async fn read_patiently(
 }
 
 async fn read(log: &SharedLog, take_over: &mut TakeOver, files: &LocalFiles) -> Result<Read, Error> {
-    let session = if let LocalFiles::CopySince(last) = files { last.session } else { 0 };
+    let last = if let LocalFiles::CopySince(last) = files { last } else { &Note::default() };
+    let session = last.session;
     let directory = async { Found::read(log, take_over.finish(log).await?).await };
     let last_beat = async {
         let read = store::read(&*log.store, &log.names.heartbeat(session), log.deadline()).await;
@@ -132,8 +156,11 @@ async fn read(log: &SharedLog, take_over: &mut TakeOver, files: &LocalFiles) -> 
         Some(beat) if beat == ENDED => Keep::Everything,
         _ => Keep::Segments,
     };
-    found.preload(log, |file| file.is_segment() && keep != Keep::Sealed).await?;
-    Ok(Read { found, bucket: bucket.unwrap_or_default(), keep })
+    let preload = found.preload(log, |file| file.is_segment() && keep != Keep::Sealed);
+    // The start is about to drop the copies of these files, and they may be the only ones.
+    let check = async { if keep == Keep::Segments { found.check_large_pieces(log).await } else { Ok(()) } };
+    tokio::try_join!(preload, check)?;
+    Ok(Read { found, bucket: bucket.unwrap_or_else(|| last.bucket.clone()), keep: Some(keep) })
 }
 
 /// Creates the directory if it is missing, and locks it.
@@ -175,7 +202,7 @@ pub(super) async fn check_copy(
     let objects = found.tree.files().flat_map(|(_, file)| file.extents.pieces()).map(|piece| piece.object);
     let lost =
         objects.filter(|at| at.session <= note.session && !listed.contains_key(&names.data(*at))).min();
-    lost.map_or(Ok(()), |at| Err(Error::Damaged { at, reason: "is missing from the bucket's folder `data`" }))
+    lost.map_or(Ok(()), |at| Err(Error::Damaged { at, reason: MISSING_DATA }))
 }
 
 /// Returns what identifies the bucket: the content of its first session. `None` for a new one.
@@ -209,13 +236,18 @@ async fn compare(
         note => note.map_err(local_error)?,
     };
     if let Some(note) = note {
+        let is_reached = || has_reached(store, &names, note.session, note.progress, patience);
+        // If the first session is lost, the note's own one identifies the bucket. The audit stores the first one again.
+        if bucket.is_none() && note.progress.is_some() && is_reached().await? {
+            return Ok(LocalFiles::CopySince(note));
+        }
         if bucket.unwrap_or_default() != note.bucket {
             return Err(refused(
                 "it is a copy of another bucket, or this one has lost its objects: check the URL, or give this bucket \
                  an empty directory",
             ));
         }
-        if note.session > 0 && !has_reached(store, &names, note.session, note.progress, patience).await? {
+        if note.session > 0 && !is_reached().await? {
             return Err(refused(
                 "the bucket has gone back to an earlier state or has lost objects, so this directory may have the only \
                  copy of messages. Restore the bucket's newest state, or move this directory away to go on without them",

@@ -75,7 +75,7 @@ impl Drop for Proving<'_> {
 
 impl Shared {
     /// Sends one entry. Returns false if there was nothing to send.
-    pub(super) async fn send(&self) -> Result<bool, Error> {
+    pub(super) async fn send(self: &Arc<Self>) -> Result<bool, Error> {
         let _sending = self.sending.lock().await;
         let begun = Instant::now();
         let (entry, members) = {
@@ -84,6 +84,12 @@ impl Shared {
             state.sending_since = Some(begun);
             (entry, std::mem::take(&mut state.waiting))
         };
+        // Before the entry, so that the bucket is never ahead of the inventory.
+        if self.keeps_inventory() {
+            let shared = Arc::clone(self);
+            // This fails only when the runtime is shut down.
+            _ = run_blocking(move || shared.take_inventory()).await;
+        }
         let appended = self.log.append_encoded(|needed| encode_message(needed, &*entry.changes)).await;
         self.state.lock().sending_since = None;
         let at = appended.inspect_err(|_| self.note_replaced())?;
@@ -121,7 +127,7 @@ impl Shared {
     }
 
     /// Sends until all changes before `end` are in the bucket.
-    pub(super) async fn send_until(&self, end: u64) -> Result<(), Error> {
+    pub(super) async fn send_until(self: &Arc<Self>, end: u64) -> Result<(), Error> {
         while self.state.lock().stored < end {
             self.send().await?;
         }

@@ -26,6 +26,7 @@ use super::{
     copy::FETCH_MIB,
     extents::Extent,
     held::Held,
+    inventory::Stock,
     note::NoteFile,
     objects::Objects,
     tree::{CopyId, FileState, Name, Origin, Tree, sync_waits},
@@ -53,7 +54,8 @@ pub(super) fn is_local_only(name: &str) -> bool {
     LOCAL_ONLY.contains(&name) || is_of_file_system(name)
 }
 
-/// Lock `names` first, then `writes`, then the lock of a file, then `state`, then `windows`. Never hold `state` during I/O.
+/// Lock `names` first, then `writes`, then the lock of a file, then `stock`, then `state`, then `windows`. Never hold
+/// `state` during I/O.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) local: Arc<dyn Disk>,
@@ -90,6 +92,7 @@ pub(super) struct Shared {
     pub(super) repairs: AtomicU64,
     /// Keeps the directory locked.
     pub(super) note: Arc<NoteFile>,
+    pub(super) stock: Mutex<Stock>,
 }
 
 /// What a write or a truncation does.
@@ -221,6 +224,7 @@ impl Shared {
             state: Mutex::new(state),
             log,
             note: Arc::new(note),
+            stock: Mutex::default(),
         })
     }
 

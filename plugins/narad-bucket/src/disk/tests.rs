@@ -7,6 +7,7 @@ mod histories;
 mod local_copies;
 mod losses;
 mod reading_ahead;
+mod rebuilds;
 mod troubles;
 
 use std::{
@@ -30,7 +31,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{BucketDisk, Local, file::OpenFile, snapshot, state::Shared, tree::Name};
+use super::{BucketDisk, Local, file::OpenFile, inventory::BOOT_ID, snapshot, state::Shared, tree::Name};
 use crate::{
     Error, Options,
     testkit::{Faults, Limits, SimBucket},
@@ -152,6 +153,11 @@ async fn look(bucket: &SimBucket, truth: &RefCell<Truth>) -> Result<(), Error> {
 /// Returns true if a read has failed because the bucket refuses, or because another process has deleted an object.
 fn is_from_the_bucket(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StaleNetworkFileHandle | io::ErrorKind::HostUnreachable)
+}
+
+/// Returns true if a start has failed because the bucket lacks an object.
+pub(super) fn is_from_a_loss(error: &Error) -> bool {
+    error.to_string().contains("cannot replace it")
 }
 
 /// Makes local copies of all files, and returns how many there were to make.

@@ -175,6 +175,11 @@ impl Tree {
         self.names.iter().map(|(path, &name)| (&**path, name))
     }
 
+    /// Returns the number of files and directories.
+    pub(super) fn name_count(&self) -> usize {
+        self.names.len()
+    }
+
     /// Returns the entries of a directory.
     pub(super) fn children<'a>(&'a self, dir: &'a str) -> impl Iterator<Item = (&'a str, Name)> {
         let is_child = |name: &str| !name.contains('/');

@@ -5,7 +5,7 @@
 use super::*;
 
 /// Makes one random change.
-fn change(disk: &BucketDisk, directory: &mut Directory, rng: &mut StdRng) -> io::Result<()> {
+pub(super) fn change(disk: &BucketDisk, directory: &mut Directory, rng: &mut StdRng) -> io::Result<()> {
     let path = |name: &str| Path::new(DIR).join(name);
     let names: Vec<String> = directory.keys().cloned().collect();
     let files: Vec<&String> = names.iter().filter(|name| directory[*name].is_some()).collect();
@@ -93,6 +93,10 @@ fn change(disk: &BucketDisk, directory: &mut Directory, rng: &mut StdRng) -> io:
 
 /// One process: takes the directory over, changes it at random, and syncs its files.
 async fn own(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut rng: StdRng) {
+    // Only an owner with a boot id keeps an inventory.
+    if disk.seed().is_multiple_of(2) {
+        disk.plant(BOOT_ID, "a boot");
+    }
     let damage = troubles::of_a_disk(disk.clone(), StdRng::seed_from_u64(rng.random()));
     tokio::select! {
         biased;
@@ -106,6 +110,7 @@ async fn own_on(disk: SimDisk, bucket: SimBucket, truth: Rc<RefCell<Truth>>, mut
         match take_over(&disk, &bucket, &truth).await {
             Ok(owned) => break owned,
             Err(Error::Replaced) => return,
+            Err(error) if is_from_a_loss(&error) => panic!("{error}"),
             Err(Error::Unavailable(_) | Error::Directory { .. }) => sleep(Duration::from_millis(100)).await,
             Err(error) => panic!("{error}"),
         }

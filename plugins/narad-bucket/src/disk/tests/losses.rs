@@ -6,22 +6,22 @@ use object_store::{ObjectStoreExt, path::Path as ObjectPath};
 
 use super::*;
 
-fn path(name: &str) -> std::path::PathBuf {
+pub(super) fn path(name: &str) -> std::path::PathBuf {
     Path::new(DIR).join(name)
 }
 
-async fn open(disk: &SimDisk, bucket: &SimBucket) -> Result<BucketDisk, Error> {
+pub(super) async fn open(disk: &SimDisk, bucket: &SimBucket) -> Result<BucketDisk, Error> {
     let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
     BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await
 }
 
 /// Creates a file that has its name as its content, and waits for the bucket.
-async fn put(owned: &BucketDisk, name: &str) -> io::Result<()> {
+pub(super) async fn put(owned: &BucketDisk, name: &str) -> io::Result<()> {
     owned.open(&path(name), OpenMode::CreateNew)?.write_all_at(name.as_bytes(), 0).unwrap();
     owned.settled().await
 }
 
-async fn objects_of(bucket: &SimBucket) -> Vec<(ObjectPath, Bytes)> {
+pub(super) async fn objects_of(bucket: &SimBucket) -> Vec<(ObjectPath, Bytes)> {
     let mut objects = Vec::new();
     for (name, _) in bucket.sizes() {
         objects.push((name.clone(), bucket.get(&name).await.unwrap().bytes().await.unwrap()));
@@ -30,7 +30,7 @@ async fn objects_of(bucket: &SimBucket) -> Vec<(ObjectPath, Bytes)> {
 }
 
 /// Deletes the objects whose names begin with `start`.
-async fn lose(bucket: &SimBucket, start: &str) {
+pub(super) async fn lose(bucket: &SimBucket, start: &str) {
     for (name, _) in bucket.sizes().iter().filter(|(name, _)| name.as_ref().starts_with(start)) {
         bucket.delete(name).await.unwrap();
     }
@@ -44,7 +44,7 @@ async fn go_back(bucket: &SimBucket, objects: Vec<(ObjectPath, Bytes)>) {
 }
 
 /// Checks that an owner with an empty disk finds exactly these files.
-async fn assert_has(bucket: &SimBucket, names: &[&str]) {
+pub(super) async fn assert_has(bucket: &SimBucket, names: &[&str]) {
     let found = directory_of(&open(&SimDisk::new(9), bucket).await.unwrap().shared).await.unwrap();
     let file = |name: &&str| (String::from(*name), Some(name.as_bytes().to_vec()));
     assert_eq!(found, names.iter().map(file).collect());
