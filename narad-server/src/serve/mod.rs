@@ -23,7 +23,6 @@ mod service_manager;
 mod signals;
 #[cfg(feature = "bucket")]
 mod standby;
-mod time_slice;
 
 pub use bucket::BucketError;
 pub(crate) use bucket::backup_folder;

@@ -20,7 +20,6 @@ use super::{
     cluster::Node,
     front_ends::{AnyFrontEnd, Bound, Listening, Running},
     sections::Sections,
-    time_slice,
 };
 use crate::config::Config;
 
@@ -84,7 +83,6 @@ impl Server {
         let mut options = RuntimeOptions::default();
         options.workers = IO_WORKERS;
         options.cache_bytes = CACHE_BYTES;
-        options.on_worker_start = time_slice::shorten;
         if config.bucket.url.is_none() && is_copy_of_bucket(&config.storage.data_dir)? {
             return Err(ServeError::IsCopy(config.storage.data_dir));
         }

@@ -60,8 +60,6 @@ mod system_calls;
 mod system_calls_at_start;
 #[cfg(target_os = "linux")]
 mod system_calls_by_number;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-mod time_slice;
 mod tls;
 #[cfg(feature = "codec-aead")]
 mod unserved;

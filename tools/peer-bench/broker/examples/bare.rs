@@ -15,8 +15,6 @@ mod string;
 #[path = "../../../../narad-server/produce_log/src/thread_lender.rs"]
 #[expect(dead_code, reason = "this server never notes that it is busy")]
 mod thread_lender;
-#[path = "../../../../narad-server/src/serve/time_slice.rs"]
-mod time_slice;
 #[path = "../../../../narad-server/http/src/handlers/batch/unread.rs"]
 mod unread;
 
@@ -123,7 +121,6 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
     let (committer, waiting): (Committer, _) = mpsc::channel();
     let (serving, copy) = (Handle::current(), copy_thread(Arc::clone(&log), partition));
     thread::spawn(move || {
-        time_slice::shorten();
         let (mut joined, mut gathered) = (Vec::new(), 0);
         for first in &waiting {
             let mut producers: Vec<_> = iter::once(first).chain(waiting.try_iter()).collect();
@@ -150,7 +147,6 @@ fn commit_thread(log: Arc<Log>, partition: BareLog) -> Committer {
 fn copy_thread(log: Arc<Log>, mut partition: BareLog) -> mpsc::Sender<usize> {
     let (serving, (copy, copies)) = (Handle::current(), mpsc::channel());
     thread::spawn(move || {
-        time_slice::shorten();
         let mut filler = Vec::new();
         for first in &copies {
             thread::sleep(LINGER);
