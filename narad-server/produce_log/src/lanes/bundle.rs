@@ -4,7 +4,7 @@
 //! for each request.
 
 use std::{
-    ops::{Range, RangeInclusive},
+    ops::Range,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -27,9 +27,8 @@ use super::{
 
 /// Bundling is on while recent commits had at least this many requests.
 const CROWD: usize = 8;
-/// A bundle is full with half the requests of the largest recent commit, within these bounds. The limit lets the disk
-/// work while the next requests are read.
-const FULL: RangeInclusive<usize> = 22..=128;
+/// The most requests in a bundle. The limit lets the disk work while the next requests are read.
+const FULL: usize = 128;
 /// The largest request that joins a bundle, in bytes.
 const SMALL: usize = 4 << 10;
 /// After this time, a bundle leaves even if it still grows.
@@ -79,13 +78,12 @@ impl Bundles {
     pub(crate) fn commit(self: &Arc<Self>, request: Requests, batch: Batch) -> Outcome {
         let may_join = request.may_join() && batch.size() <= SMALL;
         let crowd = self.lanes.crowd.load(Ordering::Relaxed);
-        let full = (crowd / 2).clamp(*FULL.start(), *FULL.end());
         let mut state = self.state.lock();
         if may_join && let Some(bundle) = &mut state.open {
             bundle.batch.append(&batch);
             bundle.requests.add(request);
             let outcome = bundle.outcome.clone();
-            if bundle.requests.count() >= full {
+            if bundle.requests.count() >= FULL {
                 self.send(&mut state);
             }
             return outcome;
@@ -97,7 +95,7 @@ impl Bundles {
         let bundle = state.open.insert(Bundle::new(request, batch));
         let outcome = bundle.outcome.clone();
         if may_join && crowd >= CROWD {
-            bundle.requests.reserve(full);
+            bundle.requests.reserve(FULL);
             let departure = Departure { bundles: Arc::clone(self), number: state.sent };
             drop(state);
             self.lanes.tokio.spawn(departure.wait());
