@@ -41,8 +41,6 @@ use crate::{
 
 /// How long [`ProduceLog::sync_checkpoint`] waits for messages to reach their partitions.
 const CHECKPOINT_PATIENCE: Duration = Duration::from_millis(250);
-/// A bulk request with at least this many messages is freed by a separate task, so that its answer need not wait.
-const SLOW_TO_FREE: usize = 500;
 
 /// The produce log of a server. Clones share it. Dropping the last one stops its tasks like a crash would; use
 /// [`close`](Self::close) for a clean stop.
@@ -176,10 +174,6 @@ impl ProduceLog {
             && inner.may_skip()
             && Box::pin(inner.direct.commit_bulk(&messages, bytes)).await
         {
-            if messages.len() >= SLOW_TO_FREE {
-                // From the answer until this task runs, their memory counts against no limit.
-                tokio::spawn(async { drop(messages) });
-            }
             return Ok(());
         }
         inner.log(messages, bytes, Some(room), None).await.map(drop)

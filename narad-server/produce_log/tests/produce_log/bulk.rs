@@ -43,17 +43,16 @@ fn of(name: &str) -> [String; 3] {
 }
 
 #[tokio::test]
-async fn many_messages_are_freed_after_their_answer_and_a_few_before() {
+async fn messages_are_freed_before_their_answer() {
     let (produce_log, fake) = idle(&SimDisk::new(seed())).await;
     let one = message(0, "x".repeat(256));
 
-    for (count, is_freed) in [(499, true), (500, false)] {
+    for count in [300, 1000] {
         produce_log.produce(vec![one.clone(); count]).await.unwrap();
 
-        assert_eq!(one.payload.is_unique(), is_freed);
-        until("freed messages", || one.payload.is_unique()).await;
+        assert!(one.payload.is_unique());
     }
-    assert_eq!(names(&fake, 0).len(), 999);
+    assert_eq!(names(&fake, 0).len(), 1300);
 }
 
 #[tokio::test(flavor = "multi_thread")]
