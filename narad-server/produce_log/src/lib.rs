@@ -25,6 +25,7 @@ mod handle;
 mod lanes;
 mod log;
 mod options;
+mod pace;
 pub mod partitioner;
 pub mod partitions;
 pub mod spans;

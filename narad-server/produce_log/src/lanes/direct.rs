@@ -26,10 +26,11 @@ use tokio::{
 };
 use tracing::{Instrument, Span};
 
-use super::{Lanes, rest::Rest, wait_budget::WaitBudget};
+use super::Lanes;
 use crate::{
     ProduceLogError, Staged, ThreadLender,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
+    pace::{Rest, WaitBudget},
     partitions::{Lookup, on_log},
     spans::{self, Operation},
 };

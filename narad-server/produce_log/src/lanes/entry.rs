@@ -16,14 +16,11 @@ use smallvec::SmallVec;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
-use super::{
-    Lanes,
-    lane::{LANE_SHARE, Place},
-    table::State,
-};
+use super::{Lanes, lane::Place, table::State};
 use crate::{
     Staged,
     log::{commit_notes::NotedCommit, destination::Route},
+    pace::LANE_SHARE,
     spans,
 };
 

@@ -13,14 +13,15 @@ use tokio::{
     time::Instant,
 };
 
-use crate::ProduceLogOptions;
+use crate::{
+    ProduceLogOptions,
+    pace::{Held, LANE_SHARE},
+};
 
 /// Most traces that one commit links to.
 const LINKS: usize = 64;
 /// So many bytes are worth an fsync even if no reader waits for them.
 const ENOUGH: usize = 512 << 10;
-/// One partition may use only an eighth of the memory, so that a slow partition leaves room for others.
-pub(super) const LANE_SHARE: usize = 8;
 
 /// Where a message is in the produce log.
 #[derive(Debug, Clone, Copy)]
@@ -55,20 +56,6 @@ impl Load {
 
     fn has_room(&self, bytes: usize, options: &ProduceLogOptions) -> bool {
         self.batch.len() < options.batch_records && self.batch.size() + bytes <= options.batch_bytes
-    }
-}
-
-/// An amount of messages in memory.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Held {
-    pub(super) records: usize,
-    pub(super) bytes: usize,
-}
-
-impl Held {
-    /// Returns true if this is at least one `share` of the memory of all lanes.
-    pub(super) fn fills(self, share: usize, options: &ProduceLogOptions) -> bool {
-        self.records >= options.memory_records / share || self.bytes >= options.memory_bytes / share
     }
 }
 

@@ -5,7 +5,6 @@
 //! `commit.rs`. `direct.rs` lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read
 //! the produce log. `parking.rs` keeps a lane that is stuck from holding the checkpoint back.
 
-mod arrivals;
 mod bundle;
 mod catch_up;
 mod commit;
@@ -18,10 +17,8 @@ mod lane;
 mod leisure;
 mod parking;
 mod reload;
-mod rest;
 mod slots;
 mod table;
-mod wait_budget;
 mod waiting;
 
 pub(crate) use bundle::Bundles;

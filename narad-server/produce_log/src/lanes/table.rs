@@ -20,14 +20,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{
-    FailingPartition, Waiting,
-    arrivals::Arrivals,
-    entry::Requests,
-    failing::Failing,
-    lane::{Held, Lane},
-    slots::Slots,
-};
+use super::{FailingPartition, Waiting, entry::Requests, failing::Failing, lane::Lane, slots::Slots};
 use crate::{
     ProduceLogOptions,
     log::{
@@ -36,6 +29,7 @@ use crate::{
         parked::{Found, Parked},
         retention::DoneSegments,
     },
+    pace::{Arrivals, Held},
     partitions::Partitions,
 };
 

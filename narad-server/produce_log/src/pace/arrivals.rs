@@ -11,10 +11,10 @@ const SOON: Duration = Duration::from_millis(5);
 
 /// The last commit of the produce log, and the topics of the recent ones.
 #[derive(Debug, Default)]
-pub(super) struct Arrivals {
+pub(crate) struct Arrivals {
     offsets: Range<Offset>,
     /// True if several requests shared it.
-    pub(super) is_shared: bool,
+    pub(crate) is_shared: bool,
     /// By the monotonic clock.
     at: Option<Duration>,
     /// The time of the commit before it.
@@ -32,7 +32,7 @@ struct Latest {
 
 impl Arrivals {
     /// Notes a request of the commit that ends at `end`.
-    pub(super) fn note(&mut self, request: Range<Offset>, end: Offset, clock: &dyn Clock) {
+    pub(crate) fn note(&mut self, request: Range<Offset>, end: Offset, clock: &dyn Clock) {
         if end != self.offsets.end {
             (self.offsets, self.is_shared) = (request.start..end, request.end < end);
             self.before = self.at.replace(clock.monotonic());
@@ -40,30 +40,30 @@ impl Arrivals {
     }
 
     /// Notes that the last commit has messages of a topic.
-    pub(super) fn note_topic(&mut self, id: Incarnation) {
+    pub(crate) fn note_topic(&mut self, id: Incarnation) {
         let latest = self.topics.entry(id).or_default();
         *latest =
             Latest { busy_until: self.at.map(|at| at + SOON), ends_pause: latest.busy_until < self.before };
     }
 
     /// Returns true if the latest messages of a topic came alone, so that any crowd is that of other topics.
-    pub(super) fn is_quiet(&self, id: Incarnation) -> bool {
+    pub(crate) fn is_quiet(&self, id: Incarnation) -> bool {
         self.topics.get(&id).is_some_and(|latest| latest.ends_pause)
     }
 
     /// Frees the memory for the topics that have paused.
-    pub(super) fn forget_paused(&mut self) {
+    pub(crate) fn forget_paused(&mut self) {
         self.topics.retain(|_, latest| latest.busy_until >= self.before);
     }
 
     /// Returns its time by the monotonic clock.
-    pub(super) fn last(&self) -> Option<Duration> {
+    pub(crate) fn last(&self) -> Option<Duration> {
         self.at
     }
 
     /// Returns the number of its messages if more are likely to come, and otherwise 0. While `others` commits run, any
     /// number counts.
-    pub(super) fn crowd(&self, others: bool) -> usize {
+    pub(crate) fn crowd(&self, others: bool) -> usize {
         let count = usize::try_from(self.offsets.end.since(self.offsets.start)).unwrap_or(usize::MAX);
         let follows = self.at <= self.before.map(|before| before + SOON);
         if others || (follows && count >= MANY) { count } else { 0 }

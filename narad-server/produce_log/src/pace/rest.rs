@@ -8,23 +8,23 @@ use std::{mem, time::Duration};
 use tokio::time::Instant;
 
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(crate) struct Rest {
     until: Option<Instant>,
     /// How many commits were in time since the last slow one.
     in_time: u32,
 }
 
 impl Rest {
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.until.is_some_and(|until| Instant::now() < until)
     }
 
-    pub(super) fn note_commit_in_time(&mut self) {
+    pub(crate) fn note_commit_in_time(&mut self) {
         self.in_time = self.in_time.saturating_add(1);
     }
 
     /// Begins a rest of `longest`, divided by the number of commits since the last rest began.
-    pub(super) fn begin(&mut self, longest: Duration) {
+    pub(crate) fn begin(&mut self, longest: Duration) {
         let commits = mem::take(&mut self.in_time).saturating_add(1);
         self.until = Instant::now().checked_add(longest / commits);
     }

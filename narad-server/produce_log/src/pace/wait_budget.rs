@@ -14,17 +14,17 @@ const PRICE: u32 = 50;
 const MAX_DEBT: Duration = Duration::from_millis(900);
 
 #[derive(Debug)]
-pub(super) struct WaitBudget {
+pub(crate) struct WaitBudget {
     paid_at: Mutex<Instant>,
 }
 
 impl WaitBudget {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { paid_at: Instant::now().into() }
     }
 
     /// Waits briefly for `event`, unless the budget is used up.
-    pub(super) async fn wait(&self, event: impl Future) {
+    pub(crate) async fn wait(&self, event: impl Future) {
         let began = Instant::now();
         {
             let mut paid_at = self.paid_at.lock();
