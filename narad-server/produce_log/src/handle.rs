@@ -150,12 +150,14 @@ impl ProduceLog {
         }
         let bytes = messages.iter().map(destination::stored_len).sum();
         let room = inner.room_for(&messages, bytes).await?;
-        if messages.len() == 1 && inner.is_alone(&room) && inner.lanes.backlog() == 1 {
+        let way_now = || inner.direct.way(&messages, messages.len() == 1 && inner.is_alone(&room));
+        let mut way = way_now();
+        if way.awaits_copy {
             Box::pin(inner.direct.let_copy_finish()).await;
+            way = way_now();
         }
-        if let [lone] = &*messages
-            && inner.is_alone(&room)
-            && inner.lanes.backlog() == 0
+        if way.tries_lone
+            && let [lone] = &*messages
         {
             // In a box, its state does not add to that of each request under load.
             match Box::pin(inner.direct.commit_lone(lone)).await {
@@ -170,10 +172,7 @@ impl ProduceLog {
                 }
             }
         }
-        if Direct::is_bulk(&messages)
-            && inner.may_skip()
-            && Box::pin(inner.direct.commit_bulk(&messages, bytes)).await
-        {
+        if way.tries_bulk && inner.may_skip() && Box::pin(inner.direct.commit_bulk(&messages, bytes)).await {
             return Ok(());
         }
         inner.log(messages, bytes, Some(room), None).await.map(drop)

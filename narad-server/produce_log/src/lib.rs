@@ -8,7 +8,8 @@
 //! the messages between the checkpoint on disk and the last commit.
 //!
 //! Three kinds of requests skip the produce log, as the running commit of an empty lane: a lone message on an idle
-//! broker, a large request for one partition, and an append, whose caller needs the offsets.
+//! broker, a large request for one partition, and an append, whose caller needs the offsets. `pace/mod.rs`
+//! says which way a request takes, and how long a lane waits.
 //!
 //! The produce log's own codec stores records unchanged. A message whose topic encrypts is encoded with the topic's
 //! codec before it gets there.

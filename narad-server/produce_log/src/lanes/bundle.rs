@@ -6,7 +6,6 @@
 use std::{
     ops::Range,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use futures_util::{
@@ -24,15 +23,7 @@ use super::{
     Lanes,
     entry::{Entry, Requests},
 };
-
-/// Bundling is on while recent commits had at least this many requests.
-const CROWD: usize = 8;
-/// The most requests in a bundle. The limit lets the disk work while the next requests are read.
-const FULL: usize = 128;
-/// The largest request that joins a bundle, in bytes.
-const SMALL: usize = 4 << 10;
-/// After this time, a bundle leaves even if it still grows.
-const LONGEST: Duration = Duration::from_millis(1);
+use crate::pace;
 
 type Commit = BoxFuture<'static, Result<Range<Offset>, Error>>;
 
@@ -76,14 +67,18 @@ impl Bundles {
 
     /// Commits one request, whose records are in `batch`.
     pub(crate) fn commit(self: &Arc<Self>, request: Requests, batch: Batch) -> Outcome {
-        let may_join = request.may_join() && batch.size() <= SMALL;
+        let may_join = request.may_join();
         let crowd = self.lanes.crowd.load(Ordering::Relaxed);
         let mut state = self.state.lock();
-        if may_join && let Some(bundle) = &mut state.open {
+        let open = state.open.as_ref().map_or(0, |open| open.requests.count());
+        let bundling = pace::bundling(batch.size(), may_join, open, crowd);
+        if bundling.joins
+            && let Some(bundle) = &mut state.open
+        {
             bundle.batch.append(&batch);
             bundle.requests.add(request);
             let outcome = bundle.outcome.clone();
-            if bundle.requests.count() >= FULL {
+            if !bundling.stays_open {
                 self.send(&mut state);
             }
             return outcome;
@@ -94,8 +89,8 @@ impl Bundles {
         }
         let bundle = state.open.insert(Bundle::new(request, batch));
         let outcome = bundle.outcome.clone();
-        if may_join && crowd >= CROWD {
-            bundle.requests.reserve(FULL);
+        if bundling.stays_open {
+            bundle.requests.reserve(pace::FULL_BUNDLE);
             let departure = Departure { bundles: Arc::clone(self), number: state.sent };
             drop(state);
             self.lanes.tokio.spawn(departure.wait());
@@ -136,10 +131,9 @@ impl Departure {
     /// Lets the other tasks run for as long as they add to the bundle.
     async fn wait(self) {
         let clock = self.bundles.lanes.runtime.clock();
-        let (until, mut seen) = (clock.monotonic() + LONGEST, 0);
+        let (began, mut seen) = (clock.monotonic(), 0);
         while let Some(count) = self.count()
-            && count > seen
-            && clock.monotonic() < until
+            && pace::bundle_waits(count > seen, clock.monotonic().saturating_sub(began))
         {
             seen = count;
             yield_now().await;

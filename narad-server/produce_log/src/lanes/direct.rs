@@ -11,7 +11,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use narad_core::{
@@ -30,36 +29,25 @@ use super::Lanes;
 use crate::{
     ProduceLogError, Staged, ThreadLender,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
-    pace::{Rest, WaitBudget},
+    pace::{self, BULK_TIMEOUT, Lone, Rest, WaitBudget, Way},
     partitions::{Lookup, on_log},
     spans::{self, Operation},
 };
 
-/// A lone message has at most this size, and a bulk commit at least. Below it, sharing an fsync saves more.
-const LARGE: usize = 64 << 10;
-/// Larger requests go through the produce log, and their lane splits them. As a single frame, they would use their full
-/// size in memory at every read.
-const LARGEST: usize = 2 << 20;
 /// One bulk commit may run for every four commits of the drivers, in addition to them. Together, they leave half of a
 /// topic's share of the workers free.
 const BULK_SHARE: usize = 4;
-/// How long a bulk request waits for a slot. Also how long its commit may take, besides the time to write its bytes.
-const PATIENCE: Duration = Duration::from_millis(50);
-/// Bytes per millisecond that a slow disk writes.
-const SLOW_DISK: u64 = 20_000;
-/// If a lone commit takes longer, the next runs on a worker. A blocked serving thread would cost more than it saves.
-const QUICK: Duration = Duration::from_millis(1);
 
 type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 
-/// Decides which requests skip the produce log, and commits them.
+/// Commits the requests that skip the produce log.
 #[derive(Debug)]
 pub(crate) struct Direct {
     lanes: Arc<Lanes>,
     rest: Mutex<Rest>,
-    /// True if the last lone commit took longer than [`QUICK`].
-    was_slow: AtomicBool,
-    copy_waits: WaitBudget,
+    /// True if the next lone commit may run in the serving thread.
+    may_borrow: AtomicBool,
+    copy_waits: Mutex<WaitBudget>,
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
     late: Arc<()>,
@@ -89,27 +77,34 @@ impl Direct {
         Self {
             lanes,
             rest: Mutex::default(),
-            was_slow: AtomicBool::new(false),
-            copy_waits: WaitBudget::new(),
+            may_borrow: AtomicBool::new(true),
+            copy_waits: Mutex::default(),
             bulk_slots,
             late: Arc::default(),
         }
     }
 
-    /// Now and then waits for the copy of the last message. Without this, a steady producer could send each message
-    /// during such a copy. It would never find the broker idle, and each message would cost two fsyncs.
+    /// Returns the way of a request. `is_lone` is true for a single message while no other request runs.
+    pub(crate) fn way(&self, messages: &[Staged], is_lone: bool) -> Way {
+        let lone = is_lone.then(|| Lone {
+            backlog: self.lanes.backlog(),
+            is_resting: self.rest.lock().is_active(Instant::now()),
+        });
+        let bytes = messages.iter().map(|one| one.payload.len() + one.headers.size()).sum();
+        pace::way(bytes, has_one_partition(messages), lone)
+    }
+
+    /// Waits briefly for the copy of the last message, unless the budget for that is used up.
     pub(crate) async fn let_copy_finish(&self) {
-        if !self.rest.lock().is_active() {
-            self.copy_waits.wait(self.lanes.emptied()).await;
-        }
+        let began = Instant::now();
+        let Some(longest) = self.copy_waits.lock().begin(began) else { return };
+        _ = timeout(longest, self.lanes.emptied()).await;
+        self.copy_waits.lock().end(began.elapsed());
     }
 
     /// Commits one small message. Call it only on an idle broker: several producers should share the produce log's
     /// fsync.
     pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
-        if self.rest.lock().is_active() || size_without_key(message) > LARGE {
-            return Tried::No;
-        }
         let (route, options) = (Route::of(message), &self.lanes.options);
         let Some((log, turn)) = self.free_turn(&route) else { return Tried::No };
         if log.committing_for().is_some() {
@@ -118,7 +113,7 @@ impl Direct {
         let noted = self.lanes.commit_notes.as_ref().map(|notes| notes.of(&route, []));
         let (began, mut commit) = (Instant::now(), self.begin_lone(log, message, noted.clone()));
         let outcome = timeout(options.direct_patience, &mut commit).await;
-        self.was_slow.store(began.elapsed() > QUICK, Ordering::Relaxed);
+        self.may_borrow.store(pace::may_borrow_thread(began.elapsed()), Ordering::Relaxed);
         match outcome {
             Ok(Ok(_)) => {
                 self.rest.lock().note_commit_in_time();
@@ -126,7 +121,7 @@ impl Direct {
             }
             Ok(Err(_)) => Tried::No,
             Err(_) => {
-                self.rest.lock().begin(options.direct_rest);
+                self.rest.lock().begin(options.direct_rest, Instant::now());
                 Tried::Slow(SlowCommit { commit, noted, route, turn })
             }
         }
@@ -136,7 +131,8 @@ impl Direct {
     fn begin_lone(&self, log: Log, message: &Staged, noted: Option<Arc<NotedCommit>>) -> Commit {
         let (messages, bytes) = (std::slice::from_ref(message), message.size());
         let observer = noted.map(|noted| noted as Arc<dyn CommitObserver>);
-        let lender = self.lanes.partitions.thread_lender().filter(|_| !self.was_slow.load(Ordering::Relaxed));
+        let lender =
+            self.lanes.partitions.thread_lender().filter(|_| self.may_borrow.load(Ordering::Relaxed));
         let Some(loan) = lender.and_then(ThreadLender::lend) else {
             return commit_with(messages, bytes, |batch| log.commit_observed_async(batch, observer));
         };
@@ -165,30 +161,23 @@ impl Direct {
         self.lanes.spawn(&mut self.lanes.state.lock(), see_through);
     }
 
-    /// Returns true if a request is for one partition, and of the size for [`commit_bulk`](Self::commit_bulk).
-    pub(crate) fn is_bulk(messages: &[Staged]) -> bool {
-        (LARGE..=LARGEST).contains(&messages.iter().map(size_without_key).sum())
-            && route_of(messages).is_some()
-    }
-
     /// Commits a large request of about `bytes` bytes. Returns true if its messages are durable and visible; otherwise, none was kept. A slow
     /// partition delays only the requests in flight: until they end, all others use the produce log.
     pub(crate) async fn commit_bulk(&self, messages: &[Staged], bytes: usize) -> bool {
         let none_is_late = || Arc::strong_count(&self.late) == 1;
         let route = messages.first().map(Route::of).filter(|_| none_is_late());
         let Some((log, turn)) = route.and_then(|route| self.free_turn(&route)) else { return false };
-        let Ok(Ok(slot)) = timeout(PATIENCE, Arc::clone(&self.bulk_slots).acquire_owned()).await else {
+        let Ok(Ok(slot)) = timeout(BULK_TIMEOUT, Arc::clone(&self.bulk_slots).acquire_owned()).await else {
             return false;
         };
-        if !none_is_late() || log.committing_for().is_some_and(|time| time > PATIENCE) {
+        if !none_is_late() || log.committing_for().is_some_and(|time| time > BULK_TIMEOUT) {
             return false;
         }
-        let may_take = PATIENCE + Duration::from_millis(bytes as u64 / SLOW_DISK);
         let (mut commit, late) = (commit(&log, messages, bytes), Arc::downgrade(&self.late));
         // Runs to the end even if the producer disconnects: the commit keeps its slot while it occupies a worker.
         let see_through = async move {
             let _held = (slot, turn);
-            if let Ok(outcome) = timeout(may_take, &mut commit).await {
+            if let Ok(outcome) = timeout(pace::bulk_time(bytes), &mut commit).await {
                 return outcome;
             }
             let _late = late.upgrade();
@@ -199,8 +188,8 @@ impl Direct {
 
     /// See [`ProduceLog::append`](crate::ProduceLog::append).
     pub(crate) async fn append(&self, messages: &[Staged]) -> Result<Offset, ProduceLogError> {
-        let route =
-            route_of(messages).ok_or_else(|| invalid("messages", "they must be for one partition"))?;
+        let route = messages.first().filter(|_| has_one_partition(messages)).map(Route::of);
+        let route = route.ok_or_else(|| invalid("messages", "they must be for one partition"))?;
         let bytes = messages.iter().map(Staged::size).sum();
         if let Some((log, _turn)) = self.free_turn(&route) {
             match commit(&log, messages, bytes).await {
@@ -256,13 +245,8 @@ fn invalid(name: &'static str, reason: &str) -> ProduceLogError {
     refuse(Error::InvalidArgument { name, reason: reason.to_owned() })
 }
 
-fn size_without_key(message: &Staged) -> usize {
-    message.payload.len() + message.headers.size()
-}
-
-/// Returns the partition of the messages, if they all have the same.
-fn route_of(messages: &[Staged]) -> Option<Route> {
-    messages.first().filter(|first| messages.iter().all(|one| one.goes_with(first))).map(Route::of)
+fn has_one_partition(messages: &[Staged]) -> bool {
+    messages.split_first().is_some_and(|(first, others)| others.iter().all(|one| one.goes_with(first)))
 }
 
 /// Commits messages of at most `bytes` bytes to their common partition, all or none, in this order.

@@ -17,12 +17,12 @@ use super::{
     failing::siblings,
     lane::{Lane, Place},
 };
-use crate::log::destination::Route;
+use crate::{log::destination::Route, pace::Company};
 
 /// What a driver does next.
 enum Plan {
-    /// Commit to its own partition. Unless `crowd` is `None`, first ask the sync policy how long to wait for more.
-    Own { crowd: Option<usize> },
+    /// Commit to its own partition. Unless `company` is `None`, first gather more messages.
+    Own { company: Option<Company> },
     /// Commit to a substitute. If there is none, wait until its own partition is to be tried again.
     Elsewhere(Instant),
     /// Wait until this time, or for another message.
@@ -36,9 +36,9 @@ impl Lanes {
             let woken = wake.notified();
             match self.plan(&route) {
                 None => return,
-                Some(Plan::Own { crowd }) => {
-                    if let Some(crowd) = crowd {
-                        self.gather(&route, crowd, woken).await;
+                Some(Plan::Own { company }) => {
+                    if let Some(company) = company {
+                        self.gather(&route, company, woken).await;
                     }
                     let _turn = self.turn(&route).write_owned().await;
                     self.commit_next(&route, &route).await;
@@ -58,9 +58,12 @@ impl Lanes {
         let lane = state.lanes.get_mut(route)?;
         lane.has_driver = lane.oldest().is_some();
         lane.has_driver.then(|| match state.failing.of(route) {
-            None if lane.has_full_load(&self.options) => Plan::Own { crowd: None },
-            None => Plan::Own { crowd: Some(state.arrivals.crowd(self.slots.is_any_taken())) },
-            Some(failure) if failure.probe_at <= Instant::now() => Plan::Own { crowd: None },
+            None if lane.has_full_load(&self.options) => Plan::Own { company: None },
+            None => {
+                let now = self.runtime.clock().monotonic();
+                Plan::Own { company: Some(state.arrivals.company(route.id, self.slots.is_any_taken(), now)) }
+            }
+            Some(failure) if failure.probe_at <= Instant::now() => Plan::Own { company: None },
             Some(failure) => match failure.reroute_at(&self.options).filter(|_| lane.has_free()) {
                 Some(at) if at <= Instant::now() => Plan::Elsewhere(failure.probe_at),
                 Some(at) => Plan::Wait(at.min(failure.probe_at)),

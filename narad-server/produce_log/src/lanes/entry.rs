@@ -20,7 +20,7 @@ use super::{Lanes, lane::Place, table::State};
 use crate::{
     Staged,
     log::{commit_notes::NotedCommit, destination::Route},
-    pace::LANE_SHARE,
+    pace::{self, LANE_SHARE},
     spans,
 };
 
@@ -121,8 +121,7 @@ impl CommitObserver for Entry {
         let Some(requests) = self.requests.lock().take() else { return };
         let (lanes, end) = (&self.lanes, self.lanes.produce_log.high_watermark());
         let mut state = lanes.state.lock();
-        state.arrivals.note(offsets.clone(), end, &**lanes.runtime.clock());
-        state.arrivals.is_shared |= self.callers > 1;
+        state.arrivals.note(offsets.clone(), self.callers, end, lanes.runtime.clock().monotonic());
         if state.entered == offsets.start && !state.held.fills(1, &lanes.options) {
             lanes.log_up_to(&mut state, offsets.end);
             self.enter(&mut state, &requests);
@@ -136,8 +135,7 @@ impl CommitObserver for Entry {
         }
         state.answers.push((requests, offsets.start));
         if offsets.end == end {
-            // The other half of the memory is for what arrives until the commits begin.
-            if state.held.fills(2, &lanes.options) {
+            if state.held.hurries_all(&lanes.options) {
                 state.hurry();
             }
             let answers = std::mem::take(&mut state.answers);
@@ -152,7 +150,7 @@ impl Lanes {
     /// threads.
     fn answer(&self, answers: Vec<(Requests, Offset)>) {
         let count: usize = answers.iter().map(|(requests, _)| requests.count()).sum();
-        self.crowd.store(count.max(self.crowd.load(Ordering::Relaxed) * 63 / 64), Ordering::Relaxed);
+        self.crowd.store(pace::crowd_after(self.crowd.load(Ordering::Relaxed), count), Ordering::Relaxed);
         let answer = || {
             for (Requests { messages, room, answers, .. }, first) in answers {
                 drop((messages, room));
@@ -180,7 +178,7 @@ impl Lanes {
             if lane.has_full_load(options) {
                 lane.wake.notify_waiters();
             }
-            if lane.has_enough(options) {
+            if lane.held().hurries_lane(options) {
                 lane.hurried.notify_waiters();
             }
             (!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake))

@@ -1,55 +1,74 @@
-//! Lets a lane wait for more messages before its commit, while that pays.
-//!
-//! Producers that wait for their consumers, as with requests and replies, send nothing more while a lane waits. So after
-//! a wait that ends in silence, the lanes commit at once for a while. So does a quiet topic beside a busy one.
+//! Lets a lane wait for more messages before its commit, as long as [`pace`] says. The produce log has its messages, so
+//! they are safe. While no reader waits, the number of fsyncs then follows the bytes, and not the number of partitions.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use narad_core::plugin::{CommitWait, NextCommit};
+use narad_core::{format::Offset, identity::Incarnation};
 use tokio::{sync::futures::Notified, time::timeout};
 
-use super::Lanes;
-use crate::log::destination::Route;
-
-/// For so long after a wait in vain, the sync policy is told that there is no crowd.
-const EAGER: Duration = Duration::from_millis(50);
-/// A wait was in vain if no message came in this last part of it.
-const SILENT_PART: f64 = 0.4;
+use super::{Lanes, lane::Lane, table::State};
+use crate::{
+    log::destination::Route,
+    pace::{self, Company},
+};
 
 impl Lanes {
-    /// Waits as long as the sync policy says, and then for the topic's leisure. If `woken` comes first, it waits no longer.
-    pub(super) async fn gather(&self, route: &Route, crowd: usize, woken: Notified<'_>) {
-        let now = self.runtime.clock().monotonic();
-        let (is_eager, is_shared) = {
-            let state = self.state.lock();
-            (now < state.eager_until || state.arrivals.is_quiet(route.id), state.arrivals.is_shared)
-        };
-        let wait = self.wait_for_more(&NextCommit::copy(now, if is_eager { 0 } else { crowd }));
-        let has_waited = !wait.is_zero() && timeout(wait, woken).await.is_err();
-        if has_waited {
-            self.note_silence(wait.mul_f64(SILENT_PART));
+    /// Lingers, and then takes the topic's leisure. If `woken` comes first, it waits no longer.
+    pub(super) async fn gather(&self, route: &Route, company: Company, woken: Notified<'_>) {
+        let clock = self.runtime.clock();
+        let wait = pace::wait(company, &self.options, clock.monotonic());
+        if !wait.linger.is_zero() {
+            if timeout(wait.linger, woken).await.is_ok() {
+                return;
+            }
+            let is_idle = self.pending.available_permits() >= self.options.pending_bytes as usize;
+            let now = clock.monotonic();
+            self.state.lock().arrivals.note_linger(wait.linger, is_idle, now);
         }
-        // On a slow disk, even a few producers would lose every other fsync to the copies.
-        if has_waited || wait.is_zero() && (is_shared || crowd > 1) {
+        if wait.takes_leisure {
             self.take_time(route).await;
         }
     }
 
-    /// Asks the sync policy how long to gather messages.
-    fn wait_for_more(&self, commit: &NextCommit) -> Duration {
-        match &self.options.sync {
-            Some(policy) => CommitWait::ask(&**policy, commit).time,
-            None if CommitWait::usual(commit).time.is_zero() => Duration::ZERO,
-            None => self.options.linger,
+    /// Waits as long as the topic allows, until the lane has enough for a commit, or until it is hurried.
+    async fn take_time(&self, route: &Route) {
+        let hurried = {
+            let state = self.state.lock();
+            let may_wait = |lane: &&Lane| {
+                lane.oldest() >= Some(state.hurried_to.max(lane.hurried_to))
+                    && !lane.held().hurries_lane(&self.options)
+            };
+            let Some(lane) = state.lanes.get(route).filter(may_wait) else { return };
+            Arc::clone(&lane.hurried).notified_owned()
+        };
+        let leisure = self.partitions.leisure(&route.topic, route.id);
+        // Waiting would delay opening a closed partition, and so its first reader.
+        if !leisure.is_zero() && self.is_open(route).await {
+            _ = timeout(leisure, hurried).await;
         }
     }
+}
 
-    /// Makes the lanes eager if no message has come for `silence`, and none waits for the disk or the sync policy.
-    fn note_silence(&self, silence: Duration) {
-        let is_idle = self.pending.available_permits() >= self.options.pending_bytes as usize;
-        let (now, mut state) = (self.runtime.clock().monotonic(), self.state.lock());
-        if is_idle && state.arrivals.last() < now.checked_sub(silence) {
-            state.eager_until = now + EAGER;
+impl State {
+    /// Ends the leisure of the messages below `end`, in one topic or in all. Returns the lanes that have some.
+    pub(super) fn hurry_topic(&mut self, id: Option<Incarnation>, end: Offset) -> Vec<Route> {
+        let mut routes = Vec::new();
+        for (route, lane) in self
+            .lanes
+            .iter_mut()
+            .filter(|(route, lane)| id.is_none_or(|id| route.id == id) && lane.has_below(end))
+        {
+            lane.hurried_to = lane.hurried_to.max(end);
+            lane.hurried.notify_waiters();
+            routes.push(route.clone());
+        }
+        routes
+    }
+
+    /// Ends the leisure of all messages that the produce log has now.
+    pub(super) fn hurry(&mut self) {
+        if std::mem::replace(&mut self.hurried_to, self.logged) < self.logged {
+            self.lanes.values().for_each(|lane| lane.hurried.notify_waiters());
         }
     }
 }

@@ -13,15 +13,10 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{
-    ProduceLogOptions,
-    pace::{Held, LANE_SHARE},
-};
+use crate::{ProduceLogOptions, pace::Held};
 
 /// Most traces that one commit links to.
 const LINKS: usize = 64;
-/// So many bytes are worth an fsync even if no reader waits for them.
-const ENOUGH: usize = 512 << 10;
 
 /// Where a message is in the produce log.
 #[derive(Debug, Clone, Copy)]
@@ -191,11 +186,6 @@ impl Lane {
     /// Returns true if more messages would not make the next commit larger.
     pub(super) fn has_full_load(&self, options: &ProduceLogOptions) -> bool {
         self.has_spilled() || self.loads.len() > 1 || self.loads.iter().any(|load| !load.has_room(1, options))
-    }
-
-    /// Returns true if the messages are worth an fsync of their own, or the lane would soon spill.
-    pub(super) fn has_enough(&self, options: &ProduceLogOptions) -> bool {
-        self.held.bytes >= ENOUGH || self.held.fills(2 * LANE_SHARE, options)
     }
 
     /// Returns true if a spilled message may go to another partition.

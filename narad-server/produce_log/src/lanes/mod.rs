@@ -3,7 +3,8 @@
 //!
 //! Messages come in through `bundle.rs` and `entry.rs`, wait in `lane.rs`, and leave through `driver.rs` and
 //! `commit.rs`. `direct.rs` lets a producer commit in the turn of an empty lane. Only `catch_up.rs` and `reload.rs` read
-//! the produce log. `parking.rs` keeps a lane that is stuck from holding the checkpoint back.
+//! the produce log. `parking.rs` keeps a lane that is stuck from holding the checkpoint back. The
+//! module `pace` decides how long a bundle or a lane waits for more messages.
 
 mod bundle;
 mod catch_up;
@@ -14,7 +15,6 @@ mod entry;
 mod failing;
 mod gather;
 mod lane;
-mod leisure;
 mod parking;
 mod reload;
 mod slots;

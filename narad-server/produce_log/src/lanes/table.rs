@@ -1,11 +1,8 @@
 //! The lanes of all partitions, and what they share: the memory, the backlog and the checkpoint.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
 use foldhash::HashMap;
@@ -54,7 +51,7 @@ pub(crate) struct Lanes {
     pub(super) state: Mutex<State>,
     /// The number of messages that the produce log has and their partitions have not.
     backlog: AtomicU64,
-    /// How many requests the recent commits of the produce log had. It falls slowly, because their sizes vary.
+    /// How many requests the recent commits of the produce log had; see [`crowd_after`](crate::pace::crowd_after).
     pub(super) crowd: AtomicUsize,
     changed: Notify,
     pub(super) tokio: Handle,
@@ -78,8 +75,6 @@ pub(super) struct State {
     pub(super) held: Held,
     pub(super) failing: Failing,
     pub(super) arrivals: Arrivals,
-    /// Until this time of the monotonic clock, lanes do not wait for a crowd.
-    pub(super) eager_until: Duration,
     /// The bundles of the produce log's running commit that have entered, each with its first offset.
     pub(super) answers: Vec<(Requests, Offset)>,
     /// `None` once the lanes have stopped.

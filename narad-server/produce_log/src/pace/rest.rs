@@ -15,8 +15,8 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    pub(crate) fn is_active(&self) -> bool {
-        self.until.is_some_and(|until| Instant::now() < until)
+    pub(crate) fn is_active(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| now < until)
     }
 
     pub(crate) fn note_commit_in_time(&mut self) {
@@ -24,31 +24,29 @@ impl Rest {
     }
 
     /// Begins a rest of `longest`, divided by the number of commits since the last rest began.
-    pub(crate) fn begin(&mut self, longest: Duration) {
+    pub(crate) fn begin(&mut self, longest: Duration, now: Instant) {
         let commits = mem::take(&mut self.in_time).saturating_add(1);
-        self.until = Instant::now().checked_add(longest / commits);
+        self.until = now.checked_add(longest / commits);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
-
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_rest_follows_the_share_of_slow_commits() {
+    #[test]
+    fn a_rest_follows_the_share_of_slow_commits() {
         let mut rest = Rest::default();
-        assert!(!rest.is_active());
+        let mut now = Instant::now();
+        assert!(!rest.is_active(now));
         for (in_time, ms) in [(0, 5000), (999, 5), (0, 5000), (4, 1000)] {
             (0..in_time).for_each(|_| rest.note_commit_in_time());
 
-            rest.begin(Duration::from_secs(5));
+            rest.begin(Duration::from_secs(5), now);
 
-            advance(Duration::from_millis(ms - 1)).await;
-            assert!(rest.is_active(), "{in_time}");
-            advance(Duration::from_millis(1)).await;
-            assert!(!rest.is_active(), "{in_time}");
+            assert!(rest.is_active(now + Duration::from_millis(ms - 1)), "{in_time}");
+            now += Duration::from_millis(ms);
+            assert!(!rest.is_active(now), "{in_time}");
         }
     }
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// The longest wait.
 const LONGEST: Duration = Duration::from_millis(20);
@@ -13,63 +12,66 @@ const PRICE: u32 = 50;
 /// Keep it below `LONGEST * PRICE`, so that two waits do not run at once.
 const MAX_DEBT: Duration = Duration::from_millis(900);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct WaitBudget {
-    paid_at: Mutex<Instant>,
+    paid_at: Option<Instant>,
 }
 
 impl WaitBudget {
-    pub(crate) fn new() -> Self {
-        Self { paid_at: Instant::now().into() }
+    /// Begins a wait, and returns how long it may take. Returns `None` if the budget is used up.
+    pub(crate) fn begin(&mut self, now: Instant) -> Option<Duration> {
+        let paid_at = self.paid_at.map_or(now, |at| at.max(now));
+        if paid_at >= now + MAX_DEBT {
+            return None;
+        }
+        // Charge for the longest wait, because the caller may leave before it ends.
+        self.paid_at = Some(paid_at + LONGEST * PRICE);
+        Some(LONGEST)
     }
 
-    /// Waits briefly for `event`, unless the budget is used up.
-    pub(crate) async fn wait(&self, event: impl Future) {
-        let began = Instant::now();
-        {
-            let mut paid_at = self.paid_at.lock();
-            if *paid_at >= began + MAX_DEBT {
-                return;
-            }
-            // Charge for the longest wait, because the caller may leave before it ends.
-            *paid_at = began.max(*paid_at) + LONGEST * PRICE;
-        }
-        _ = timeout(LONGEST, event).await;
-        *self.paid_at.lock() -= LONGEST.saturating_sub(began.elapsed()) * PRICE;
+    /// Gives back the time that a wait has not used.
+    pub(crate) fn end(&mut self, waited: Duration) {
+        self.paid_at = self.paid_at.map(|at| at - LONGEST.saturating_sub(waited) * PRICE);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::sleep;
-
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
 
-    #[tokio::test(start_paused = true)]
-    async fn short_waits_follow_each_other_but_idle_time_saves_up_no_more() {
-        let budget = WaitBudget::new();
-        sleep(Duration::from_secs(3600)).await;
-        let began = Instant::now();
-
-        for _ in 0..100 {
-            budget.wait(sleep(2 * MS)).await;
-        }
-
-        assert_eq!(began.elapsed(), 20 * MS);
+    /// Returns how long a caller waits for an event that comes after `length`.
+    fn wait(budget: &mut WaitBudget, length: Duration, now: Instant) -> Duration {
+        let Some(longest) = budget.begin(now) else { return Duration::ZERO };
+        budget.end(length.min(longest));
+        length.min(longest)
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn waits_take_two_per_cent_of_the_time() {
-        for length in [MS, 7 * MS, 1000 * MS] {
-            let (budget, began, mut waited) = (WaitBudget::new(), Instant::now(), Duration::ZERO);
+    #[test]
+    fn short_waits_follow_each_other_but_idle_time_saves_up_no_more() {
+        let mut budget = WaitBudget { paid_at: Some(Instant::now()) };
+        let began = Instant::now() + Duration::from_secs(3600);
+        let mut now = began;
 
-            while began.elapsed() < Duration::from_secs(100) {
-                let before = Instant::now();
-                budget.wait(sleep(length)).await;
-                waited += before.elapsed();
-                sleep(10 * MS).await;
+        for _ in 0..100 {
+            now += wait(&mut budget, 2 * MS, now);
+        }
+
+        assert_eq!(now - began, 20 * MS);
+    }
+
+    #[test]
+    fn waits_take_two_per_cent_of_the_time() {
+        for length in [MS, 7 * MS, 1000 * MS] {
+            let mut budget = WaitBudget::default();
+            let began = Instant::now();
+            let mut waited = Duration::ZERO;
+            let mut paused = Duration::ZERO;
+
+            while waited + paused < Duration::from_secs(100) {
+                waited += wait(&mut budget, length, began + waited + paused);
+                paused += 10 * MS;
             }
 
             assert!((2000..=2040).contains(&waited.as_millis()), "{length:?}: {waited:?}");
