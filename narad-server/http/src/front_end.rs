@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use axum::Router;
+use futures_util::FutureExt;
 use narad_broker::{
     Broker,
     front_end::{Address, FrontEnd, Listener, Stop},
@@ -93,7 +94,8 @@ impl FrontEnd for Api {
             tls.publish(&broker, narad_broker::metric_names::TLS_EXPIRY);
         }
         let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
-        serve(listener, app.routes_beside(beside), self.settings, self.tls, stop)
+        // Boxed, so that only this crate compiles the connections.
+        serve(listener, app.routes_beside(beside), self.settings, self.tls, stop).boxed()
     }
 }
 
@@ -110,8 +112,11 @@ impl FrontEnd for Metrics {
         METRICS_CONNECTIONS
     }
 
-    async fn serve(self, listener: Listener, broker: Broker, stop: Stop) {
-        let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
-        serve(listener, app.metrics_routes(), self.settings, self.tls, stop).await;
+    fn serve(self, listener: Listener, broker: Broker, stop: Stop) -> impl Future<Output = ()> + Send {
+        let serve = async move {
+            let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
+            serve(listener, app.metrics_routes(), self.settings, self.tls, stop).await;
+        };
+        serve.boxed()
     }
 }

@@ -1,6 +1,6 @@
 //! The section `sqs` of the configuration, and the front end that it makes.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{path::PathBuf, pin::Pin, sync::Arc};
 
 use narad_broker::{
     Broker,
@@ -88,14 +88,28 @@ impl FrontEnd for Sqs {
     }
 
     async fn serve(self, listener: Listener, broker: Broker, stop: Stop) {
-        if let Some(tls) = &self.tls {
-            tls.publish(&broker, TLS_EXPIRY);
-        }
-        let state = Arc::new(State::new(broker, stop.clone()));
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let endpoints = Endpoints { scheme, listener: listener.addr().ok(), public: self.public };
-        let service = Service::new(Arc::clone(&state), endpoints);
-        protocol::serve(listener, service, Http::default(), self.tls, stop).await;
-        state.finish().await;
+        self.serve_boxed(listener, broker, stop).await;
+    }
+}
+
+impl Sqs {
+    /// Boxed, so that only this crate compiles the actions.
+    fn serve_boxed(
+        self,
+        listener: Listener,
+        broker: Broker,
+        stop: Stop,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            if let Some(tls) = &self.tls {
+                tls.publish(&broker, TLS_EXPIRY);
+            }
+            let state = Arc::new(State::new(broker, stop.clone()));
+            let scheme = if self.tls.is_some() { "https" } else { "http" };
+            let endpoints = Endpoints { scheme, listener: listener.addr().ok(), public: self.public };
+            let service = Service::new(Arc::clone(&state), endpoints);
+            protocol::serve(listener, service, Http::default(), self.tls, stop).await;
+            state.finish().await;
+        })
     }
 }

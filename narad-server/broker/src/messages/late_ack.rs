@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use narad_core::format::Record;
 use narad_queue::leases::{Amend, Amended, Proof, Receipt};
 
@@ -26,39 +27,41 @@ const MOST_READS: usize = 100;
 
 impl Messages {
     /// See [`Consumer::ack_dead_letter`](crate::Consumer::ack_dead_letter).
-    pub(crate) async fn ack_dead_letter(
-        &self,
-        topic: &str,
-        group: Option<&str>,
+    pub(crate) fn ack_dead_letter<'a>(
+        &'a self,
+        topic: &'a str,
+        group: Option<&'a str>,
         receipt: Receipt,
         received_at_ms: i64,
-    ) -> Result<Amended, BrokerError> {
-        let source = self.topics.get(topic).await?;
-        let Some(name) = &source.topic.settings.dead_letter else { return Ok(Amended::Settled) };
-        let target = match self.topics.get(name).await {
-            Err(BrokerError::NoTopic(_)) => return Ok(Amended::Settled),
-            target => target?,
-        };
-        let (partition, offset) = (receipt.partition.to_string(), receipt.offset.to_string());
-        let origin = [
-            (DEAD_OFFSET, Some(&*offset)),
-            (DEAD_PARTITION, Some(&*partition)),
-            (DEAD_TOPIC, Some(&*source.topic.name)),
-            (DEAD_GROUP, group),
-        ];
-        // Older dead letters can be those of an earlier topic with this name.
-        let since_ms = received_at_ms.saturating_sub(SKEW_MS).max(source.topic.created_at_ms);
-        let copies = self.find_copies(&target.hosted, since_ms, &origin).await?;
-        if copies.is_empty() {
-            return Ok(Amended::Settled);
-        }
-        if source.topic.settings.ordered {
-            return Ok(Amended::LeaseGone);
-        }
-        let acks: Vec<_> = copies.into_iter().map(|copy| (copy, Amend::Ack)).collect();
-        let outcomes = self.amend(name, None, &acks, Proof::Offset).await?;
-        let worst = [Amended::LeaseGone, Amended::Done].into_iter().find(|one| outcomes.contains(one));
-        Ok(worst.unwrap_or(Amended::Settled))
+    ) -> BoxFuture<'a, Result<Amended, BrokerError>> {
+        Box::pin(async move {
+            let source = self.topics.get(topic).await?;
+            let Some(name) = &source.topic.settings.dead_letter else { return Ok(Amended::Settled) };
+            let target = match self.topics.get(name).await {
+                Err(BrokerError::NoTopic(_)) => return Ok(Amended::Settled),
+                target => target?,
+            };
+            let (partition, offset) = (receipt.partition.to_string(), receipt.offset.to_string());
+            let origin = [
+                (DEAD_OFFSET, Some(&*offset)),
+                (DEAD_PARTITION, Some(&*partition)),
+                (DEAD_TOPIC, Some(&*source.topic.name)),
+                (DEAD_GROUP, group),
+            ];
+            // Older dead letters can be those of an earlier topic with this name.
+            let since_ms = received_at_ms.saturating_sub(SKEW_MS).max(source.topic.created_at_ms);
+            let copies = self.find_copies(&target.hosted, since_ms, &origin).await?;
+            if copies.is_empty() {
+                return Ok(Amended::Settled);
+            }
+            if source.topic.settings.ordered {
+                return Ok(Amended::LeaseGone);
+            }
+            let acks: Vec<_> = copies.into_iter().map(|copy| (copy, Amend::Ack)).collect();
+            let outcomes = self.amend(name, None, &acks, Proof::Offset).await?;
+            let worst = [Amended::LeaseGone, Amended::Done].into_iter().find(|one| outcomes.contains(one));
+            Ok(worst.unwrap_or(Amended::Settled))
+        })
     }
 
     /// Returns the places of the records since `since_ms` that have the headers of `origin`. A crash can leave several.

@@ -48,29 +48,31 @@ impl Messages {
 
     /// Like [`produce`](Self::produce), but stores nothing if a request with this key was stored before. Once it has
     /// begun to store, it runs to its end even if the caller stops waiting.
-    pub(crate) async fn produce_once(
-        self: &Arc<Self>,
-        topic: &str,
+    pub(crate) fn produce_once<'a>(
+        self: &'a Arc<Self>,
+        topic: &'a str,
         messages: Vec<Message>,
-        payer: &Payer,
-        key: &IdempotencyKey,
-    ) -> Result<(), BrokerError> {
-        let work = async {
-            let entry = self.topics.get(topic).await?;
-            if !self.shards.is_direct(&entry.hosted) {
-                return self.produce_parts_once(&entry, messages, payer, key).await;
-            }
-            let Some(first_run) = self.shards.home.first_run(&entry.hosted, key).await? else {
-                return Ok(());
+        payer: &'a Payer,
+        key: &'a IdempotencyKey,
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let work = async {
+                let entry = self.topics.get(topic).await?;
+                if !self.shards.is_direct(&entry.hosted) {
+                    return self.produce_parts_once(&entry, messages, payer, key).await;
+                }
+                let Some(first_run) = self.shards.home.first_run(&entry.hosted, key).await? else {
+                    return Ok(());
+                };
+                let (this, payer) = (Arc::clone(self), payer.clone());
+                run_to_completion(async move {
+                    this.produce(&entry.topic.name, messages, &payer, Some(first_run)).await
+                })
+                .await
             };
-            let (this, payer) = (Arc::clone(self), payer.clone());
-            run_to_completion(async move {
-                this.produce(&entry.topic.name, messages, &payer, Some(first_run)).await
-            })
-            .await
-        };
-        // It can wait for a bucket twice: before it stores the messages, and after.
-        within(self.shards.home.patience().map(|patience| patience * 2), work).await?
+            // It can wait for a bucket twice: before it stores the messages, and after.
+            within(self.shards.home.patience().map(|patience| patience * 2), work).await?
+        })
     }
 
     /// Like [`produce_once`](Self::produce_once), where each shard knows the key only for its own part.

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::BoxFuture;
 use narad_core::{
     format::{Header, Headers, Offset, Record},
     identity::PartitionId,
@@ -70,56 +71,59 @@ impl Messages {
     /// # Errors
     /// `NoTopic` for either topic; the errors of a produce to the target, if no message was moved. Messages that the
     /// schema of their origin refuses stay without an error.
-    pub(crate) async fn redrive(
-        &self,
-        (caller, payer): (&Caller, &Payer),
-        from: &str,
-        to: Option<&str>,
+    pub(crate) fn redrive<'a>(
+        &'a self,
+        (caller, payer): (&'a Caller, &'a Payer),
+        from: &'a str,
+        to: Option<&'a str>,
         max: usize,
-        before: Option<&[Offset]>,
+        before: Option<&'a [Offset]>,
         since_ms: Option<i64>,
-    ) -> Result<usize, BrokerError> {
-        let entry = self.topics.get(from).await?;
-        let to = match to {
-            Some(to) if *to == *entry.topic.name => {
-                return Err(BrokerError::invalid("to", "the messages are in this topic already"));
+    ) -> BoxFuture<'a, Result<usize, BrokerError>> {
+        Box::pin(async move {
+            let entry = self.topics.get(from).await?;
+            let to = match to {
+                Some(to) if *to == *entry.topic.name => {
+                    return Err(BrokerError::invalid("to", "the messages are in this topic already"));
+                }
+                Some(to) => Some(self.topics.get(to).await?),
+                None => None,
+            };
+            // A message that goes back to a child with a delay is not a new one, and has waited already.
+            to.iter().try_for_each(|to| check_takes_produce(to, 1))?;
+            // Each redrive stores the messages again. Only an admin who moves them back to their origin bypasses the
+            // quotas.
+            let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
+            entry.hosted.check_served()?;
+            let mut redrive = Redrive {
+                caller,
+                payer,
+                from: &entry.hosted,
+                to,
+                since_ms,
+                moved: 0,
+                missing: BTreeSet::new(),
+                refusal: None,
+            };
+            // A message that was just rejected may still be in the produce log.
+            self.shards.arrived(&entry.hosted).await;
+            let hosted = &entry.hosted;
+            let end_of = |partition: PartitionId| async move {
+                let given =
+                    before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
+                // A partition that cannot be opened fails the redrive only when its turn comes.
+                let end = self.shards.end(hosted, partition).await.unwrap_or(Offset::MAX);
+                Ok::<_, BrokerError>(given.map(|given| (partition, end.min(given))))
+            };
+            let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
+            let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
+            // Report a failure only if nothing was moved. The caller repeats the call anyway.
+            match redrive {
+                Redrive { moved: 0, to: Some(_), refusal: Some(refusal), .. } => outcome.and(Err(refusal)),
+                Redrive { moved: 0, .. } => outcome.map(|()| 0),
+                Redrive { moved, .. } => Ok(moved),
             }
-            Some(to) => Some(self.topics.get(to).await?),
-            None => None,
-        };
-        // A message that goes back to a child with a delay is not a new one, and has waited already.
-        to.iter().try_for_each(|to| check_takes_produce(to, 1))?;
-        // Each redrive stores the messages again. Only an admin who moves them back to their origin bypasses the
-        // quotas.
-        let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
-        entry.hosted.check_served()?;
-        let mut redrive = Redrive {
-            caller,
-            payer,
-            from: &entry.hosted,
-            to,
-            since_ms,
-            moved: 0,
-            missing: BTreeSet::new(),
-            refusal: None,
-        };
-        // A message that was just rejected may still be in the produce log.
-        self.shards.arrived(&entry.hosted).await;
-        let hosted = &entry.hosted;
-        let end_of = |partition: PartitionId| async move {
-            let given = before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
-            // A partition that cannot be opened fails the redrive only when its turn comes.
-            let end = self.shards.end(hosted, partition).await.unwrap_or(Offset::MAX);
-            Ok::<_, BrokerError>(given.map(|given| (partition, end.min(given))))
-        };
-        let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
-        let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
-        // Report a failure only if nothing was moved. The caller repeats the call anyway.
-        match redrive {
-            Redrive { moved: 0, to: Some(_), refusal: Some(refusal), .. } => outcome.and(Err(refusal)),
-            Redrive { moved: 0, .. } => outcome.map(|()| 0),
-            Redrive { moved, .. } => Ok(moved),
-        }
+        })
     }
 
     async fn redrive_up_to(

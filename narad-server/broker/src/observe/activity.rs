@@ -150,25 +150,30 @@ impl TopicSamples {
 
 impl Observer {
     /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that `caller` may see.
-    pub(crate) async fn activity(&self, caller: &Caller, since: i64) -> Activity {
-        let mut topics = self.activity_now().await;
-        let seen = self.topics.all().into_iter().filter(|entry| caller.may_see(&entry.topic));
-        let seen: HashSet<_> = seen.map(|entry| entry.topic.id).collect();
-        topics.retain(|(id, _)| seen.contains(id));
-        let samples = self.activity.samples.lock();
-        let count = samples.later_than(since);
-        let times = samples.times.iter().skip(samples.times.len().saturating_sub(count)).copied().collect();
-        for (id, topic) in &mut topics {
-            topic.samples = samples.of(*id, count);
-        }
-        let now = self.runtime.clock().unix_ms();
-        Activity { now, times, topics: topics.into_iter().map(|(_, topic)| topic).collect() }
+    pub(crate) fn activity<'a>(&'a self, caller: &'a Caller, since: i64) -> BoxFuture<'a, Activity> {
+        Box::pin(async move {
+            let mut topics = self.activity_now().await;
+            let seen = self.topics.all().into_iter().filter(|entry| caller.may_see(&entry.topic));
+            let seen: HashSet<_> = seen.map(|entry| entry.topic.id).collect();
+            topics.retain(|(id, _)| seen.contains(id));
+            let samples = self.activity.samples.lock();
+            let count = samples.later_than(since);
+            let times =
+                samples.times.iter().skip(samples.times.len().saturating_sub(count)).copied().collect();
+            for (id, topic) in &mut topics {
+                topic.samples = samples.of(*id, count);
+            }
+            let now = self.runtime.clock().unix_ms();
+            Activity { now, times, topics: topics.into_iter().map(|(_, topic)| topic).collect() }
+        })
     }
 
     /// Takes a sample of each topic.
-    pub(crate) async fn sample_activity(&self) {
-        let now = self.activity_now().await;
-        self.activity.samples.lock().add(self.runtime.clock().unix_ms(), &now);
+    pub(crate) fn sample_activity(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let now = self.activity_now().await;
+            self.activity.samples.lock().add(self.runtime.clock().unix_ms(), &now);
+        })
     }
 
     /// Takes samples until the observer is dropped.

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use narad_core::{clock::Clock, runtime::Runtime};
 use narad_security::{
     Caller,
@@ -28,26 +29,28 @@ impl AuditLog {
     }
 
     /// Records a change that `caller` has asked for from `address`, with its error if it failed.
-    pub(crate) async fn record(
-        &self,
+    pub(crate) fn record<'a>(
+        &'a self,
         change: Change,
-        caller: &Caller,
+        caller: &'a Caller,
         address: IpAddr,
-        error: Option<&BrokerError>,
-    ) {
-        let error = error.map(ToString::to_string);
-        let line = change.log(self.clock.unix_ms(), caller, address, error.as_deref());
-        let Some(topic) = &self.topic else { return };
-        if error.is_some() && !self.refusals.admits(self.clock.monotonic()) {
-            return tracing::warn!(
-                topic,
-                "too many refused changes for the audit topic; some are only in this log"
-            );
-        }
-        let message = Message { payload: line.into(), ..Message::default() };
-        if let Err(error) = self.messages.produce(topic, [message], &Payer::Broker, None).await {
-            let error = error.without_index();
-            tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");
-        }
+        error: Option<&'a BrokerError>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let error = error.map(ToString::to_string);
+            let line = change.log(self.clock.unix_ms(), caller, address, error.as_deref());
+            let Some(topic) = &self.topic else { return };
+            if error.is_some() && !self.refusals.admits(self.clock.monotonic()) {
+                return tracing::warn!(
+                    topic,
+                    "too many refused changes for the audit topic; some are only in this log"
+                );
+            }
+            let message = Message { payload: line.into(), ..Message::default() };
+            if let Err(error) = self.messages.produce(topic, [message], &Payer::Broker, None).await {
+                let error = error.without_index();
+                tracing::warn!(topic, %error, "the audit topic does not take a message; the change is only in this log");
+            }
+        })
     }
 }

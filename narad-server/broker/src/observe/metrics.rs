@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use narad_core::{
     identity::Incarnation,
     metrics::{
@@ -42,50 +43,53 @@ impl Observer {
 
     /// Adds every series of this broker: those of each topic, those of the broker as a whole, and those of
     /// [`add_series`](Self::add_series).
-    pub(crate) async fn add_all_series(&self, out: &mut Families) {
-        let entries = self.topics.all();
-        for entry in &entries {
-            topic(entry, out);
-        }
-        out.add(metric_names::TOPICS, &Labels::none(), entries.len());
-        let partitions: u64 = entries.iter().map(|entry| u64::from(entry.topic.settings.partitions)).sum();
-        out.add(metric_names::PARTITIONS, &Labels::none(), partitions);
-        let engine = self.runtime.metrics();
-        let logs = engine.logs();
-        engine_logs(&logs, &entries, out);
-        for calls in engine.plugin_calls() {
-            plugin(&calls, out);
-        }
-        let gauges = self.shards.partition_gauges(READING).await;
-        partition_gauges(&gauges, out);
-        let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
-        for entry in &entries {
-            let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
-            let (groups, count) =
-                (self.shards.home.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
-            group_series::add(entry, groups, partitions, count, out);
-        }
-        if let Some((calls, metadata_age)) = self.shards.node_figures() {
-            out.add(metric_names::CLUSTER_METADATA_AGE, &Labels::none(), metadata_age);
-            for ((call, outcome), count) in calls {
-                out.add(
-                    metric_names::CLUSTER_CALLS,
-                    &Labels::new([("op", call), ("outcome", outcome)]),
-                    count,
-                );
+    pub(crate) fn add_all_series<'a>(&'a self, out: &'a mut Families) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let entries = self.topics.all();
+            for entry in &entries {
+                topic(entry, out);
             }
-        }
-        if let Ok(moves) = self.shards.moves().await {
-            use crate::cluster::MoveState::{Blocked, Copying, Switching, Waiting};
-            for state in [Waiting, Copying, Switching, Blocked] {
-                let count = moves.iter().filter(|one| one.state == state).count() as u64;
-                out.add(metric_names::CLUSTER_MOVES, &Labels::new([("state", state.name())]), count);
+            out.add(metric_names::TOPICS, &Labels::none(), entries.len());
+            let partitions: u64 =
+                entries.iter().map(|entry| u64::from(entry.topic.settings.partitions)).sum();
+            out.add(metric_names::PARTITIONS, &Labels::none(), partitions);
+            let engine = self.runtime.metrics();
+            let logs = engine.logs();
+            engine_logs(&logs, &entries, out);
+            for calls in engine.plugin_calls() {
+                plugin(&calls, out);
             }
-        }
-        self.whole(&self.shards.gauges().await, out).await;
-        for collect in self.extra_series.0.read().iter() {
-            collect(out);
-        }
+            let gauges = self.shards.partition_gauges(READING).await;
+            partition_gauges(&gauges, out);
+            let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
+            for entry in &entries {
+                let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
+                let (groups, count) =
+                    (self.shards.home.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
+                group_series::add(entry, groups, partitions, count, out);
+            }
+            if let Some((calls, metadata_age)) = self.shards.node_figures() {
+                out.add(metric_names::CLUSTER_METADATA_AGE, &Labels::none(), metadata_age);
+                for ((call, outcome), count) in calls {
+                    out.add(
+                        metric_names::CLUSTER_CALLS,
+                        &Labels::new([("op", call), ("outcome", outcome)]),
+                        count,
+                    );
+                }
+            }
+            if let Ok(moves) = self.shards.moves().await {
+                use crate::cluster::MoveState::{Blocked, Copying, Switching, Waiting};
+                for state in [Waiting, Copying, Switching, Blocked] {
+                    let count = moves.iter().filter(|one| one.state == state).count() as u64;
+                    out.add(metric_names::CLUSTER_MOVES, &Labels::new([("state", state.name())]), count);
+                }
+            }
+            self.whole(&self.shards.gauges().await, out).await;
+            for collect in self.extra_series.0.read().iter() {
+                collect(out);
+            }
+        })
     }
 
     async fn whole(&self, gauges: &Gauges, out: &mut Families) {

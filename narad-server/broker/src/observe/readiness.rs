@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
+
 use super::Observer;
 use crate::{BrokerError, shard::Readiness, topics::TopicEntry};
 
@@ -18,23 +20,25 @@ impl Observer {
     }
 
     /// Returns the readiness of the shard, and adds what is wrong with topics.
-    pub(crate) async fn readiness(&self) -> Readiness {
-        if self.is_stopping.load(Ordering::Relaxed) {
-            return Readiness::Starting { reason: "the server is shutting down".to_owned() };
-        }
-        let mut readiness = self.shards.readiness().await;
-        if let Readiness::Ready { degraded } = &mut readiness {
-            if self.shards.is_drained() {
-                degraded.insert(0, "this node is drained".to_owned());
-                return Readiness::Starting { reason: degraded.join("; ") };
+    pub(crate) fn readiness(&self) -> BoxFuture<'_, Readiness> {
+        Box::pin(async move {
+            if self.is_stopping.load(Ordering::Relaxed) {
+                return Readiness::Starting { reason: "the server is shutting down".to_owned() };
             }
-            let topics = self.topics.all();
-            for entry in &topics {
-                degraded.extend(self.missing_dead_letter_topic(entry).await);
+            let mut readiness = self.shards.readiness().await;
+            if let Readiness::Ready { degraded } = &mut readiness {
+                if self.shards.is_drained() {
+                    degraded.insert(0, "this node is drained".to_owned());
+                    return Readiness::Starting { reason: degraded.join("; ") };
+                }
+                let topics = self.topics.all();
+                for entry in &topics {
+                    degraded.extend(self.missing_dead_letter_topic(entry).await);
+                }
+                degraded.extend(topics.iter().filter_map(|entry| self.full(entry)));
             }
-            degraded.extend(topics.iter().filter_map(|entry| self.full(entry)));
-        }
-        readiness
+            readiness
+        })
     }
 
     /// Describes a topic whose dead letters have nowhere to go.

@@ -1,14 +1,14 @@
 //! Takes a call to its shard. It runs here if this process serves the shard, and otherwise at the shard's owner, which
 //! never passes it on.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, OptionFuture, join_all};
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    cluster::CallError,
+    cluster::{CallError, View},
     shard::{Hosted, Shard, ShardApi},
 };
 
@@ -54,6 +54,18 @@ pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     fn run(self, at: &At) -> impl Future<Output = Result<Self::Answer, BrokerError>> + Send;
+}
+
+/// A call that nodes answer. The list in `host.rs` implements it.
+///
+/// Its method is neither generic nor `async`. So only this crate compiles the call, its route and its encoding.
+pub(super) trait Routed: Call {
+    fn boxed(
+        self,
+        shards: &Arc<Shards>,
+        shard: u32,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<Self::Answer, BrokerError>>;
 }
 
 /// Names one incarnation of a topic in a call.
@@ -213,7 +225,17 @@ impl Shards {
     ///
     /// # Errors
     /// Those of the call; `Away` if it did not run; `InDoubt` if it may have.
-    pub(super) async fn call<C: Call>(
+    pub(super) fn call<C: Routed>(
+        self: &Arc<Self>,
+        shard: u32,
+        call: C,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<C::Answer, BrokerError>> {
+        call.boxed(self, shard, patience)
+    }
+
+    /// The body of [`call`](Self::call), for [`Routed`].
+    pub(super) async fn call_unboxed<C: Call>(
         self: &Arc<Self>,
         shard: u32,
         call: C,
@@ -225,7 +247,7 @@ impl Shards {
     }
 
     /// Runs a call at each of `shards`, all at once.
-    pub(super) async fn call_each<C: Call + Clone>(
+    pub(super) async fn call_each<C: Routed + Clone>(
         self: &Arc<Self>,
         shards: &[u32],
         call: C,
@@ -237,7 +259,7 @@ impl Shards {
 
     /// Runs a call at each shard of `topic`. Begins again if a partition has moved meanwhile, because both of its shards
     /// may have left it out.
-    pub(super) async fn call_all_partitions<C: Call + Clone>(
+    pub(super) async fn call_all_partitions<C: Routed + Clone>(
         self: &Arc<Self>,
         topic: &Topic,
         call: C,
@@ -320,24 +342,23 @@ impl Shards {
                 (Some(_), None) => "no node owns it".to_owned(),
                 _ => "it is not open".to_owned(),
             };
-            let view_changed = async {
-                if match &mut view {
-                    Some(view) => view.changed().await.is_err(),
-                    None => true,
-                } {
-                    pending::<()>().await;
-                }
-            };
-            let changed = async {
-                tokio::select! {
-                    _ = here.changed() => {}
-                    () = view_changed => {}
-                    () = sleep(RETRY), if owner.is_some() => {}
-                }
-            };
+            let changed = next_chance(&mut here, view.as_mut(), owner.is_some());
             if Instant::now() >= until || timeout_at(until, changed).await.is_err() {
                 return (0, Err(Box::pin(self.away(shard, &why)).await));
             }
         }
+    }
+}
+
+/// Waits until the shards of this process or their owners change. An owner is asked again after a pause.
+async fn next_chance(
+    here: &mut watch::Receiver<BTreeMap<u32, Arc<Served>>>,
+    view: Option<&mut watch::Receiver<Arc<View>>>,
+    has_owner: bool,
+) {
+    tokio::select! {
+        _ = here.changed() => {}
+        Some(Ok(())) = OptionFuture::from(view.map(watch::Receiver::changed)) => {}
+        () = sleep(RETRY), if has_owner => {}
     }
 }

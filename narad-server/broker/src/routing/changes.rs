@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use narad_meta::{Durability, GivenSettings, Topic, TopicSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -44,21 +45,24 @@ impl Shards {
     }
 
     /// See [`ShardApi::check_plugins`]. Each node must be able to build them.
-    pub(crate) async fn check_plugins(
+    pub(crate) fn check_plugins(
         &self,
         given: GivenSettings,
         current: TopicSettings,
         by_admin: bool,
-    ) -> Result<GivenSettings, BrokerError> {
-        let call = CheckPlugins { given, current, by_admin };
-        let checked = self.home.check_plugins(call.given.clone(), call.current.clone(), by_admin).await?;
-        if call.given.codec.is_some() || call.given.retention.is_some() {
-            for (node, outcome) in self.call_members(call, HAND_OVER).await {
-                outcome
-                    .map_err(|error| BrokerError::invalid("settings", format!("at node {node}: {error}")))?;
+    ) -> BoxFuture<'_, Result<GivenSettings, BrokerError>> {
+        Box::pin(async move {
+            let call = CheckPlugins { given, current, by_admin };
+            let checked = self.home.check_plugins(call.given.clone(), call.current.clone(), by_admin).await?;
+            if call.given.codec.is_some() || call.given.retention.is_some() {
+                for (node, outcome) in self.call_members(call, HAND_OVER).await {
+                    outcome.map_err(|error| {
+                        BrokerError::invalid("settings", format!("at node {node}: {error}"))
+                    })?;
+                }
             }
-        }
-        Ok(checked)
+            Ok(checked)
+        })
     }
 
     /// See [`ShardApi::check_keys`]. Only the shard that has a frame can try a key on it.

@@ -2,6 +2,7 @@
 
 use std::{any::Any, future::pending, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Mutex, RwLock},
@@ -99,10 +100,12 @@ impl Shards {
     }
 
     /// Takes a lock at the leader, and catches up with the changes of its last holder.
-    pub(super) async fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> Result<Held, BrokerError> {
-        let release = Release::new(self, 0);
-        self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
-        Ok(Held(vec![Box::new(release)]))
+    pub(super) fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> BoxFuture<'_, Result<Held, BrokerError>> {
+        Box::pin(async move {
+            let release = Release::new(self, 0);
+            self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
+            Ok(Held(vec![Box::new(release)]))
+        })
     }
 
     /// Takes a lock in each of `shards`. Also returns the first failure.

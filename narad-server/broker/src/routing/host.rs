@@ -10,13 +10,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use narad_core::disk::Disk;
 use narad_produce_log::spans;
-use rand::seq::IndexedRandom;
 use tokio::time::sleep;
 use tracing::Instrument;
 
 use super::{
     Shards,
-    call::{At, Call, CallBack, End, HAND_OVER, Ping},
+    call::{At, Call, CallBack, End, HAND_OVER, Ping, Routed},
     changes, holds, keys, leases, local, metadata, moves, queues, reads, reports,
     served::{COPIES_WAIT, Served},
     settle,
@@ -73,7 +72,7 @@ impl ShardHost {
             // The last owner may have stored messages of topics that the copy here does not know yet.
             Arc::clone(&self.0).confirm_metadata().await?;
         }
-        Box::pin(self.0.open_shard(shard, disk)).await
+        self.0.open_shard(shard, disk).await
     }
 
     /// Stops serving a shard, and closes its files.
@@ -116,8 +115,7 @@ impl ShardHost {
 
     /// Asks a random other member for its [`etcd_keys`](crate::cluster::Cluster::etcd_keys).
     pub async fn etcd_keys_of_another(&self) -> Option<Bytes> {
-        let member = self.0.other_members().choose(&mut rand::rng()).cloned()?;
-        self.0.send(self.0.node.as_ref()?, &member, None, &status::EtcdKeys {}).await.ok()?.outcome?.ok()?
+        self.0.etcd_keys_of_another().await
     }
 
     /// Returns how many shards the topics need, as far as this node knows them.
@@ -138,77 +136,16 @@ impl ShardHost {
 
     /// Runs a call of another node, and returns the reply.
     pub async fn answer(&self, request: Bytes) -> Bytes {
-        match wire::split_request(&request) {
-            Ok((header, arguments)) => self.run_named(&header, arguments).await,
-            Err(error) => wire::not_understood(error),
-        }
+        self.run_request(&request).await
     }
 
-    fn run_named<'a>(&'a self, header: &'a Header, arguments: &'a [u8]) -> BoxFuture<'a, Bytes> {
-        macro_rules! one_of {
-            ($($call:ty),*) => {
-                match &*header.call {
-                    $(<$call>::NAME => Box::pin(self.run::<$call>(header, arguments)),)*
-                    other => {
-                        let unknown = wire::unreadable(format!("there is no call {other}"));
-                        Box::pin(async { wire::not_understood(unknown) })
-                    }
-                }
-            };
-        }
-        one_of!(
-            End,
-            Ping,
-            CallBack,
-            writes::Store,
-            writes::Append,
-            writes::IsStored,
-            writes::WantRoom,
-            leases::Lease,
-            leases::Pick,
-            settle::SettleAll,
-            settle::Reject,
-            queues::StoreOnce,
-            queues::IsRepeat,
-            queues::AmendAll,
-            queues::Purge,
-            queues::Count,
-            queues::MoveDead,
-            queues::PrepareReceive,
-            reads::Read,
-            reads::ReadMany,
-            reads::FindTime,
-            reads::Arrive,
-            reads::EndOf,
-            reads::Starts,
-            changes::CatchUp,
-            changes::CheckPlugins,
-            changes::CheckKeys,
-            changes::Prepare,
-            changes::AcceptLoss,
-            changes::RemoveFiles,
-            holds::Hold,
-            holds::StillHolds,
-            keys::EncodeProbe,
-            keys::DecodeProbes,
-            local::Version,
-            metadata::Fetch,
-            metadata::Change,
-            metadata::Confirm,
-            moves::ListFiles,
-            moves::ReadFile,
-            moves::Freeze,
-            status::Status,
-            status::EtcdKeys,
-            reports::Stats,
-            reports::LastUse,
-            reports::Lags,
-            reports::StoredBytes,
-            reports::Totals,
-            snapshots::BeginPart,
-            snapshots::IsHeld,
-            snapshots::AwaitPart
-        )
+    fn run_request<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move {
+            match wire::split_request(request) {
+                Ok((header, arguments)) => run_named(self, &header, arguments).await,
+                Err(error) => wire::not_understood(error),
+            }
+        })
     }
 
     async fn run<C: Call>(&self, header: &Header, arguments: &[u8]) -> Bytes {
@@ -260,3 +197,83 @@ impl ShardHost {
         }
     }
 }
+
+/// Implements [`Routed`] for each call, and finds a call by its name.
+macro_rules! calls {
+    ($($call:ty),*) => {
+        $(impl Routed for $call {
+            fn boxed(
+                self,
+                shards: &Arc<Shards>,
+                shard: u32,
+                patience: Duration,
+            ) -> BoxFuture<'_, Result<Self::Answer, BrokerError>> {
+                Box::pin(shards.call_unboxed(shard, self, patience))
+            }
+        })*
+
+        fn run_named<'a>(host: &'a ShardHost, header: &'a Header, arguments: &'a [u8]) -> BoxFuture<'a, Bytes> {
+            match &*header.call {
+                $(<$call>::NAME => Box::pin(host.run::<$call>(header, arguments)),)*
+                other => {
+                    let unknown = wire::unreadable(format!("there is no call {other}"));
+                    Box::pin(async { wire::not_understood(unknown) })
+                }
+            }
+        }
+    };
+}
+
+calls!(
+    End,
+    Ping,
+    CallBack,
+    writes::Store,
+    writes::Append,
+    writes::IsStored,
+    writes::WantRoom,
+    leases::Lease,
+    leases::Pick,
+    settle::SettleAll,
+    settle::Reject,
+    queues::StoreOnce,
+    queues::IsRepeat,
+    queues::AmendAll,
+    queues::Purge,
+    queues::Count,
+    queues::MoveDead,
+    queues::PrepareReceive,
+    reads::Read,
+    reads::ReadMany,
+    reads::FindTime,
+    reads::Arrive,
+    reads::EndOf,
+    reads::Starts,
+    changes::CatchUp,
+    changes::CheckPlugins,
+    changes::CheckKeys,
+    changes::Prepare,
+    changes::AcceptLoss,
+    changes::RemoveFiles,
+    holds::Hold,
+    holds::StillHolds,
+    keys::EncodeProbe,
+    keys::DecodeProbes,
+    local::Version,
+    metadata::Fetch,
+    metadata::Change,
+    metadata::Confirm,
+    moves::ListFiles,
+    moves::ReadFile,
+    moves::Freeze,
+    status::Status,
+    status::EtcdKeys,
+    reports::Stats,
+    reports::LastUse,
+    reports::Lags,
+    reports::StoredBytes,
+    reports::Totals,
+    snapshots::BeginPart,
+    snapshots::IsHeld,
+    snapshots::AwaitPart
+);

@@ -4,7 +4,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use narad_meta::{Topic, is_local_shard};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -18,57 +18,69 @@ use crate::{BrokerError, shard::ShardApi};
 impl Shards {
     /// Refuses `codec`, or the default codec, if two nodes cannot read each other's frames. One direction is enough,
     /// because in a rotation some nodes have the new key before the others.
-    pub(super) async fn compare_keys(&self, codec: Option<&Value>) -> Result<(), BrokerError> {
-        if !self.is_node() {
-            return Ok(());
-        }
-        let Some(own) = self.home.encode_probe(codec.cloned()).await? else { return Ok(()) };
-        let at_node = |node: &str, error| BrokerError::invalid("codec", format!("at node {node}: {error}"));
-        let (mut nodes, mut probes) = (vec![Arc::<str>::from(self.node_id())], vec![own]);
-        for (node, probe) in
-            self.call_members(EncodeProbe { codec: codec.cloned(), topic: None }, HAND_OVER).await
-        {
-            if let Some(probe) = probe.map_err(|error| at_node(&node, error))? {
-                nodes.push(node);
-                probes.push(probe);
+    pub(super) fn compare_keys<'a>(
+        &'a self,
+        codec: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            if !self.is_node() {
+                return Ok(());
             }
-        }
-        let own = self.home.decode_probes(codec.cloned(), probes.clone()).await;
-        let others = self.call_members(DecodeProbes { codec: codec.cloned(), probes }, HAND_OVER).await;
-        let mut unreadable = Vec::new();
-        for (reader, failures) in others.into_iter().chain([(self.node_id().into(), own)]) {
-            for (writer, failure) in nodes.iter().zip(failures.map_err(|error| at_node(&reader, error))?) {
-                let Some(why) = failure else { continue };
-                if unreadable.contains(&(Arc::clone(writer), Arc::clone(&reader))) {
-                    let reason = format!("nodes {reader} and {writer} have different keys: {why}");
-                    return Err(BrokerError::invalid("codec", reason));
+            let Some(own) = self.home.encode_probe(codec.cloned()).await? else { return Ok(()) };
+            let at_node =
+                |node: &str, error| BrokerError::invalid("codec", format!("at node {node}: {error}"));
+            let (mut nodes, mut probes) = (vec![Arc::<str>::from(self.node_id())], vec![own]);
+            for (node, probe) in
+                self.call_members(EncodeProbe { codec: codec.cloned(), topic: None }, HAND_OVER).await
+            {
+                if let Some(probe) = probe.map_err(|error| at_node(&node, error))? {
+                    nodes.push(node);
+                    probes.push(probe);
                 }
-                unreadable.push((Arc::clone(&reader), Arc::clone(writer)));
             }
-        }
-        Ok(())
+            let own = self.home.decode_probes(codec.cloned(), probes.clone()).await;
+            let others = self.call_members(DecodeProbes { codec: codec.cloned(), probes }, HAND_OVER).await;
+            let mut unreadable = Vec::new();
+            for (reader, failures) in others.into_iter().chain([(self.node_id().into(), own)]) {
+                for (writer, failure) in nodes.iter().zip(failures.map_err(|error| at_node(&reader, error))?)
+                {
+                    let Some(why) = failure else { continue };
+                    if unreadable.contains(&(Arc::clone(writer), Arc::clone(&reader))) {
+                        let reason = format!("nodes {reader} and {writer} have different keys: {why}");
+                        return Err(BrokerError::invalid("codec", reason));
+                    }
+                    unreadable.push((Arc::clone(&reader), Arc::clone(writer)));
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Fails if this node cannot read what the owners of `topics` write. One topic stands for all with its codec and shard.
-    pub(super) async fn check_own_keys(self: &Arc<Self>, topics: &[Topic]) -> Result<(), BrokerError> {
-        let mut samples: HashMap<Option<&Value>, HashMap<u32, &Topic>> = HashMap::new();
-        for topic in topics {
-            for codec in topic.former_codecs.iter().map(Some).chain([topic.settings.codec.as_ref()]) {
-                samples
-                    .entry(codec)
-                    .or_default()
-                    .extend(topic.shards().into_iter().map(|shard| (shard, topic)));
-            }
-        }
-        let mut checks = Vec::new();
-        for (codec, of_shards) in samples {
-            if self.home.encode_probe(codec.cloned()).await?.is_some() {
-                for (shard, topic) in of_shards {
-                    checks.push(self.check_keys_against(shard, topic, codec));
+    pub(super) fn check_own_keys<'a>(
+        self: &'a Arc<Self>,
+        topics: &'a [Topic],
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let mut samples: HashMap<Option<&Value>, HashMap<u32, &Topic>> = HashMap::new();
+            for topic in topics {
+                for codec in topic.former_codecs.iter().map(Some).chain([topic.settings.codec.as_ref()]) {
+                    samples
+                        .entry(codec)
+                        .or_default()
+                        .extend(topic.shards().into_iter().map(|shard| (shard, topic)));
                 }
             }
-        }
-        join_all(checks).await.into_iter().collect()
+            let mut checks = Vec::new();
+            for (codec, of_shards) in samples {
+                if self.home.encode_probe(codec.cloned()).await?.is_some() {
+                    for (shard, topic) in of_shards {
+                        checks.push(self.check_keys_against(shard, topic, codec));
+                    }
+                }
+            }
+            join_all(checks).await.into_iter().collect()
+        })
     }
 
     async fn check_keys_against(

@@ -233,8 +233,7 @@ impl Shards {
         let (shards, queue, id) = (Arc::clone(self), queue.clone(), rand::random());
         let (mut sender, receiver) = oneshot::channel();
         let lease = async move {
-            let mut call =
-                Box::pin(shards.call(shard, Lease { queue: queue.clone(), request, id }, Duration::ZERO));
+            let mut call = shards.call(shard, Lease { queue: queue.clone(), request, id }, Duration::ZERO);
             let outcome = tokio::select! {
                 biased;
                 outcome = &mut call => outcome,

@@ -144,10 +144,15 @@ impl Shards {
         let change = async move {
             let _held = shards.hold_at_leader(Lock::NoBackup).await?;
             let outcome = work.await;
-            shards.call_members(Ping {}, SPREAD).await;
+            shards.spread_change().await;
             outcome
         };
         self.meta.change(Box::pin(change)).await
+    }
+
+    /// Waits briefly until the other nodes have the metadata of this one.
+    fn spread_change(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async { drop(self.call_members(Ping {}, SPREAD).await) })
     }
 
     /// Returns a member that does not confirm within [`TO_CONFIRM`] that it has `version`. A silent one fails at once.

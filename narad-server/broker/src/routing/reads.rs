@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Shards,
-    call::{At, Call, HAND_OVER, RETRY, TopicRef},
+    call::{At, Call, HAND_OVER, RETRY, Routed, TopicRef},
 };
 use crate::{
     BrokerError,
@@ -18,14 +18,14 @@ use crate::{
 
 impl Shards {
     /// Runs a call at the shard of `partition`.
-    async fn call_for<C: Call>(
+    async fn call_for<C: Routed>(
         self: &Arc<Self>,
         hosted: &Hosted,
         partition: PartitionId,
         call: impl FnOnce(TopicRef) -> C,
     ) -> Result<C::Answer, BrokerError> {
         let shard = hosted.topic.shard_of(hosted.check_partition(partition)?);
-        Box::pin(self.call(shard, call(TopicRef::of(&hosted.topic)), HAND_OVER)).await
+        self.call(shard, call(TopicRef::of(&hosted.topic)), HAND_OVER).await
     }
 
     /// See [`ShardApi::read`].

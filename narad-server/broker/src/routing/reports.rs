@@ -186,10 +186,12 @@ impl Shards {
     }
 
     /// See [`ShardApi::gauges`].
-    pub(crate) async fn gauges(&self) -> Gauges {
-        let others = self.here().into_iter().skip(1).map(|shard| async move { shard.gauges().await });
-        let (home, others) = tokio::join!(self.home.gauges(), join_all(others));
-        others.into_iter().fold(home, Gauges::and)
+    pub(crate) fn gauges(&self) -> BoxFuture<'_, Gauges> {
+        Box::pin(async move {
+            let others = self.here().into_iter().skip(1).map(|shard| async move { shard.gauges().await });
+            let (home, others) = tokio::join!(self.home.gauges(), join_all(others));
+            others.into_iter().fold(home, Gauges::and)
+        })
     }
 
     /// See [`ShardApi::usage`].

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_produce_log::spans;
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
@@ -12,7 +13,10 @@ use super::{
     shards::Node,
     wire::{self, Header, Refusal, Reply},
 };
-use crate::cluster::{CallError, View};
+use crate::{
+    BrokerError,
+    cluster::{CallError, View},
+};
 
 /// While a call has no answer, its node is pinged this often.
 pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
@@ -20,6 +24,15 @@ pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(2);
 /// A call to a shard must begin within this time. Shorter than `PING_PAUSE + SILENCE`.
 const TO_BEGIN: Duration = Duration::from_secs(2);
+
+/// A call of any kind, so that the code that sends it is not compiled for each.
+struct Request<'a> {
+    name: &'static str,
+    can_repeat: bool,
+    is_waiting: bool,
+    /// Returns the header and the arguments as bytes.
+    encode: &'a (dyn Fn(&Header) -> Result<Bytes, BrokerError> + Sync),
+}
 
 impl Shards {
     /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
@@ -31,52 +44,79 @@ impl Shards {
         shard: Option<u32>,
         call: &C,
     ) -> Result<Reply<C::Answer>, CallError> {
-        if shard.is_none() || call.is_waiting() {
-            return self.exchange(node, to, self.header::<C>(shard), call).await;
+        let encode = &|header: &Header| wire::request(header, call);
+        let request =
+            Request { name: C::NAME, can_repeat: C::CAN_REPEAT, is_waiting: call.is_waiting(), encode };
+        self.send_request(node, to, shard, request).await
+    }
+
+    async fn send_request<A: DeserializeOwned + Send>(
+        &self,
+        node: &Node,
+        to: &Arc<str>,
+        shard: Option<u32>,
+        request: Request<'_>,
+    ) -> Result<Reply<A>, CallError> {
+        if shard.is_none() || request.is_waiting {
+            let answered = self.exchange(node, to, self.header(request.name, shard), &request).await;
+            return self.read_reply(node, to, request.name, answered);
         }
         let begun = Instant::now();
         loop {
             // A repeat gets more time, so that a large call also gets through a slow link.
             let until = Instant::now() + TO_BEGIN.max(2 * begun.elapsed());
-            let header =
-                Header { deadline: Some(self.clocks.passed_by(to, until)), ..self.header::<C>(shard) };
-            let reply = self.exchange(node, to, header, call).await;
+            let header = Header {
+                deadline: Some(self.clocks.passed_by(to, until)),
+                ..self.header(request.name, shard)
+            };
+            let answered = self.exchange(node, to, header, &request).await;
+            let reply = self.read_reply(node, to, request.name, answered);
             match reply {
                 Ok(Reply { outcome: Some(Err(Refusal::Late)), .. }) => continue,
                 // The call may still be on its way.
-                Err(CallError::Lost(_)) if !C::CAN_REPEAT => sleep_until(until).await,
+                Err(CallError::Lost(_)) if !request.can_repeat => sleep_until(until).await,
                 _ => {}
             }
             return reply;
         }
     }
 
-    /// Sends one request, and counts its outcome.
-    async fn exchange<C: Call>(
+    /// Sends one request, and returns the bytes of its reply.
+    async fn exchange(
         &self,
         node: &Node,
         to: &Arc<str>,
         header: Header,
-        call: &C,
-    ) -> Result<Reply<C::Answer>, CallError> {
+        request: &Request<'_>,
+    ) -> Result<Bytes, CallError> {
         if node.silent.lock().contains(to) {
-            node.calls.count(C::NAME, "not_sent");
             return Err(CallError::NotSent("it does not answer".to_owned()));
         }
-        let request = wire::request(&header, call);
+        let bytes = (request.encode)(&header).map_err(|error| CallError::NotSent(error.to_string()))?;
         let begun = Instant::now();
         let answered = tokio::select! {
             biased;
-            answered = node.cluster.call(to, request.map_err(|error| CallError::NotSent(error.to_string()))?) => answered,
+            answered = node.cluster.call(to, bytes) => answered,
             () = until_replaced(node, to, header.shard) => Err(CallError::Lost("it was replaced".to_owned())),
-            () = self.until_silent(node, to), if !call.is_waiting() => Err(CallError::Lost("it does not answer".to_owned())),
+            () = self.until_silent(node, to), if !request.is_waiting => Err(CallError::Lost("it does not answer".to_owned())),
         };
         // A connect can time out before a ping does.
         if matches!(answered, Err(CallError::NotSent(_))) && begun.elapsed() >= PING_PAUSE {
             self.avoid(node, to);
         }
+        answered
+    }
+
+    /// Decodes a reply, and counts the outcome of the call `name`.
+    fn read_reply<A: DeserializeOwned>(
+        &self,
+        node: &Node,
+        to: &Arc<str>,
+        name: &'static str,
+        answered: Result<Bytes, CallError>,
+    ) -> Result<Reply<A>, CallError> {
         let reply = answered.and_then(|bytes| {
-            wire::read::<Reply<C::Answer>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
+            wire::read::<Reply<A>>(&bytes).map_err(|error| CallError::Lost(error.to_string()))
         });
         if let Ok(reply) = &reply {
             self.clocks.hear(to, reply.time);
@@ -89,16 +129,15 @@ impl Shards {
             Err(CallError::NotSent(_)) => "not_sent",
             Err(CallError::Lost(_)) => "lost",
         };
-        node.calls.count(C::NAME, outcome);
+        node.calls.count(name, outcome);
         reply
     }
 
-    fn header<C: Call>(&self, shard: Option<u32>) -> Header {
-        let (call, from) = (C::NAME.to_owned(), self.node_id().to_owned());
+    fn header(&self, call: &str, shard: Option<u32>) -> Header {
         Header {
-            call,
+            call: call.to_owned(),
             shard,
-            from,
+            from: self.node_id().to_owned(),
             version: self.version(),
             traceparent: spans::traceparent(),
             deadline: None,
@@ -139,7 +178,7 @@ impl Shards {
 
     fn ping(&self) -> Bytes {
         // Without a version, the node has nothing to catch up with.
-        let header = Header { version: 0, traceparent: None, ..self.header::<Ping>(None) };
+        let header = Header { version: 0, traceparent: None, ..self.header(Ping::NAME, None) };
         wire::request(&header, &Ping {}).unwrap_or_default()
     }
 }

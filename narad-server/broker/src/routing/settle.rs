@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Shards,
-    call::{At, Call, HAND_OVER, TopicRef},
+    call::{At, Call, HAND_OVER, Routed, TopicRef},
     leases::Queue,
     wire::Refusal,
 };
@@ -116,7 +116,7 @@ impl Shards {
     async fn call_for_leases(
         self: &Arc<Self>,
         hosted: &Hosted,
-        call: impl Call<Answer = Answers>,
+        call: impl Routed<Answer = Answers>,
         count: usize,
     ) -> Outcomes {
         let shard = match call.partition() {

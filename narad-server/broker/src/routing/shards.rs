@@ -190,37 +190,40 @@ impl Shards {
         Role::Numbered(shard).dir(&self.common.settings.storage.data_dir)
     }
 
-    pub(super) async fn open_shard(
+    pub(super) fn open_shard(
         self: &Arc<Self>,
         number: u32,
         disk: Arc<dyn Disk>,
-    ) -> Result<(), BrokerError> {
-        let metadata = (number != 0).then(|| self.meta.store());
-        let files = ShardFiles { disk: Arc::clone(&disk), root: self.dir_of(number) };
-        if self.is_node() && number != 0 {
-            self.end_switches(number, &self.meta, &files).await?;
-        }
-        let shard =
-            Shard::open(self.runtime.with_disk(disk), &self.common, Role::Numbered(number), metadata).await?;
-        let ready = async {
-            refuse_local_topics(&shard).await?;
-            if self.is_node() && number == 0 {
-                // The metastore has only just opened. No switch can finish before the shard is served.
-                self.end_switches(number, shard.metadata(), &files).await?;
+    ) -> BoxFuture<'_, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let metadata = (number != 0).then(|| self.meta.store());
+            let files = ShardFiles { disk: Arc::clone(&disk), root: self.dir_of(number) };
+            if self.is_node() && number != 0 {
+                self.end_switches(number, &self.meta, &files).await?;
+            }
+            let shard =
+                Shard::open(self.runtime.with_disk(disk), &self.common, Role::Numbered(number), metadata)
+                    .await?;
+            let ready = async {
+                refuse_local_topics(&shard).await?;
+                if self.is_node() && number == 0 {
+                    // The metastore has only just opened. No switch can finish before the shard is served.
+                    self.end_switches(number, shard.metadata(), &files).await?;
+                }
+                Ok(())
+            };
+            if let Err(error) = ready.await {
+                shard.abandon().await;
+                return Err(error);
+            }
+            self.start_shard(&shard);
+            let served = Served::new(shard);
+            self.served.send_modify(|all| drop(all.insert(number, Arc::clone(&served))));
+            if self.is_node() {
+                self.take_moves(number, &served);
             }
             Ok(())
-        };
-        if let Err(error) = ready.await {
-            shard.abandon().await;
-            return Err(error);
-        }
-        self.start_shard(&shard);
-        let served = Served::new(shard);
-        self.served.send_modify(|all| drop(all.insert(number, Arc::clone(&served))));
-        if self.is_node() {
-            self.take_moves(number, &served);
-        }
-        Ok(())
+        })
     }
 
     /// Starts a shard that has opened, unless [`start`](Self::start) is still to come.
@@ -231,38 +234,47 @@ impl Shards {
     }
 
     /// Stops serving a shard, and closes it once its running calls have ended.
-    pub(super) async fn close_shard(&self, number: u32, deadline: Duration) -> Result<(), BrokerError> {
-        let mut removed = None;
-        self.served.send_modify(|served| removed = served.remove(&number));
-        let Some(served) = removed else { return Ok(()) };
-        served.shard.stop_consumes();
-        served.end_calls().await;
-        // A move may be closing or opening it.
-        let _turn = served.tenure.turn.lock().await;
-        served.shard.close(deadline).await
+    pub(super) fn close_shard(
+        &self,
+        number: u32,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let mut removed = None;
+            self.served.send_modify(|served| removed = served.remove(&number));
+            let Some(served) = removed else { return Ok(()) };
+            served.shard.stop_consumes();
+            served.end_calls().await;
+            // A move may be closing or opening it.
+            let _turn = served.tenure.turn.lock().await;
+            served.shard.close(deadline).await
+        })
     }
 
     /// Closes all shards. The metadata come last, because the others need them to the end.
-    pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
-        let begun = Instant::now();
-        self.home.stop_consumes();
-        join_all(self.here().iter().map(|shard| shard.stop_copies(deadline / 2))).await;
-        let deadline = deadline.saturating_sub(begun.elapsed());
-        if self.is_alone {
-            self.at_home.tenure.tables.close().await;
-            return self.home.close(deadline).await;
-        }
-        self.local.stop().await;
-        let numbers: Vec<u32> = self.served.borrow().keys().copied().filter(|&number| number != 0).collect();
-        let mut outcomes =
-            join_all(numbers.into_iter().map(|number| self.close_shard(number, deadline / 2))).await;
-        outcomes.push(self.close_shard(0, deadline / 2).await);
-        if self.node.is_some() {
-            self.at_home.end_calls().await;
-            outcomes.push(self.home.close(Duration::ZERO).await);
-            self.meta.close().await;
-        }
-        outcomes.into_iter().collect()
+    pub(crate) fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let begun = Instant::now();
+            self.home.stop_consumes();
+            join_all(self.here().iter().map(|shard| shard.stop_copies(deadline / 2))).await;
+            let deadline = deadline.saturating_sub(begun.elapsed());
+            if self.is_alone {
+                self.at_home.tenure.tables.close().await;
+                return self.home.close(deadline).await;
+            }
+            self.local.stop().await;
+            let numbers: Vec<u32> =
+                self.served.borrow().keys().copied().filter(|&number| number != 0).collect();
+            let mut outcomes =
+                join_all(numbers.into_iter().map(|number| self.close_shard(number, deadline / 2))).await;
+            outcomes.push(self.close_shard(0, deadline / 2).await);
+            if self.node.is_some() {
+                self.at_home.end_calls().await;
+                outcomes.push(self.home.close(Duration::ZERO).await);
+                self.meta.close().await;
+            }
+            outcomes.into_iter().collect()
+        })
     }
 
     /// Closes the shards of a broker that could not start. The caller returns the error of the start itself.

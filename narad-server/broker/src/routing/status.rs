@@ -3,6 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -13,11 +15,20 @@ use crate::{BrokerError, cluster::NodeStatus, shard::Readiness};
 
 impl Shards {
     /// Returns the status of each node that answers in time, by its name.
-    pub(crate) async fn node_statuses(&self) -> Result<BTreeMap<Arc<str>, NodeStatus>, BrokerError> {
-        self.view().ok_or(BrokerError::NoCluster)?;
-        let (own, others) = tokio::join!(self.status(), self.call_members(Status {}, HAND_OVER));
-        let others = others.into_iter().filter_map(|(node, status)| Some((node, status.ok()?)));
-        Ok(others.chain([(self.node_id().into(), own)]).collect())
+    pub(crate) fn node_statuses(&self) -> BoxFuture<'_, Result<BTreeMap<Arc<str>, NodeStatus>, BrokerError>> {
+        Box::pin(async move {
+            self.view().ok_or(BrokerError::NoCluster)?;
+            let (own, others) = tokio::join!(self.status(), self.call_members(Status {}, HAND_OVER));
+            let others = others.into_iter().filter_map(|(node, status)| Some((node, status.ok()?)));
+            Ok(others.chain([(self.node_id().into(), own)]).collect())
+        })
+    }
+
+    pub(super) fn etcd_keys_of_another(&self) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let member = self.other_members().choose(&mut rand::rng()).cloned()?;
+            self.send(self.node.as_ref()?, &member, None, &EtcdKeys {}).await.ok()?.outcome?.ok()?
+        })
     }
 
     async fn status(&self) -> NodeStatus {

@@ -89,10 +89,7 @@ impl<'a> Producer<'a> {
         let messages = &self.session.parts.messages;
         match &self.request {
             None => messages.produce(self.topic, batch, &self.payer, None).await,
-            // Most requests have no key. Without the box, their futures would be larger, and each is moved several times.
-            Some(key) => {
-                Box::pin(messages.produce_once(self.topic, Vec::from_iter(batch), &self.payer, key)).await
-            }
+            Some(key) => messages.produce_once(self.topic, Vec::from_iter(batch), &self.payer, key).await,
         }
     }
 }

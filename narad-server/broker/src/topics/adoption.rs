@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use narad_backup::TopicRecord;
 use narad_core::{identity::Incarnation, store::TopicDirectory};
 use narad_meta::{GivenSettings, Group, Topic, TopicSettings, UpTo};
@@ -25,38 +26,40 @@ impl Topics {
     ///
     /// # Errors
     /// `NoDirectory`; `NameTaken` if another topic has the name; `Invalid` for settings that do not fit.
-    pub(crate) async fn adopt(
-        self: &Arc<Self>,
-        caller: &Caller,
-        directory: &str,
+    pub(crate) fn adopt<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        directory: &'a str,
         settings: GivenSettings,
-    ) -> Result<Topic, BrokerError> {
-        let (caller, name) = (caller.clone(), directory.to_owned());
-        self.change(|topics| async move {
-            let _route = topics.routes.lock().await;
-            // Its topic may just have been deleted. That delete would then end the adopted one too.
-            topics.deletes.ended(&topics.adoptable(name.clone()).await?.topic).await;
-            let directory = topics.adoptable(name).await?;
-            let record = topics.shards.home.restored_record(&directory).await?;
-            let settings = match &record {
-                Some(record) => record.complete(settings),
-                None => settings,
-            };
-            let settings = fitting(settings, &directory)?;
-            topics
-                .check_dead_letter(&caller, &directory.topic, &settings, &TopicSettings::default(), None)
-                .await?;
-            let id = directory.incarnation.unwrap_or_else(|| Incarnation::new(rand::random()));
-            let mut topic = topics.new_topic(&caller, id, &directory.topic, settings).await?;
-            // Which partitions have messages is found out once they are open.
-            (topic.history, topic.is_adopted, topic.adoption) =
-                (None, true, rand::random_range(1..=u32::MAX));
-            if let Some(record) = &record {
-                topics.restore(&mut topic, record).await?;
-            }
-            topics.take_over(&directory, topic, record).await
+    ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
+        Box::pin(async move {
+            let (caller, name) = (caller.clone(), directory.to_owned());
+            self.change(|topics| async move {
+                let _route = topics.routes.lock().await;
+                // Its topic may just have been deleted. That delete would then end the adopted one too.
+                topics.deletes.ended(&topics.adoptable(name.clone()).await?.topic).await;
+                let directory = topics.adoptable(name).await?;
+                let record = topics.shards.home.restored_record(&directory).await?;
+                let settings = match &record {
+                    Some(record) => record.complete(settings),
+                    None => settings,
+                };
+                let settings = fitting(settings, &directory)?;
+                topics
+                    .check_dead_letter(&caller, &directory.topic, &settings, &TopicSettings::default(), None)
+                    .await?;
+                let id = directory.incarnation.unwrap_or_else(|| Incarnation::new(rand::random()));
+                let mut topic = topics.new_topic(&caller, id, &directory.topic, settings).await?;
+                // Which partitions have messages is found out once they are open.
+                (topic.history, topic.is_adopted, topic.adoption) =
+                    (None, true, rand::random_range(1..=u32::MAX));
+                if let Some(record) = &record {
+                    topics.restore(&mut topic, record).await?;
+                }
+                topics.take_over(&directory, topic, record).await
+            })
+            .await
         })
-        .await
     }
 
     /// Returns the directories that belong to no topic.

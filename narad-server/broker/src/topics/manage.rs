@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{
     Durability, GivenSettings, MetaError, SchemaChange, TableChange, Topic, TopicChange, TopicSettings,
@@ -82,28 +83,29 @@ impl Topics {
     ///
     /// The topic exists as soon as the metastore has its record. Its directories are created when a partition is first
     /// opened. So after a crash, the topic exists as a whole or not at all.
-    pub(crate) async fn create(
-        self: &Arc<Self>,
-        caller: &Caller,
+    pub(crate) fn create<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
         new: NewTopic,
         is_spread: bool,
-        table: &TableChange,
-    ) -> Result<Topic, BrokerError> {
-        super::table::check_keys(table)?;
-        let NewTopic { name, settings, schema, parent } = new;
-        let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
-        let route = self.lock_routes().await?;
-        self.check_may_own_another(caller).await?;
-        let above = parent.as_ref().map(|of| &*of.parent.name);
-        self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
-        let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
-        topic.table = table.applied_to(&topic.table)?;
-        self.shards.place(&mut topic, is_spread).await?;
-        self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
-        if let Some(parent) = parent {
-            return self.create_child(topic, schema, parent, route).await;
-        }
-        self.change(|topics| async move {
+        table: &'a TableChange,
+    ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
+        Box::pin(async move {
+            super::table::check_keys(table)?;
+            let NewTopic { name, settings, schema, parent } = new;
+            let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
+            let route = self.lock_routes().await?;
+            self.check_may_own_another(caller).await?;
+            let above = parent.as_ref().map(|of| &*of.parent.name);
+            self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
+            let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
+            topic.table = table.applied_to(&topic.table)?;
+            self.shards.place(&mut topic, is_spread).await?;
+            self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
+            if let Some(parent) = parent {
+                return self.create_child(topic, schema, parent, route).await;
+            }
+            self.change(|topics| async move {
             let _route = route;
             topics.prepare(&topic).await?;
             let topic = topics.meta.create_topic_with_schema(topic, schema).await?;
@@ -112,6 +114,7 @@ impl Topics {
             Ok(topic)
         })
         .await
+        })
     }
 
     /// Prepares the place of a new topic's directory. The caller holds the lock for routes until the topic is stored.
@@ -187,34 +190,36 @@ impl Topics {
     }
 
     /// Changes `topic`, and in the same step its table, but never a later topic of the same name.
-    pub(crate) async fn update(
-        self: &Arc<Self>,
-        caller: &Caller,
-        topic: &Topic,
-        table: &TableChange,
+    pub(crate) fn update<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        topic: &'a Topic,
+        table: &'a TableChange,
         edit: TopicEdit,
-    ) -> Result<Topic, BrokerError> {
-        let must_fit_the_last = edit.schema.is_some() || edit.settings.codec.is_some();
-        let life = Arc::clone(&self.same(topic).await?.life);
-        let _turn = if must_fit_the_last { Some(self.in_line(life.changes.lock()).await?) } else { None };
-        let _route = match edit.settings.dead_letter {
-            Some(_) => Some(self.lock_routes().await?),
-            None => None,
-        };
-        loop {
-            let entry = self.same(topic).await?;
-            let change = self.change_of(caller, &entry.topic, &edit).await?;
-            if change.is_empty() && *table == TableChange::default() {
-                // The new schema is the same as the current one.
-                return Ok(entry.record());
+    ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
+        Box::pin(async move {
+            let must_fit_the_last = edit.schema.is_some() || edit.settings.codec.is_some();
+            let life = Arc::clone(&self.same(topic).await?.life);
+            let _turn = if must_fit_the_last { Some(self.in_line(life.changes.lock()).await?) } else { None };
+            let _route = match edit.settings.dead_letter {
+                Some(_) => Some(self.lock_routes().await?),
+                None => None,
+            };
+            loop {
+                let entry = self.same(topic).await?;
+                let change = self.change_of(caller, &entry.topic, &edit).await?;
+                if change.is_empty() && *table == TableChange::default() {
+                    // The new schema is the same as the current one.
+                    return Ok(entry.record());
+                }
+                match self.apply(entry, table.clone(), change).await {
+                    // Another version was added meanwhile, but the client gave no base version. Try again.
+                    Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
+                        if edit.schema_base_version.is_none() => {}
+                    outcome => return outcome,
+                }
             }
-            match self.apply(entry, table.clone(), change).await {
-                // Another version was added meanwhile, but the client gave no base version. Try again.
-                Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
-                    if edit.schema_base_version.is_none() => {}
-                outcome => return outcome,
-            }
-        }
+        })
     }
 
     /// Removes the schema of `topic` with all its versions, also from the children that have the same one. Does nothing
@@ -270,20 +275,23 @@ impl Topics {
 
     /// Deletes a topic. From then on it cannot be found and is detached from its parent. Its leases and files are
     /// removed next. Anything that a crash leaves behind is never served again.
-    pub(crate) async fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<(), BrokerError> {
-        self.change(|topics| async move {
-            let deleting = topics.deletes.begin(&entry.topic.name);
-            // This change may have waited for a move to another shard.
-            let entry = topics.same(&entry.topic).await?;
-            let stored = topics.meta.delete_topic(&entry.topic.name, entry.topic.id).await;
-            if is_in_doubt(&stored) {
-                let finish = finish_if_deleted(Arc::downgrade(&topics), Arc::clone(&entry), deleting.clone());
-                _ = timeout(DOUBT_PAUSE, tokio::spawn(finish)).await;
-            }
-            stored?;
-            topics.finish_delete(&entry).await
+    pub(crate) fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> BoxFuture<'_, Result<(), BrokerError>> {
+        Box::pin(async move {
+            self.change(|topics| async move {
+                let deleting = topics.deletes.begin(&entry.topic.name);
+                // This change may have waited for a move to another shard.
+                let entry = topics.same(&entry.topic).await?;
+                let stored = topics.meta.delete_topic(&entry.topic.name, entry.topic.id).await;
+                if is_in_doubt(&stored) {
+                    let finish =
+                        finish_if_deleted(Arc::downgrade(&topics), Arc::clone(&entry), deleting.clone());
+                    _ = timeout(DOUBT_PAUSE, tokio::spawn(finish)).await;
+                }
+                stored?;
+                topics.finish_delete(&entry).await
+            })
+            .await
         })
-        .await
     }
 
     /// Removes the leases and files of a topic that the metadata no longer have.

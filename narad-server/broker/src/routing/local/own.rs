@@ -93,7 +93,7 @@ impl Shards {
             };
             let is_here = if_there(disk.metadata(&dir)).map_err(failed)?.is_some();
             if is_here && !self.known().await?.is_forgotten(shard) {
-                Box::pin(self.open_shard(shard, disk)).await?;
+                self.open_shard(shard, disk).await?;
             }
         }
         Ok(())
@@ -184,7 +184,7 @@ impl Shards {
         if self.known().await?.is_forgotten(shard) || *self.local.is_stopped.borrow() {
             return Ok(());
         }
-        Box::pin(self.open_shard(shard, Arc::clone(self.runtime.disk()))).await?;
+        self.open_shard(shard, Arc::clone(self.runtime.disk())).await?;
         drop(turn);
         // After this, calls need no leader. If it fails, the first call asks again.
         _ = self.check_not_forgotten(shard).await;
