@@ -24,7 +24,7 @@ use narad_core::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{BrokerError, routing::Shards, shard::ShardApi, tasks::blocking};
+use crate::{BrokerError, routing::Shards, tasks::blocking};
 
 /// How many reports of earlier backups are kept.
 const KEPT: usize = 20;

@@ -16,7 +16,7 @@ use super::{Message, MessageList, Messages, Payer, quotas::wait_for_original};
 use crate::{
     BrokerError,
     routing::Origin,
-    shard::{FirstRun, IdempotencyKey, ShardApi},
+    shard::{FirstRun, IdempotencyKey},
     tasks::{run_to_completion, within},
     topics::TopicEntry,
 };
@@ -41,7 +41,8 @@ impl Messages {
         if !self.shards.is_direct(&entry.hosted) {
             return self.write_to_shards(&entry, staged, None, Origin::Producer).await.inspect_err(refused);
         }
-        write(&entry, staged, |staged| self.shards.home.store(&entry.hosted, staged, first_run), |()| true)
+        let first_runs = first_run.map_or_else(Vec::new, |first_run| vec![*first_run]);
+        write(&entry, staged, |staged| self.shards.home.store(&entry.hosted, staged, first_runs), |()| true)
             .await
             .inspect_err(refused)
     }

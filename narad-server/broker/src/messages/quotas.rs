@@ -11,7 +11,7 @@ use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
 use tokio::time::timeout;
 
 use super::Messages;
-use crate::{BrokerError, shard::ShardApi, topics::TopicEntry};
+use crate::{BrokerError, topics::TopicEntry};
 
 /// The longest wait of a refusal for other requests. Their disk or their shard may hang.
 const ORIGINAL_WAIT: Duration = Duration::from_secs(2);
@@ -110,7 +110,7 @@ impl Messages {
                 }
             }
             *entry.life.full_at.lock() = None;
-            if self.shards.home.use_room(&entry.hosted, staged) {
+            if entry.hosted.use_room(staged) {
                 self.shards.want_room(&entry.hosted, None, true);
             }
             rates().for_each(|rates| rates.take(amount, now));

@@ -24,12 +24,7 @@ use super::{
     dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
     staging::check_takes_produce,
 };
-use crate::{
-    BrokerError,
-    shard::{Hosted, ShardApi},
-    tasks::for_partitions,
-    topics::TopicEntry,
-};
+use crate::{BrokerError, shard::Hosted, tasks::for_partitions, topics::TopicEntry};
 
 /// How many messages are read and moved at a time.
 const BATCH: usize = 100;

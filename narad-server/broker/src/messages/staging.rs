@@ -16,7 +16,6 @@ use super::{Messages, headers};
 use crate::{
     BrokerError,
     error::check_time,
-    shard::ShardApi,
     topics::{TopicEntry, Turn},
 };
 

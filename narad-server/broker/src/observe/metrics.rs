@@ -20,7 +20,7 @@ use parking_lot::RwLock;
 
 use super::{Observer, group_series, metric_names};
 use crate::{
-    shard::{Gauges, PartitionGauges, ShardApi},
+    shard::{Gauges, PartitionGauges},
     topics::{Outcome, TopicEntry},
 };
 

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     BrokerError,
     cluster::{CallError, View},
-    shard::{Hosted, Shard, ShardApi},
+    shard::{Hosted, Shard},
 };
 
 /// How long a request waits for a shard that is away. A hand-over takes less.

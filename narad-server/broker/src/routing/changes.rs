@@ -12,10 +12,7 @@ use super::{
     Shards,
     call::{At, Call, HAND_OVER, TAKEOVER, TopicRef},
 };
-use crate::{
-    BrokerError,
-    shard::{Hosted, ShardApi},
-};
+use crate::{BrokerError, shard::Hosted};
 
 /// Returns the first failure, but none of a shard that is away.
 fn unless_away(outcomes: Vec<Result<(), BrokerError>>) -> Result<(), BrokerError> {
@@ -23,7 +20,7 @@ fn unless_away(outcomes: Vec<Result<(), BrokerError>>) -> Result<(), BrokerError
 }
 
 impl Shards {
-    /// See [`ShardApi::catch_up`]. A shard that is away or slow catches up by itself.
+    /// See [`crate::shard::Shard::catch_up`]. A shard that is away or slow catches up by itself.
     pub(crate) async fn catch_up(self: &Arc<Self>, before: &Hosted) -> Result<(), BrokerError> {
         self.home.catch_up(before).await?;
         if self.is_direct(before) {
@@ -44,7 +41,7 @@ impl Shards {
         Ok(())
     }
 
-    /// See [`ShardApi::check_plugins`]. Each node must be able to build them.
+    /// See [`crate::shard::Shard::check_plugins`]. Each node must be able to build them.
     pub(crate) fn check_plugins(
         &self,
         given: GivenSettings,
@@ -65,7 +62,7 @@ impl Shards {
         })
     }
 
-    /// See [`ShardApi::check_keys`]. Only the shard that has a frame can try a key on it.
+    /// See [`crate::shard::Shard::check_keys`]. Only the shard that has a frame can try a key on it.
     pub(crate) async fn check_keys(
         self: &Arc<Self>,
         codec: Option<&Value>,
@@ -83,20 +80,20 @@ impl Shards {
         }
     }
 
-    /// See [`ShardApi::prepare`]. Users put directories only into shard 0.
+    /// See [`crate::shard::Shard::prepare`]. Users put directories only into shard 0.
     pub(crate) async fn prepare(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
         // The bucket must keep the directory of a cluster's local topic: a partition may move there later.
         let durability = topic.settings.durability.filter(|_| topic.nodes.is_empty());
         self.call(0, Prepare { name: Arc::clone(&topic.name), durability }, TAKEOVER).await
     }
 
-    /// See [`ShardApi::accept_loss`].
+    /// See [`crate::shard::Shard::accept_loss`].
     pub(crate) async fn accept_loss(self: &Arc<Self>, hosted: &Hosted) -> Result<(), BrokerError> {
         let call = AcceptLoss { topic: TopicRef::of(&hosted.topic) };
         self.call_each(&hosted.topic.shards(), call, HAND_OVER).await.into_iter().collect()
     }
 
-    /// See [`ShardApi::remove_files`]. A shard that is away removes them when it is back.
+    /// See [`crate::shard::Shard::remove_files`]. A shard that is away removes them when it is back.
     pub(crate) async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
         unless_away(
             self.call_each(&topic.shards(), RemoveFiles { topic: TopicRef::of(topic) }, Duration::ZERO).await,

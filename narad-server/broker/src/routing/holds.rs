@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, OtherShards, ShardApi},
+    shard::{Hosted, OtherShards},
 };
 
 /// A hold ends after this time, in case its holder hangs or cannot be reached.
@@ -91,10 +91,10 @@ impl Shards {
         if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
     }
 
-    /// See [`ShardApi::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
+    /// See [`crate::shard::Shard::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
     pub(crate) async fn hold_retention(self: &Arc<Self>, hosted: &Hosted) -> Held {
         if self.is_direct(hosted) {
-            return Held(vec![Box::new(self.home.hold_retention(hosted.topic.id).await)]);
+            return Held(vec![Box::new(self.home.hold_retention(hosted.topic.id))]);
         }
         self.hold_each(&hosted.topic.shards(), Lock::Retention(TopicRef::of(&hosted.topic))).await.0
     }
@@ -184,7 +184,7 @@ async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
         },
         Lock::NoReturns => Box::new(Arc::clone(returns).lock_owned().await),
         Lock::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
-        Lock::Retention(topic) => Box::new(at.shard().hold_retention(topic.id).await),
+        Lock::Retention(topic) => Box::new(at.shard().hold_retention(topic.id)),
     }
 }
 

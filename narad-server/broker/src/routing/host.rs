@@ -24,10 +24,7 @@ use super::{
     wire::{self, Header, Refusal, Reply},
     writes,
 };
-use crate::{
-    BrokerError,
-    shard::{OtherShards, ShardApi},
-};
+use crate::{BrokerError, shard::OtherShards};
 
 /// How long a shard that is given away moves its backlog to the partitions. The next owner moves the rest.
 const BACKLOG: Duration = Duration::from_secs(1);

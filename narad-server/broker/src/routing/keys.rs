@@ -13,7 +13,7 @@ use super::{
     Shards,
     call::{At, Call, HAND_OVER, TopicRef},
 };
-use crate::{BrokerError, shard::ShardApi};
+use crate::BrokerError;
 
 impl Shards {
     /// Refuses `codec`, or the default codec, if two nodes cannot read each other's frames. One direction is enough,

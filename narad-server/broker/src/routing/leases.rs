@@ -23,10 +23,7 @@ use super::{
     owners::inheriting,
     settle::SettleAll,
 };
-use crate::{
-    BrokerError,
-    shard::{Hosted, ShardApi},
-};
+use crate::{BrokerError, shard::Hosted};
 
 /// How long a waiting consumer leaves a shard alone that has failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
@@ -72,7 +69,7 @@ impl Drop for Leased {
 }
 
 impl Shards {
-    /// See [`ShardApi::consume`].
+    /// See [`crate::shard::Shard::consume`].
     pub(crate) async fn consume(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -256,7 +253,7 @@ impl Shards {
         _ = timeout(SPREAD, note).await;
     }
 
-    /// See [`ShardApi::pick`].
+    /// See [`crate::shard::Shard::pick`].
     pub(crate) async fn pick(
         self: &Arc<Self>,
         hosted: &Hosted,

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     BrokerError, ErrorKind,
-    shard::{OtherShards, Parcel, ShardApi},
+    shard::{OtherShards, Parcel},
 };
 
 /// How long the leader lets a node wait for a change. The node then asks again, so it notices a dead connection.

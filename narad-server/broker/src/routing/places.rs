@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use narad_meta::Topic;
 
 use super::Shards;
-use crate::{BrokerError, cluster::View, shard::ShardApi};
+use crate::{BrokerError, cluster::View};
 
 impl Shards {
     /// Returns [`Topic::places`] for a new topic. Unless it `is_spread`, one shard gets all partitions.

@@ -16,11 +16,11 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Once, Parcel, ShardApi},
+    shard::{Hosted, Once, Parcel},
 };
 
 impl Shards {
-    /// See [`ShardApi::store_once`]. The messages are for one partition, and `names` has an entry for each.
+    /// See [`crate::shard::Shard::store_once`]. The messages are for one partition, and `names` has an entry for each.
     pub(crate) async fn store_once(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -32,7 +32,7 @@ impl Shards {
         self.call(shard, call, HAND_OVER).await
     }
 
-    /// See [`ShardApi::is_repeat`].
+    /// See [`crate::shard::Shard::is_repeat`].
     pub(crate) async fn is_repeat(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -43,7 +43,7 @@ impl Shards {
         self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await
     }
 
-    /// See [`ShardApi::amend`]. Returns an outcome for each change, in their order.
+    /// See [`crate::shard::Shard::amend`]. Returns an outcome for each change, in their order.
     pub(crate) async fn amend(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -84,7 +84,7 @@ impl Shards {
         })
     }
 
-    /// See [`ShardApi::purge`].
+    /// See [`crate::shard::Shard::purge`].
     pub(crate) async fn purge(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -94,7 +94,7 @@ impl Shards {
         self.call_all_partitions(&hosted.topic, call).await.map(drop)
     }
 
-    /// See [`ShardApi::backlog`].
+    /// See [`crate::shard::Shard::backlog`].
     pub(crate) async fn backlog(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -105,7 +105,7 @@ impl Shards {
         Ok(counts.into_iter().fold(Backlog::default(), |sum, count| sum + count))
     }
 
-    /// See [`ShardApi::dead_moved`]. Leaves out shards that are away.
+    /// See [`crate::shard::Shard::dead_moved`]. Leaves out shards that are away.
     pub(crate) fn dead_moved<'a>(self: &'a Arc<Self>, hosted: &'a Hosted) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let call = MoveDead { topic: TopicRef::of(&hosted.topic) };

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, ReadRun, Replayed, Run, ShardApi},
+    shard::{Hosted, ReadRun, Replayed, Run},
 };
 
 impl Shards {
@@ -28,7 +28,7 @@ impl Shards {
         self.call(shard, call(TopicRef::of(&hosted.topic)), HAND_OVER).await
     }
 
-    /// See [`ShardApi::read`].
+    /// See [`crate::shard::Shard::read`].
     pub(crate) async fn read(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -38,7 +38,7 @@ impl Shards {
         self.call_for(hosted, partition, |topic| Read { topic, partition, offset }).await
     }
 
-    /// See [`ShardApi::read_run`].
+    /// See [`crate::shard::Shard::read_run`].
     pub(crate) async fn read_run(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -63,7 +63,7 @@ impl Shards {
         }
     }
 
-    /// See [`ShardApi::offset_at`].
+    /// See [`crate::shard::Shard::offset_at`].
     pub(crate) async fn offset_at(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -73,7 +73,7 @@ impl Shards {
         self.call_for(hosted, partition, |topic| FindTime { topic, partition, unix_ms }).await
     }
 
-    /// See [`ShardApi::end`].
+    /// See [`crate::shard::Shard::end`].
     pub(crate) async fn end(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -82,13 +82,13 @@ impl Shards {
         self.call_for(hosted, partition, |topic| EndOf { topic, partition }).await
     }
 
-    /// See [`ShardApi::arrived`].
+    /// See [`crate::shard::Shard::arrived`].
     pub(crate) async fn arrived(self: &Arc<Self>, hosted: &Hosted) {
         self.call_each(&hosted.topic.shards(), Arrive { topic: TopicRef::of(&hosted.topic) }, Duration::ZERO)
             .await;
     }
 
-    /// Returns where a new group begins in each partition. Without `start`, returns their [ends](ShardApi::ends).
+    /// Returns where a new group begins in each partition. Without `start`, returns their [ends](crate::shard::Shard::ends).
     ///
     /// # Errors
     /// `Away` while a partition is, unless the group begins at the first message.

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     BrokerError,
     cluster::{ClusterReport, Order, View},
-    shard::{Gauges, Hosted, PartitionGauges, PartitionReport, Readiness, ShardApi, Usage},
+    shard::{Gauges, Hosted, PartitionGauges, PartitionReport, Readiness, Usage},
 };
 
 /// What one node has counted of a topic.
@@ -57,7 +57,7 @@ type Calls = BTreeMap<(&'static str, &'static str), u64>;
 
 /// Reports on topics.
 impl Shards {
-    /// See [`ShardApi::stats`]. A partition whose shard is away is reported as unavailable.
+    /// See [`crate::shard::Shard::stats`]. A partition whose shard is away is reported as unavailable.
     pub(crate) async fn stats(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -128,7 +128,7 @@ impl Shards {
         self.call_each(&topic.shards(), call, Duration::ZERO).await
     }
 
-    /// See [`ShardApi::lags`].
+    /// See [`crate::shard::Shard::lags`].
     pub(crate) async fn lags(self: &Arc<Self>, hosted: &Hosted) -> Vec<Lag> {
         let epochs: Vec<u64> = hosted.topic.children.iter().map(|link| link.epoch).collect();
         let unknown = vec![Lag::default(); epochs.len()];
@@ -140,7 +140,7 @@ impl Shards {
         of_shards.reduce(add).unwrap_or(unknown)
     }
 
-    /// See [`ShardApi::stored_bytes`]. `None` while a shard is away.
+    /// See [`crate::shard::Shard::stored_bytes`]. `None` while a shard is away.
     pub(crate) async fn stored_bytes(self: &Arc<Self>, topics: Vec<Arc<Hosted>>) -> Option<u64> {
         if self.is_alone {
             return self.home.stored_bytes(topics).await;
@@ -176,7 +176,7 @@ impl Shards {
         self.served.borrow().keys().map(|&shard| topic.partitions_in(shard).count()).sum()
     }
 
-    /// See [`ShardApi::partition_gauges`].
+    /// See [`crate::shard::Shard::partition_gauges`].
     pub(crate) async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges> {
         let look = async |shard: Arc<crate::shard::Shard>| shard.partition_gauges(reading).await;
         let mut all: Vec<_> =
@@ -185,7 +185,7 @@ impl Shards {
         all
     }
 
-    /// See [`ShardApi::gauges`].
+    /// See [`crate::shard::Shard::gauges`].
     pub(crate) fn gauges(&self) -> BoxFuture<'_, Gauges> {
         Box::pin(async move {
             let others = self.here().into_iter().skip(1).map(|shard| async move { shard.gauges().await });
@@ -194,7 +194,7 @@ impl Shards {
         })
     }
 
-    /// See [`ShardApi::usage`].
+    /// See [`crate::shard::Shard::usage`].
     pub(crate) async fn usage(&self) -> Usage {
         // The directory of a single broker contains those of its other shards.
         let others = self.here().into_iter().skip(1).filter(|_| self.is_node());
@@ -203,7 +203,7 @@ impl Shards {
         others.into_iter().fold(home, Usage::and)
     }
 
-    /// See [`ShardApi::readiness`]. A node is ready once it has the metadata, whatever shards it is opening.
+    /// See [`crate::shard::Shard::readiness`]. A node is ready once it has the metadata, whatever shards it is opening.
     pub(crate) async fn readiness(&self) -> Readiness {
         let mut degraded = Vec::new();
         if let Some(node) = &self.node {

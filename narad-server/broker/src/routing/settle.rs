@@ -20,14 +20,14 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Outcomes, ShardApi},
+    shard::{Hosted, Outcomes},
 };
 
 /// [`Outcomes`] on their way between nodes.
 type Answers = Vec<Result<(), Refusal>>;
 
 impl Shards {
-    /// See [`ShardApi::settle`].
+    /// See [`crate::shard::Shard::settle`].
     pub(crate) async fn settle(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -45,7 +45,7 @@ impl Shards {
         self.settle_by_partition(hosted, group, &[receipt], how).await.into_iter().collect()
     }
 
-    /// See [`ShardApi::settle_each`].
+    /// See [`crate::shard::Shard::settle_each`].
     pub(crate) async fn settle_each(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -92,7 +92,7 @@ impl Shards {
         })
     }
 
-    /// See [`ShardApi::reject`]. Makes one call after the other, to keep the order.
+    /// See [`crate::shard::Shard::reject`]. Makes one call after the other, to keep the order.
     pub(crate) async fn reject(
         self: &Arc<Self>,
         hosted: &Hosted,

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Role, Shard, ShardApi},
+    shard::{Role, Shard},
 };
 
 /// The maximum number of attempts to take a snapshot.

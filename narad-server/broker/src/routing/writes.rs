@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, IdempotencyKey, Parcel, ShardApi},
+    shard::{Hosted, IdempotencyKey, Parcel},
     tasks::run_to_completion,
 };
 
@@ -208,7 +208,7 @@ impl Shards {
         join_all(calls).await
     }
 
-    /// See [`ShardApi::append`].
+    /// See [`crate::shard::Shard::append`].
     pub(crate) async fn append(
         self: &Arc<Self>,
         hosted: &Hosted,
@@ -240,7 +240,7 @@ impl Shards {
         })
     }
 
-    /// See [`ShardApi::want_room`]. Other shards hear only when that begins or ends, and if the caller `repeats` it.
+    /// See [`crate::shard::Shard::want_room`]. Other shards hear only when that begins or ends, and if the caller `repeats` it.
     pub(crate) fn want_room(self: &Arc<Self>, hosted: &Hosted, bytes: Option<u64>, repeats: bool) {
         let is_news = self.home.want_room(hosted, bytes).is_some() != bytes.is_some();
         if (is_news || repeats) && !self.is_direct(hosted) {
@@ -294,7 +294,7 @@ pub(super) async fn admit<'a>(
         return Ok((staged, Some(at.served.locks.copies.read().await)));
     }
     // The node that asked for room may get no further message, so it cannot withdraw its request.
-    at.shard().use_room(hosted, &staged);
+    hosted.use_room(&staged);
     at.shard().check_present(hosted, &staged).await?;
     at.shard().check_room_to_wait(hosted, &staged)?;
     Ok((staged, None))
@@ -325,13 +325,13 @@ impl Call for Store {
         check_not_moved(at, &hosted.topic, partitions.clone())?;
         let Some(key) = self.key.map(|key| key.for_part(&hosted.topic, partitions)) else {
             let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
-            return at.shard().store(&hosted, staged, None).await.map(|()| true);
+            return at.shard().store(&hosted, staged, Vec::new()).await.map(|()| true);
         };
         let Some(first_run) = at.shard().first_run(&hosted, &key).await? else { return Ok(false) };
         let (staged, _) = admit(at, &hosted, self.parcels, self.origin).await?;
         let (shard, patience) = (Arc::clone(at.shard()), at.shard().patience());
         // It runs to its end, or a repeat could be stored too.
-        let store = run_to_completion(async move { shard.store(&hosted, staged, Some(first_run)).await });
+        let store = run_to_completion(async move { shard.store(&hosted, staged, vec![*first_run]).await });
         crate::tasks::within(patience.map(|patience| patience * 2), store).await?.map(|()| true)
     }
 }

@@ -119,6 +119,26 @@ impl Shard {
     pub(crate) async fn in_a_hurry<T>(&self, work: Pin<&mut impl Future<Output = T>>) -> T {
         self.bucket.hurry(Duration::ZERO, work).await
     }
+
+    /// Returns true if the data directory is kept in a bucket.
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.patience().is_some()
+    }
+
+    /// Returns how long a call waits for the bucket; `None` if there is no bucket.
+    pub(crate) fn patience(&self) -> Option<Duration> {
+        self.bucket.patience()
+    }
+
+    /// Returns true if a write would first have to wait for the bucket to answer again.
+    pub(crate) fn misses_bucket(&self) -> bool {
+        self.bucket.away_for().is_some()
+    }
+
+    /// Writes to the bucket. Success proves that no other process had taken the shard over when this call began.
+    pub(crate) async fn prove_ownership(&self) -> Result<(), BrokerError> {
+        self.bucket.prove_ownership().await
+    }
 }
 
 async fn confirmed(wait: impl Future<Output = io::Result<()>>) -> Result<(), BrokerError> {

@@ -28,97 +28,122 @@ const RECLAIM_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 4 << 20;
 
-/// Moves aside anything that would keep the partitions of a new topic from opening, and includes its directory in the
-/// bucket or excludes it.
-pub(super) async fn prepare(
-    shard: &Shard,
-    name: &str,
-    durability: Option<Durability>,
-) -> Result<(), BrokerError> {
-    if shard.meta.topic(name).await?.is_some() {
-        // The creation is about to be refused. Nothing of the existing topic may be moved.
-        return Ok(());
+impl Shard {
+    /// Prepares the directory of a new topic. Call it before the metastore gets the topic: otherwise a crash in between
+    /// could leave a topic that accepts messages but delivers none.
+    ///
+    /// Moves aside anything that would keep its partitions from opening, and includes the directory in the bucket or
+    /// excludes it.
+    pub(crate) async fn prepare(
+        &self,
+        name: &str,
+        durability: Option<Durability>,
+    ) -> Result<(), BrokerError> {
+        if self.meta.topic(name).await?.is_some() {
+            // The creation is about to be refused. Nothing of the existing topic may be moved.
+            return Ok(());
+        }
+        let (store, freed) = (self.store.clone(), name.to_owned());
+        blocking(move || {
+            store.free_name(&freed)?;
+            // Otherwise the first open would move a leftover aside, and the exclusion from the bucket with it.
+            if durability == Some(Durability::Local) { store.quarantine(&freed) } else { Ok(()) }
+        })
+        .await??;
+        durability::place(self, name, durability).await
     }
-    let (store, freed) = (shard.store.clone(), name.to_owned());
-    blocking(move || {
-        store.free_name(&freed)?;
-        // Otherwise the first open would move a leftover aside, and the exclusion from the bucket with it.
-        if durability == Some(Durability::Local) { store.quarantine(&freed) } else { Ok(()) }
-    })
-    .await??;
-    durability::place(shard, name, durability).await
-}
 
-/// Returns the directories that belong to no topic.
-pub(super) async fn unused(shard: &Shard) -> Result<Vec<TopicDirectory>, BrokerError> {
-    let store = shard.store.clone();
-    let mut found = Vec::new();
-    for directory in blocking(move || store.directories()).await?? {
-        if directory.incarnation == Some(idempotency::ID) {
-            continue;
+    /// Returns the directories that belong to no topic, sorted by name.
+    pub(crate) async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
+        let store = self.store.clone();
+        let mut found = Vec::new();
+        for directory in blocking(move || store.directories()).await?? {
+            if directory.incarnation == Some(idempotency::ID) {
+                continue;
+            }
+            let topic = self.meta.topic(&directory.topic).await?;
+            let is_served = !directory.quarantined
+                && topic.is_some_and(|topic| directory.incarnation.is_none_or(|id| id == topic.id));
+            if !is_served {
+                found.push(directory);
+            }
         }
-        let topic = shard.meta.topic(&directory.topic).await?;
-        let is_served = !directory.quarantined
-            && topic.is_some_and(|topic| directory.incarnation.is_none_or(|id| id == topic.id));
-        if !is_served {
-            found.push(directory);
+        Ok(found)
+    }
+
+    /// Returns the topic record that a restore left, if the directory comes from a backup.
+    pub(crate) async fn restored_record(
+        &self,
+        directory: &TopicDirectory,
+    ) -> Result<Option<TopicRecord>, BrokerError> {
+        let (disk, dir) = (Arc::clone(self.runtime.disk()), self.store.topic_dir(&directory.entry));
+        let read = {
+            let dir = dir.clone();
+            blocking(move || TopicRecord::read(&*disk, &dir)).await?
+        };
+        Ok(read.map_err(|error| Error::io("read", dir, error))?)
+    }
+
+    /// Makes `directory` the directory of `topic`. Call it before the metastore gets the topic.
+    pub(crate) async fn adopt(&self, directory: &TopicDirectory, topic: &Topic) -> Result<(), BrokerError> {
+        // The topic may have been deleted here. The catalog must have seen that, or it would end the new leases later.
+        self.catalog.read(&topic.name).await?;
+        durability::place(self, &directory.entry, topic.settings.durability).await?;
+        let (store, directory, id) = (self.store.clone(), directory.clone(), topic.id);
+        blocking(move || store.adopt(&directory, id)).await??;
+        self.queues.restore(id);
+        Ok(())
+    }
+
+    /// Ends an adoption, once the metastore has the topic and its groups. `is_restored` is true if there was a record.
+    /// Removes that record, and starts to look at the topic's messages.
+    pub(crate) async fn finish_adoption(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        is_restored: bool,
+    ) -> Result<(), BrokerError> {
+        if is_restored {
+            // A partition may have been missing at the time of the backup. It stays missing.
+            if let Err(error) = leases::load_positions(self, hosted).await {
+                tracing::warn!(topic = %hosted.topic.name, %error, "the positions of a restored topic cannot be read");
+            }
+            let (disk, dir) = (Arc::clone(self.runtime.disk()), self.store.topic_dir(&hosted.topic.name));
+            if let Err(error) = blocking(move || TopicRecord::remove(&*disk, &dir)).await? {
+                tracing::debug!(%error, "the record of a restored topic stays in its directory");
+            }
+        }
+        let (shard, hosted) = (Arc::downgrade(self), Arc::clone(hosted));
+        tokio::spawn(async move {
+            if let Some(shard) = shard.upgrade() {
+                note_partitions_with_messages(&shard, &hosted).await;
+            }
+            find_full_records(shard, hosted).await;
+        });
+        Ok(())
+    }
+
+    /// Removes the files of a topic that the metastore has deleted. Unlike the rest of a delete, this cannot be undone,
+    /// so the shard waits to be asked.
+    ///
+    /// The space is free when this returns, unless there are very many files, or the disk or the bucket is slow.
+    pub(crate) async fn remove_files(
+        self: &Arc<Self>,
+        name: Arc<str>,
+        id: Incarnation,
+    ) -> Result<(), BrokerError> {
+        let shard = Arc::clone(self);
+        let removal = tokio::spawn(async move {
+            delete_files(Arc::clone(&shard), name, id).await?;
+            // Until the bucket has heard of it, a crash brings the directory back.
+            _ = shard.bucket.settled().await;
+            Ok(())
+        });
+        match timeout(FILES_WAIT, removal).await {
+            Ok(Ok(outcome)) => outcome,
+            // The removal is still running. Creating a new topic of that name waits for the move and reports its failure.
+            _ => Ok(()),
         }
     }
-    Ok(found)
-}
-
-/// Returns the topic record that a restore left, if the directory comes from a backup.
-pub(super) async fn restored_record(
-    shard: &Shard,
-    directory: &TopicDirectory,
-) -> Result<Option<TopicRecord>, BrokerError> {
-    let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.topic_dir(&directory.entry));
-    let read = {
-        let dir = dir.clone();
-        blocking(move || TopicRecord::read(&*disk, &dir)).await?
-    };
-    Ok(read.map_err(|error| Error::io("read", dir, error))?)
-}
-
-/// Makes `directory` the directory of `topic`, which is not in the metastore yet.
-pub(super) async fn adopt(
-    shard: &Shard,
-    directory: &TopicDirectory,
-    topic: &Topic,
-) -> Result<(), BrokerError> {
-    // The topic may have been deleted here. The catalog must have seen that, or it would end the new leases later.
-    shard.catalog.read(&topic.name).await?;
-    durability::place(shard, &directory.entry, topic.settings.durability).await?;
-    let (store, directory, id) = (shard.store.clone(), directory.clone(), topic.id);
-    blocking(move || store.adopt(&directory, id)).await??;
-    shard.queues.restore(id);
-    Ok(())
-}
-
-/// Removes the record that a restore left, if there is one, and starts to look at the topic's messages.
-pub(super) async fn finish_adoption(
-    shard: &Arc<Shard>,
-    hosted: &Arc<Hosted>,
-    is_restored: bool,
-) -> Result<(), BrokerError> {
-    if is_restored {
-        // A partition may have been missing at the time of the backup. It stays missing.
-        if let Err(error) = leases::load_positions(shard, hosted).await {
-            tracing::warn!(topic = %hosted.topic.name, %error, "the positions of a restored topic cannot be read");
-        }
-        let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.topic_dir(&hosted.topic.name));
-        if let Err(error) = blocking(move || TopicRecord::remove(&*disk, &dir)).await? {
-            tracing::debug!(%error, "the record of a restored topic stays in its directory");
-        }
-    }
-    let (shard, hosted) = (Arc::downgrade(shard), Arc::clone(hosted));
-    tokio::spawn(async move {
-        if let Some(shard) = shard.upgrade() {
-            note_partitions_with_messages(&shard, &hosted).await;
-        }
-        find_full_records(shard, hosted).await;
-    });
-    Ok(())
 }
 
 /// Records which partitions of a restored topic have messages, so that the next start notices missing files.
@@ -158,23 +183,6 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
                 _ => break,
             }
         }
-    }
-}
-
-/// Removes the files of a topic that the metastore no longer has. Waits, so that the space is free when this returns,
-/// unless there are very many files, or the disk or the bucket is slow.
-pub(super) async fn remove(shard: &Arc<Shard>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
-    let shard = Arc::clone(shard);
-    let removal = tokio::spawn(async move {
-        delete_files(Arc::clone(&shard), name, id).await?;
-        // Until the bucket has heard of it, a crash brings the directory back.
-        _ = shard.bucket.settled().await;
-        Ok(())
-    });
-    match timeout(FILES_WAIT, removal).await {
-        Ok(Ok(outcome)) => outcome,
-        // The removal is still running. Creating a new topic of that name waits for the move and reports its failure.
-        _ => Ok(()),
     }
 }
 

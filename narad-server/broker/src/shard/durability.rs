@@ -48,30 +48,33 @@ async fn set_place(
     blocking(exclude).await?.map_err(failed)
 }
 
-/// Copies a local topic to the bucket. Its producers wait until the returned guard is dropped: later messages go
-/// through the other produce log, and must not overtake earlier ones.
-///
-/// # Errors
-/// `Missing` if a part of the topic is on another disk, and `Waiting` if earlier messages do not reach their
-/// partitions.
-pub(super) async fn move_to_bucket(
-    shard: &Shard,
-    topic: &Topic,
-) -> Result<OwnedRwLockWriteGuard<()>, BrokerError> {
-    let begun = Instant::now();
-    let entry = shard.catalog.same(topic).await?;
-    require_all_files(shard, &entry).await?;
-    if let Some(log) = &shard.produce_logs.local
-        && !log.failing().is_empty()
-        && !log.is_clear_of(topic.id)
-    {
-        return Err(stuck(&log.failing()));
+impl Shard {
+    /// Copies a local topic to the bucket. Its producers wait until the returned guard is dropped: later messages go
+    /// through the other produce log, and must not overtake earlier ones. Hold it until the metastore has the new
+    /// durability.
+    ///
+    /// # Errors
+    /// `Missing` if a part of the topic is on another disk, and `Waiting` if earlier messages do not reach their
+    /// partitions.
+    pub(crate) async fn move_to_bucket(
+        &self,
+        topic: &Topic,
+    ) -> Result<OwnedRwLockWriteGuard<()>, BrokerError> {
+        let begun = Instant::now();
+        let entry = self.catalog.same(topic).await?;
+        require_all_files(self, &entry).await?;
+        if let Some(log) = &self.produce_logs.local
+            && !log.failing().is_empty()
+            && !log.is_clear_of(topic.id)
+        {
+            return Err(stuck(&log.failing()));
+        }
+        place(self, &topic.name, Some(Durability::Shared)).await?;
+        let last_turn = Arc::clone(&entry.state.turns).write_owned().await;
+        messages_arrived(self, topic).await?;
+        tracing::info!(topic = %topic.name, took = ?begun.elapsed(), "the bucket has the topic");
+        Ok(last_turn)
     }
-    place(shard, &topic.name, Some(Durability::Shared)).await?;
-    let last_turn = Arc::clone(&entry.state.turns).write_owned().await;
-    messages_arrived(shard, topic).await?;
-    tracing::info!(topic = %topic.name, took = ?begun.elapsed(), "the bucket has the topic");
-    Ok(last_turn)
 }
 
 /// Waits until the accepted messages of a local topic are in their partitions. Then tries to keep a crash from repeating

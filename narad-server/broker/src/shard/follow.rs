@@ -2,7 +2,7 @@
 //!
 //! The shard compares what the metastore has with what it runs. So it needs no list of changes, and it also finds a
 //! change that was made although its call failed. [`everything`] runs in the background whenever the version of the
-//! metadata has advanced. A caller that has changed a topic waits for [`topic`], which reads only that one.
+//! metadata has advanced. A caller that has changed a topic waits for [`Shard::catch_up`], which reads only that one.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -81,45 +81,49 @@ async fn keep_trying(shard: Weak<Shard>, hosted: Arc<Hosted>) {
     }
 }
 
-/// Catches up with one topic. `before` was looked up before the changes that the caller waits for.
-pub(super) async fn topic(shard: &Shard, before: &Hosted) -> Result<(), BrokerError> {
-    let now = settings_and_groups(shard, before).await;
-    let is_linked = |topic: &Topic| topic.parent.is_some() || !topic.children.is_empty();
-    let may_have_other_links = match &now {
-        Ok(Some(now)) if now.topic.version == before.topic.version => false,
-        Ok(Some(now)) => is_linked(&before.topic) || is_linked(&now.topic),
-        Ok(None) => is_linked(&before.topic),
-        Err(_) => true,
-    };
-    if may_have_other_links {
-        links(shard).await?;
+impl Shard {
+    /// Waits until the shard runs a topic as the metadata have it: with its settings, groups and links, or not at all.
+    /// `before` was looked up before the change that the caller waits for.
+    pub(crate) async fn catch_up(&self, before: &Hosted) -> Result<(), BrokerError> {
+        let now = settings_and_groups(self, before).await;
+        let is_linked = |topic: &Topic| topic.parent.is_some() || !topic.children.is_empty();
+        let may_have_other_links = match &now {
+            Ok(Some(now)) if now.topic.version == before.topic.version => false,
+            Ok(Some(now)) => is_linked(&before.topic) || is_linked(&now.topic),
+            Ok(None) => is_linked(&before.topic),
+            Err(_) => true,
+        };
+        if may_have_other_links {
+            links(self).await?;
+        }
+        now.map(drop)
     }
-    now.map(drop)
-}
 
-/// Catches up with the settings and groups of a topic, unless the metadata have not changed since the last time.
-pub(super) async fn keep_up(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
-    if !has_kept_up(hosted) {
-        Box::pin(settings_and_groups(shard, hosted)).await?;
+    /// Like [`catch_up`](Self::catch_up), for a caller that has not looked the topic up in this shard.
+    pub(crate) async fn catch_up_by_name(&self, name: &str, id: Incarnation) -> Result<(), BrokerError> {
+        let hosted = match self.catalog.cached(name, id) {
+            None => self.catalog.read(name).await?,
+            known => known,
+        };
+        if let Some(hosted) = hosted {
+            settings_and_groups(self, &hosted).await?;
+        }
+        Ok(links(self).await?)
     }
-    Ok(())
+
+    /// Catches up with the settings and groups of a topic that was just looked up. Costs nothing while the metadata
+    /// stay the same.
+    pub(crate) async fn keep_up(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        if !has_kept_up(hosted) {
+            Box::pin(settings_and_groups(self, hosted)).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Returns true if the settings and groups of a topic are as new as its last lookup.
 pub(super) fn has_kept_up(hosted: &Hosted) -> bool {
     hosted.state.caught_up.load(Ordering::Acquire) >= hosted.checked.load(Ordering::Acquire)
-}
-
-/// Catches up with a topic and all links, whether or not the shard has looked the topic up since its last change.
-pub(super) async fn by_name(shard: &Shard, name: &str, id: Incarnation) -> Result<(), BrokerError> {
-    let hosted = match shard.catalog.cached(name, id) {
-        None => shard.catalog.read(name).await?,
-        known => known,
-    };
-    if let Some(hosted) = hosted {
-        settings_and_groups(shard, &hosted).await?;
-    }
-    Ok(links(shard).await?)
 }
 
 /// Gives the logs and queues of a topic its current settings and groups. Returns the topic, unless it is deleted.

@@ -10,7 +10,7 @@ use std::{
 use narad_core::units::duration::millis;
 use narad_meta::{Group, Topic};
 
-use super::{Role, Shard, follow, groups::KnownGroup, stats, total_lag};
+use super::{Role, Shard, groups::KnownGroup, total_lag};
 use crate::tasks::{periodically, within};
 
 /// The longest interval between two sweeps for unused groups.
@@ -103,7 +103,7 @@ async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
     }
     let Ok(entry) = &shard.catalog.same(topic).await else { return };
     let (topic, name) = (&entry.topic.name, &group.record.name);
-    let reports = stats::partitions(shard, entry, None, Some(name)).await;
+    let reports = shard.stats(entry, None, Some(name)).await;
     let unread = reports.ok().filter(|reports| reports.len() == entry.partitions().count());
     let unread = unread.and_then(|reports| total_lag(&reports));
     let (owner, hosted, known) = (Arc::clone(shard), Arc::clone(entry), Arc::clone(group));
@@ -115,7 +115,7 @@ async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
                 return Ok(false);
             }
             owner.meta.delete_group(known.record.clone()).await?;
-            follow::topic(&owner, &hosted).await.map(|()| true)
+            owner.catch_up(&hosted).await.map(|()| true)
         };
         let removed = removed.await;
         known.is_expiring.store(false, Ordering::SeqCst);

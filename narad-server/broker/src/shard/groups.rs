@@ -16,6 +16,7 @@ use narad_core::{clock::Clock, identity::Incarnation, units::duration::millis};
 use narad_meta::{Group, Topic};
 use narad_queue::leases::{self, QueueTopic};
 
+use super::{Hosted, Shard};
 use crate::BrokerError;
 
 /// The minimum time for which groups that exist at startup are kept.
@@ -174,5 +175,18 @@ impl Groups {
 
     pub(super) fn forget_topic(&self, topic: Incarnation) {
         self.0.remove(&topic);
+    }
+}
+
+impl Shard {
+    /// Returns a named group of a topic, with the time of its last use.
+    pub(crate) fn group(&self, hosted: &Hosted, name: &str) -> Option<Group> {
+        Some(self.groups.find(hosted.topic.id, name)?.record_now(&**self.runtime.clock()))
+    }
+
+    /// Returns the named groups of a topic, sorted by name.
+    pub(crate) fn groups(&self, hosted: &Hosted) -> Vec<Group> {
+        let (groups, clock) = (self.groups.of(hosted.topic.id), &**self.runtime.clock());
+        groups.iter().map(|group| group.record_now(clock)).collect()
     }
 }

@@ -32,29 +32,32 @@ pub enum Readiness {
     },
 }
 
-pub(super) async fn readiness(shard: &Shard) -> Readiness {
-    let failures = match shard.startup.failures() {
-        Ok(failures) => failures,
-        Err(reason) => return Readiness::Starting { reason },
-    };
-    let mut degraded = still_failing(shard, failures).await;
-    degraded.extend(still_missing(shard).await);
-    degraded.extend(shard.catalog.unserved().await.iter().map(ToString::to_string));
-    degraded.extend(shard.produce_logs.failure().map(|error| format!("produce log: {error}")));
-    let away = shard.bucket.away_for();
-    degraded.extend(shard.bucket.troubles().into_iter().map(|trouble| format!("bucket: {trouble}")));
-    degraded.extend(failing_metadata(shard).await);
-    // While the bucket is unreachable, commits wait for the bucket, not for the disk.
-    if away.is_none() {
-        degraded.extend(ailing(shard));
+impl Shard {
+    /// Returns whether the start has finished, and what does not work.
+    pub(crate) async fn readiness(&self) -> Readiness {
+        let failures = match self.startup.failures() {
+            Ok(failures) => failures,
+            Err(reason) => return Readiness::Starting { reason },
+        };
+        let mut degraded = still_failing(self, failures).await;
+        degraded.extend(still_missing(self).await);
+        degraded.extend(self.catalog.unserved().await.iter().map(ToString::to_string));
+        degraded.extend(self.produce_logs.failure().map(|error| format!("produce log: {error}")));
+        let away = self.bucket.away_for();
+        degraded.extend(self.bucket.troubles().into_iter().map(|trouble| format!("bucket: {trouble}")));
+        degraded.extend(failing_metadata(self).await);
+        // While the bucket is unreachable, commits wait for the bucket, not for the disk.
+        if away.is_none() {
+            degraded.extend(ailing(self));
+        }
+        add_failing(self, &mut degraded);
+        for ((topic, partition), reason) in self.queues.failed_reads() {
+            degraded.push(format!("{topic}/{partition}: consumers cannot read it: {reason}"));
+        }
+        degraded.extend(self.queues.crowded().into_iter().map(crowded));
+        degraded.extend(self.queues.blocked().iter().map(blocked));
+        Readiness::Ready { degraded }
     }
-    add_failing(shard, &mut degraded);
-    for ((topic, partition), reason) in shard.queues.failed_reads() {
-        degraded.push(format!("{topic}/{partition}: consumers cannot read it: {reason}"));
-    }
-    degraded.extend(shard.queues.crowded().into_iter().map(crowded));
-    degraded.extend(shard.queues.blocked().iter().map(blocked));
-    Readiness::Ready { degraded }
 }
 
 /// Returns the metastore's failure, if any. The probe also makes a failed metastore reopen its file.

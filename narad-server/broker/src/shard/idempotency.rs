@@ -295,22 +295,25 @@ impl Drop for FirstRun {
     }
 }
 
-/// Returns `None` if the messages of this request are stored already. Waits while the same request runs.
-///
-/// # Errors
-/// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
-pub(super) async fn first_run(
-    shard: &Shard,
-    entry: &Hosted,
-    request: &IdempotencyKey,
-) -> Result<Option<Box<FirstRun>>, BrokerError> {
-    match claim(shard, entry, request.name(&entry.topic), request.content, KEPT).await? {
-        Claim::First(first_run) => Ok(Some(first_run)),
-        Claim::Before(content) if content != request.content => {
-            Err(BrokerError::KeyReused(request.key.clone()))
+impl Shard {
+    /// Claims an idempotency key for a write. Returns `None` if the messages of this request are stored already. Waits
+    /// while the same request runs.
+    ///
+    /// # Errors
+    /// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
+    pub(crate) async fn first_run(
+        &self,
+        entry: &Hosted,
+        request: &IdempotencyKey,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        match claim(self, entry, request.name(&entry.topic), request.content, KEPT).await? {
+            Claim::First(first_run) => Ok(Some(first_run)),
+            Claim::Before(content) if content != request.content => {
+                Err(BrokerError::KeyReused(request.key.clone()))
+            }
+            // The first answer may have failed because the bucket did not confirm the messages.
+            Claim::Before(_) => self.bucket.settled().await.map(|()| None),
         }
-        // The first answer may have failed because the bucket did not confirm the messages.
-        Claim::Before(_) => shard.bucket.settled().await.map(|()| None),
     }
 }
 

@@ -13,7 +13,7 @@ use narad_core::{
 use narad_meta::{Topic, TopicName, TopicSettings, plugin_name};
 use serde_json::Value;
 
-use super::catalog::Catalog;
+use super::Shard;
 use crate::{BrokerError, tasks::blocking};
 
 /// A codec that is to replace another configuration of itself. A topic has only one codec for each number, so the new
@@ -63,9 +63,9 @@ impl Codec for Successor {
     }
 }
 
-impl Catalog {
-    /// See [`ShardApi::encode_probe`](super::ShardApi::encode_probe).
-    pub(super) async fn encode_probe(&self, codec: Option<Value>) -> Result<Option<Bytes>, BrokerError> {
+impl Shard {
+    /// Encodes a fixed record with `codec`, or with the default codec. Returns `None` unless the codec encrypts.
+    pub(crate) async fn encode_probe(&self, codec: Option<Value>) -> Result<Option<Bytes>, BrokerError> {
         let spec = self.probe_spec(codec).await?;
         if !spec.codec.encrypts() {
             return Ok(None);
@@ -73,8 +73,8 @@ impl Catalog {
         Ok(Some(blocking(move || spec.encode_detached(RecordParts::new(b"", b"probe"))).await??.into()))
     }
 
-    /// See [`ShardApi::decode_probes`](super::ShardApi::decode_probes).
-    pub(super) async fn decode_probes(
+    /// Decodes the probes of other nodes. Returns for each why that fails, if it does.
+    pub(crate) async fn decode_probes(
         &self,
         codec: Option<Value>,
         probes: Vec<Bytes>,
@@ -92,28 +92,28 @@ impl Catalog {
         let name = TopicName::new("probe").map_err(|error| BrokerError::TopicName(error.to_string()))?;
         let mut topic = Topic::new(name, Incarnation::new(0), TopicSettings::default(), 0);
         (topic.settings.codec, topic.settings.partitions) = (codec, 0);
-        let plugins = Arc::clone(self.plugins());
+        let plugins = Arc::clone(self.catalog.plugins());
         let built = blocking(move || plugins.spec(&topic, None)).await?;
         built.map_err(|error| BrokerError::invalid("codec", error.to_string()))
     }
 
-    /// Checks the keys of `codec`, or of the default codec, against those that other topics and `topic` have used.
-    /// `has_backlog` says that messages of `topic` wait in the produce log.
+    /// Refuses a codec, or the default codec, whose keys are wrong for `topic` or for the other topics that have it.
     ///
     /// # Errors
     /// `Invalid` names the key.
-    pub(super) async fn check_keys(
+    pub(crate) async fn check_keys(
         &self,
         codec: Option<&Value>,
         topic: Option<&Topic>,
-        has_backlog: bool,
     ) -> Result<(), BrokerError> {
+        let has_backlog = topic.is_some_and(|topic| !self.produce_logs.is_clear_of(topic.id));
         self.check_keys_of_others(codec)?;
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
         changed.settings.codec = codec.cloned();
         let formers = std::mem::take(&mut changed.former_codecs);
-        let plugins = Arc::clone(self.plugins());
-        let today = self.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
+        let plugins = Arc::clone(self.catalog.plugins());
+        let today =
+            self.catalog.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
         let check = move |store: &Store, spec: &TopicSpec| {
             let mut spec = spec.clone();
             let old = today.as_ref().and_then(|today| today.readable.get(spec.codec.number()));
@@ -140,10 +140,10 @@ impl Catalog {
     /// # Errors
     /// `Invalid` names the key.
     fn check_keys_of_others(&self, codec: Option<&Value>) -> Result<(), BrokerError> {
-        let codec = codec.unwrap_or(self.plugins().default_codec());
+        let codec = codec.unwrap_or(self.catalog.plugins().default_codec());
         let mut wrong = None;
-        let has_served = self.any(|entry| {
-            if self.plugins().codec_of(&entry.topic) != codec {
+        let has_served = self.catalog.any(|entry| {
+            if self.catalog.plugins().codec_of(&entry.topic) != codec {
                 return false;
             }
             match entry.queue() {

@@ -16,91 +16,176 @@ const ARRIVAL: Duration = Duration::from_secs(10);
 /// An outcome for each lease of a request, in their order.
 pub(crate) type Outcomes = Vec<Result<(), BrokerError>>;
 
-pub(super) async fn consume(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    request: Consume,
-) -> Result<Vec<Delivery>, BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    let _reading = reading(shard, hosted).await;
-    match shard.queues.consume(&queue, request).await {
-        Ok(deliveries) => Ok(deliveries),
-        Err(error) => Err(Box::pin(failed(shard, hosted, error)).await),
-    }
-}
-
-pub(super) async fn consume_runs(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    request: Consume,
-    runs: Runs,
-) -> Result<Vec<Delivery>, BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    let _reading = reading(shard, hosted).await;
-    match shard.queues.consume_runs(&queue, request, runs).await {
-        Ok(deliveries) => Ok(deliveries),
-        Err(error) => Err(failed(shard, hosted, error).await),
-    }
-}
-
-pub(super) async fn amend(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    receipt: Receipt,
-    how: Amend,
-    proof: Proof,
-) -> Result<Amended, BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    hosted.check_here(receipt.partition)?;
-    Ok(shard.queues.amend(&queue, receipt, how, proof).await?)
-}
-
-pub(super) async fn purge(shard: &Shard, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    let arrived = tokio::time::timeout(ARRIVAL, shard.produce_logs.clear_of(hosted.topic.id)).await;
-    arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
-    match for_partitions(hosted.partitions_here(), |one| shard.queues.purge(&queue, one)).await {
-        Ok(_) => Ok(()),
-        Err(error) => Err(failed(shard, hosted, error).await),
-    }
-}
-
-pub(super) async fn backlog(
-    shard: &Shard,
-    hosted: &Hosted,
-    since_ms: Option<i64>,
-) -> Result<Backlog, BrokerError> {
-    let _reading = reading(shard, hosted).await;
-    let on_their_way = &shard.produce_logs.waiting(Some(hosted.topic.id)).await;
-    let count = |partition| async move {
-        let from = match since_ms {
-            Some(since_ms) => reads::offset_at(shard, hosted, partition, since_ms).await?.offset,
-            None => Offset::ZERO,
-        };
-        match shard.queues.backlog_since(hosted.queue()?, partition, from, since_ms).await {
-            Ok(mut count) => {
-                let more = on_their_way.of(hosted.topic.id, partition);
-                let delayed =
-                    waiting::delayed(shard, hosted, partition).saturating_sub(count.delayed).min(more);
-                count.delayed += delayed;
-                count.visible += more - delayed;
-                Ok(count)
-            }
-            Err(error) => Err(failed(shard, hosted, error).await),
+/// Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.
+impl Shard {
+    /// Leases the next messages. Waits for the first one as long as `request` allows. Dropping the future gives all
+    /// leases back.
+    pub(crate) async fn consume(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        let _reading = reading(self, hosted).await;
+        match self.queues.consume(&queue, request).await {
+            Ok(deliveries) => Ok(deliveries),
+            Err(error) => Err(Box::pin(failed(self, hosted, error)).await),
         }
-    };
-    let counts = for_partitions(hosted.partitions_here(), count).await?;
-    Ok(counts.into_iter().fold(Backlog::default(), |sum, one| sum + one))
+    }
+
+    /// Like [`consume`](Self::consume), but an ordered topic gives several messages of a key at once.
+    pub(crate) async fn consume_runs(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        request: Consume,
+        runs: Runs,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        let _reading = reading(self, hosted).await;
+        match self.queues.consume_runs(&queue, request, runs).await {
+            Ok(deliveries) => Ok(deliveries),
+            Err(error) => Err(failed(self, hosted, error).await),
+        }
+    }
+
+    /// Leases up to `most` waiting messages of the default group, from the offset `from` on. Never waits for one.
+    pub(crate) async fn pick(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        from: Offset,
+        most: usize,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        match self.queues.pick(hosted.queue()?, partition, from, most).await {
+            Ok(deliveries) => Ok(deliveries),
+            Err(error) => Err(failed(self, hosted, error).await),
+        }
+    }
+
+    /// Acknowledges, renews or gives back one lease.
+    pub(crate) async fn settle(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipt: Receipt,
+        how: Settle,
+    ) -> Result<(), BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        self.common.note_busy();
+        Ok(self.queues.settle(&queue, receipt, how).await?)
+    }
+
+    /// Like [`settle`](Self::settle), for several leases.
+    pub(crate) fn settle_each(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        how: Settle,
+    ) -> Result<Outcomes, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        let mut outcomes = Vec::with_capacity(receipts.len());
+        self.queues
+            .settle_each(&queue, receipts, how, |outcome| outcomes.push(outcome.map_err(Into::into)))?;
+        Ok(outcomes)
+    }
+
+    /// Acks a message, or gives its lease a new length.
+    pub(crate) async fn amend(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        (receipt, how): (Receipt, Amend),
+        proof: Proof,
+    ) -> Result<Amended, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        hosted.check_here(receipt.partition)?;
+        Ok(self.queues.amend(&queue, receipt, how, proof).await?)
+    }
+
+    /// Moves leased messages to the dead-letter topic at once, in their order.
+    pub(crate) async fn reject(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        reason: &str,
+    ) -> Result<Outcomes, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        let outcomes = self.queues.reject_each(&queue, receipts, reason.into()).await?;
+        Ok(outcomes.into_iter().map(|outcome| Ok(outcome?)).collect())
+    }
+
+    /// Takes up the leases that were open in a partition when the shard was closed. Call it before one is settled.
+    pub(crate) async fn resume_leases(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        partition: PartitionId,
+    ) -> Result<(), BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        Ok(self.queues.resume_leases(&queue, partition).await?)
+    }
+
+    /// Settles all messages that the partitions have now.
+    pub(crate) async fn purge(&self, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        let arrived = tokio::time::timeout(ARRIVAL, self.produce_logs.clear_of(hosted.topic.id)).await;
+        arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
+        match for_partitions(hosted.partitions_here(), |one| self.queues.purge(&queue, one)).await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(failed(self, hosted, error).await),
+        }
+    }
+
+    /// Counts the unsettled messages of the default group, without those committed before `since_ms`.
+    pub(crate) async fn backlog(
+        &self,
+        hosted: &Hosted,
+        since_ms: Option<i64>,
+    ) -> Result<Backlog, BrokerError> {
+        let _reading = reading(self, hosted).await;
+        let on_their_way = &self.produce_logs.waiting(Some(hosted.topic.id)).await;
+        let count = |partition| async move {
+            let from = match since_ms {
+                Some(since_ms) => self.offset_at(hosted, partition, since_ms).await?.offset,
+                None => Offset::ZERO,
+            };
+            match self.queues.backlog_since(hosted.queue()?, partition, from, since_ms).await {
+                Ok(mut count) => {
+                    let more = on_their_way.of(hosted.topic.id, partition);
+                    let delayed =
+                        waiting::delayed(self, hosted, partition).saturating_sub(count.delayed).min(more);
+                    count.delayed += delayed;
+                    count.visible += more - delayed;
+                    Ok(count)
+                }
+                Err(error) => Err(failed(self, hosted, error).await),
+            }
+        };
+        let counts = for_partitions(hosted.partitions_here(), count).await?;
+        Ok(counts.into_iter().fold(Backlog::default(), |sum, one| sum + one))
+    }
+
+    /// Returns true if a partition has as many leases as it may have.
+    pub(crate) fn is_at_limit(&self, hosted: &Hosted, group: Option<&str>) -> bool {
+        queue_of(self, hosted, group).is_ok_and(|(queue, _)| self.queues.is_at_limit(&queue))
+    }
+
+    /// Waits briefly until the messages whose last lease has ended are stored for the dead-letter topic.
+    pub(crate) async fn dead_moved(&self, hosted: &Hosted) {
+        self.queues.dead_moved(hosted.topic.id).await;
+    }
+
+    /// Waits until consumes are stopped.
+    pub(crate) async fn consumes_stopped(&self) {
+        self.queues.closed().await;
+    }
 }
 
-pub(super) fn is_at_limit(shard: &Shard, hosted: &Hosted, group: Option<&str>) -> bool {
-    queue_of(shard, hosted, group).is_ok_and(|(queue, _)| shard.queues.is_at_limit(&queue))
-}
-
-pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
+async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
     match error {
         QueueError::Storage(error) => reads::failed(shard, hosted, error).await,
         QueueError::Gone => match shard.catalog.same(&hosted.topic).await {
@@ -109,53 +194,6 @@ pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) ->
         },
         error => error.into(),
     }
-}
-
-pub(super) async fn settle(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    receipt: Receipt,
-    how: Settle,
-) -> Result<(), BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    shard.common.note_busy();
-    Ok(shard.queues.settle(&queue, receipt, how).await?)
-}
-
-pub(super) fn settle_each(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    receipts: &[Receipt],
-    how: Settle,
-) -> Result<Outcomes, BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    let mut outcomes = Vec::with_capacity(receipts.len());
-    shard.queues.settle_each(&queue, receipts, how, |outcome| outcomes.push(outcome.map_err(Into::into)))?;
-    Ok(outcomes)
-}
-
-pub(super) async fn reject(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    receipts: &[Receipt],
-    reason: &str,
-) -> Result<Outcomes, BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    let outcomes = shard.queues.reject_each(&queue, receipts, reason.into()).await?;
-    Ok(outcomes.into_iter().map(|outcome| Ok(outcome?)).collect())
-}
-
-pub(super) async fn resume(
-    shard: &Shard,
-    hosted: &Hosted,
-    group: Option<&str>,
-    partition: PartitionId,
-) -> Result<(), BrokerError> {
-    let (queue, _in_use) = queue_of(shard, hosted, group)?;
-    Ok(shard.queues.resume_leases(&queue, partition).await?)
 }
 
 /// Takes up all leases of a topic that were open when the shard was closed, so that their time runs.

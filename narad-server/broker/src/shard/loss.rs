@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use narad_core::{
     Error,
+    disk::Snapshot,
     format::Offset,
     identity::PartitionId,
     log::Log,
-    store::{OpenFailure, PartitionHistory, Store, TopicHistory, TopicSpec},
+    store::{OpenFailure, PartitionHistory, TopicHistory, TopicSpec},
 };
 use narad_meta::{Durability, Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;
@@ -139,49 +140,54 @@ fn learned(entry: &Hosted, is_complete: bool) -> Learned {
     Learned { topic: Arc::clone(&entry.topic.name), id: entry.topic.id, partitions, is_complete }
 }
 
-/// Gives up the messages in partitions whose files are missing, and serves these partitions again.
-pub(super) async fn accept(shard: &Shard, hosted: &Hosted) -> Result<(), BrokerError> {
-    let spec = hosted.spec()?;
-    let (store, lost) = (shard.store.clone(), Arc::clone(spec));
-    let given_up = blocking(move || store.accept_loss(&lost)).await??;
-    // Do this even if no files are missing: an earlier attempt may have failed here.
-    shard.meta.remember(vec![learned(hosted, false)]).await?;
-    if !hosted.topic.is_beside_bucket() {
-        // A start cannot correct the place of a topic without files.
-        durability::place(shard, &spec.name, Some(Durability::Shared)).await?;
-    }
-    for partition in given_up {
-        shard.store.log_async(spec, partition).await?;
-    }
-    Ok(())
-}
-
-/// Refuses messages that would have to wait for missing files. These are messages whose producer named such a
-/// partition, or all messages if the files of every partition are missing.
-pub(super) async fn check_present(
-    store: &Store,
-    hosted: &Hosted,
-    staged: &[Staged],
-) -> Result<(), BrokerError> {
-    let spec = hosted.spec()?;
-    if !staged.iter().any(|message| store.is_missing(spec, message.partition)) {
-        return Ok(());
-    }
-    let has_others = hosted.partitions_here().any(|partition| !store.is_missing(spec, partition));
-    for message in staged.iter().filter(|message| message.pinned || !has_others) {
-        // The files may be back.
-        if store.is_missing(spec, message.partition)
-            && let Err(Error::Missing { .. }) = Box::pin(store.log_async(spec, message.partition)).await
-        {
-            return Err(BrokerError::Missing(Arc::clone(&spec.name)));
+impl Shard {
+    /// Gives up the messages in partitions whose files are missing, and serves these partitions again.
+    pub(crate) async fn accept_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        let spec = hosted.spec()?;
+        let (store, lost) = (self.store.clone(), Arc::clone(spec));
+        let given_up = blocking(move || store.accept_loss(&lost)).await??;
+        // Do this even if no files are missing: an earlier attempt may have failed here.
+        self.meta.remember(vec![learned(hosted, false)]).await?;
+        if !hosted.topic.is_beside_bucket() {
+            // A start cannot correct the place of a topic without files.
+            durability::place(self, &spec.name, Some(Durability::Shared)).await?;
         }
+        for partition in given_up {
+            self.store.log_async(spec, partition).await?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Fails with `Missing` if messages would have to wait for missing files. These are messages whose producer named
+    /// such a partition, or all messages if the files of every partition are missing.
+    pub(crate) async fn check_present(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError> {
+        let store = &self.store;
+        let spec = hosted.spec()?;
+        if !staged.iter().any(|message| store.is_missing(spec, message.partition)) {
+            return Ok(());
+        }
+        let has_others = hosted.partitions_here().any(|partition| !store.is_missing(spec, partition));
+        for message in staged.iter().filter(|message| message.pinned || !has_others) {
+            // The files may be back.
+            if store.is_missing(spec, message.partition)
+                && let Err(Error::Missing { .. }) = Box::pin(store.log_async(spec, message.partition)).await
+            {
+                return Err(BrokerError::Missing(Arc::clone(&spec.name)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns all files as they are at one instant. Fails while those of a partition are missing. Blocks.
+    pub(crate) fn snapshot(&self) -> Result<Snapshot, Error> {
+        require_no_missing(self)?;
+        self.store.snapshot()
+    }
 }
 
 /// Fails if the files of a partition are known to be missing. A backup without them must not pass for a whole one.
 /// Blocking.
-pub(super) fn require_no_missing(shard: &Shard) -> Result<(), Error> {
+fn require_no_missing(shard: &Shard) -> Result<(), Error> {
     for (topic, partition) in shard.store.missing() {
         let hosted = shard.catalog.entries().into_iter().find(|hosted| hosted.topic.name == topic);
         // The files may be back.

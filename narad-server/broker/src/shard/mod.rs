@@ -1,12 +1,14 @@
 //! A shard owns one data directory: its store, produce logs, queues, fan-out and idempotency keys.
 //!
-//! The rest of the broker calls [`ShardApi`]. Nothing else of a [`Shard`] is visible outside this folder, except its
-//! role, its metadata, its files for a move, the tables of its coordinators, and how to open and close it. A shard checks no rights and no quotas. It is never told
-//! what has changed in the metadata: it follows them (`follow.rs`).
+//! The rest of the broker calls the methods of [`Shard`], each in the file of its subject. None hands out a log, a queue
+//! or the store, so `routing` can pass them on to another node. A call for all partitions of a topic means those that
+//! lie in this shard.
+//!
+//! A shard checks no rights and no quotas. It is never told what has changed in the metadata: it follows them
+//! (`follow.rs`).
 //!
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
 
-mod api;
 mod bucket;
 mod catalog;
 mod data_dir;
@@ -22,7 +24,6 @@ mod hosted;
 mod idempotency;
 mod keys;
 mod leases;
-mod local;
 mod loss;
 mod metadata;
 mod new_keys;
@@ -51,8 +52,16 @@ mod upgrade;
 mod waiting;
 mod writes;
 
+pub use self::{
+    health::Readiness,
+    idempotency::IdempotencyKey,
+    once::Once,
+    plugins::check_plugins,
+    reads::{ReadRun, Replayed, Run},
+    separate::separate_topic,
+    stats::{Gauges, PartitionReport, PartitionStatus},
+};
 pub(crate) use self::{
-    api::ShardApi,
     hosted::Hosted,
     idempotency::FirstRun,
     leases::Outcomes,
@@ -67,13 +76,4 @@ pub(crate) use self::{
     stats::{Usage, total_lag},
     tables::{Scope, Tables},
     transfer::{Listed, ShardFiles},
-};
-pub use self::{
-    health::Readiness,
-    idempotency::IdempotencyKey,
-    once::Once,
-    plugins::check_plugins,
-    reads::{ReadRun, Replayed, Run},
-    separate::separate_topic,
-    stats::{Gauges, PartitionReport, PartitionStatus},
 };

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::{
     Hosted, Shard,
     idempotency::{Claim, claim, digest},
-    writes,
 };
 use crate::{
     BrokerError,
@@ -46,43 +45,47 @@ impl Once {
     }
 }
 
-pub(super) async fn is_repeat(shard: &Shard, hosted: &Hosted, once: Once) -> Result<bool, BrokerError> {
-    let claim = claim(shard, hosted, once.name_in(&hosted.topic), once.mark, WINDOW);
-    Ok(matches!(within(shard.bucket.patience(), claim).await??, Claim::Before(_)))
-}
+impl Shard {
+    /// Like [`store`](Self::store), but leaves out repeats. Returns the mark of the first message for each of them.
+    pub(crate) async fn store_once(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        messages: Vec<(Staged, Option<Once>)>,
+    ) -> Result<Vec<Option<u128>>, BrokerError> {
+        // Names are claimed in their order, so that two batches never wait for each other.
+        let mut names = BTreeMap::new();
+        for (index, once) in
+            messages.iter().enumerate().filter_map(|(index, (_, once))| Some((index, (*once)?)))
+        {
+            names.entry(once.name_in(&hosted.topic)).or_insert((once.mark, Vec::new())).1.push(index);
+        }
+        let (mut marks, mut first_runs) = (BTreeMap::new(), Vec::new());
+        for (name, (own, indexes)) in names {
+            let (mark, new) = match claim(self, hosted, name, own, WINDOW).await? {
+                Claim::Before(mark) => (mark, 0),
+                Claim::First(first_run) => {
+                    first_runs.push(*first_run);
+                    (own, 1)
+                }
+            };
+            marks.extend(indexes.into_iter().skip(new).map(|index| (index, mark)));
+        }
+        let answer = (0..messages.len()).map(|index| marks.get(&index).copied()).collect();
+        let new = messages.into_iter().enumerate().filter(|(index, _)| !marks.contains_key(index));
+        let staged: Vec<Staged> = new.map(|(_, (staged, _))| staged).collect();
+        if staged.is_empty() {
+            // The first answer may have failed because the bucket did not confirm the messages.
+            return self.bucket.settled().await.map(|()| answer);
+        }
+        let (shard, hosted, patience) = (Arc::clone(self), Arc::clone(hosted), self.bucket.patience());
+        // It runs to its end, or a repeat could be stored too.
+        let store = run_to_completion(async move { shard.store(&hosted, staged, first_runs).await });
+        within(patience.map(|patience| patience * 2), store).await?.map(|()| answer)
+    }
 
-/// Stores the messages that are no repeats, all or none. Returns the mark of the first message for each repeat.
-pub(super) async fn store(
-    shard: &Arc<Shard>,
-    hosted: &Arc<Hosted>,
-    messages: Vec<(Staged, Option<Once>)>,
-) -> Result<Vec<Option<u128>>, BrokerError> {
-    // Names are claimed in their order, so that two batches never wait for each other.
-    let mut names = BTreeMap::new();
-    for (index, once) in messages.iter().enumerate().filter_map(|(index, (_, once))| Some((index, (*once)?)))
-    {
-        names.entry(once.name_in(&hosted.topic)).or_insert((once.mark, Vec::new())).1.push(index);
+    /// Returns true if [`store_once`](Self::store_once) would leave out a message with this name.
+    pub(crate) async fn is_repeat(&self, hosted: &Hosted, once: Once) -> Result<bool, BrokerError> {
+        let claim = claim(self, hosted, once.name_in(&hosted.topic), once.mark, WINDOW);
+        Ok(matches!(within(self.bucket.patience(), claim).await??, Claim::Before(_)))
     }
-    let (mut marks, mut first_runs) = (BTreeMap::new(), Vec::new());
-    for (name, (own, indexes)) in names {
-        let (mark, new) = match claim(shard, hosted, name, own, WINDOW).await? {
-            Claim::Before(mark) => (mark, 0),
-            Claim::First(first_run) => {
-                first_runs.push(*first_run);
-                (own, 1)
-            }
-        };
-        marks.extend(indexes.into_iter().skip(new).map(|index| (index, mark)));
-    }
-    let answer = (0..messages.len()).map(|index| marks.get(&index).copied()).collect();
-    let new = messages.into_iter().enumerate().filter(|(index, _)| !marks.contains_key(index));
-    let staged: Vec<Staged> = new.map(|(_, (staged, _))| staged).collect();
-    if staged.is_empty() {
-        // The first answer may have failed because the bucket did not confirm the messages.
-        return shard.bucket.settled().await.map(|()| answer);
-    }
-    let (shard, hosted, patience) = (Arc::clone(shard), Arc::clone(hosted), shard.bucket.patience());
-    // It runs to its end, or a repeat could be stored too.
-    let store = run_to_completion(async move { writes::store(&shard, &hosted, staged, first_runs).await });
-    within(patience.map(|patience| patience * 2), store).await?.map(|()| answer)
 }

@@ -11,7 +11,7 @@ use narad_produce_log::Staged;
 use narad_queue::{headers::DUE, leases::Queues};
 use serde::{Deserialize, Serialize};
 
-use super::Hosted;
+use super::{Hosted, Shard};
 use crate::BrokerError;
 
 /// A [`Staged`] message without what only one shard understands.
@@ -62,5 +62,22 @@ impl Parcel {
         }
         let staged = hosted.staged(hosted.check_here(partition)?, key, payload, headers)?;
         Ok(Staged { pinned, created_at_ms, null_key: nulls.0, null_payload: nulls.1, ..staged })
+    }
+}
+
+impl Shard {
+    /// Prepares messages that this shard has staged for another one.
+    pub(crate) fn pack(&self, staged: Vec<Staged>) -> Vec<Parcel> {
+        staged.into_iter().map(|one| Parcel::of_staged(one, &self.queues)).collect()
+    }
+
+    /// Stages messages that come from another shard.
+    pub(crate) fn unpack(&self, hosted: &Hosted, parcels: Vec<Parcel>) -> Result<Vec<Staged>, BrokerError> {
+        parcels.into_iter().map(|parcel| parcel.unpack(hosted, &self.queues)).collect()
+    }
+
+    /// Returns the header value that makes a message due after `pause`, by the shard's monotonic clock.
+    pub(crate) fn due_after(&self, pause: Duration) -> String {
+        self.queues.due_after(pause)
     }
 }

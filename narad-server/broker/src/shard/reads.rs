@@ -13,7 +13,7 @@ use narad_meta::GroupStart;
 use narad_produce_log::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Hosted, Shard, demand::reading, stats};
+use super::{Hosted, Shard, demand::reading};
 use crate::{
     BrokerError,
     tasks::{for_partitions, while_shrinking},
@@ -59,125 +59,131 @@ pub struct Run {
     pub next: Offset,
 }
 
-pub(super) async fn one(
-    shard: &Shard,
-    hosted: &Hosted,
-    partition: PartitionId,
-    offset: Offset,
-) -> Result<Replayed, BrokerError> {
-    hosted.check_partition(partition)?;
-    let _reading = reading(shard, hosted).await;
-    match with_log(shard, hosted.spec()?, partition, |log| log.read_async(offset)).await {
-        Ok(record) => Ok(Replayed::Record(record)),
-        Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
-        Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
-        Err(source @ (Error::Corrupt { .. } | Error::UnknownCodec { .. })) => {
-            let topic = &hosted.topic.name;
-            tracing::warn!(%topic, %partition, error = %source, "a record that was asked for cannot be read");
-            Err(BrokerError::Unreadable { offset, source })
-        }
-        Err(error) => Err(failed(shard, hosted, error).await),
-    }
-}
-
-pub(super) async fn run(shard: &Shard, hosted: &Hosted, request: ReadRun) -> Result<Run, BrokerError> {
-    let ReadRun { partition, mut from, max, max_bytes, wait } = request;
-    hosted.check_partition(partition)?;
-    let now = Instant::now();
-    let until = now.checked_add(wait).unwrap_or(now);
-    let _reading = reading(shard, hosted).await;
-    loop {
-        let read = move |log: &Log| {
-            // Subscribe before looking for records, so that none is missed between looking and waiting.
-            let (news, batch) = (log.subscribe(), log.read_batch_async(from, max, max_bytes));
-            async move { batch.await.map(|batch| (batch, news)) }
-        };
-        let (batch, news) = match with_log(shard, hosted.spec()?, partition, read).await {
-            Ok(read) => read,
-            Err(Error::Expired { oldest, .. }) => {
-                from = oldest;
-                continue;
+impl Shard {
+    /// Reads one record.
+    pub(crate) async fn read(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<Replayed, BrokerError> {
+        hosted.check_partition(partition)?;
+        let _reading = reading(self, hosted).await;
+        match with_log(self, hosted.spec()?, partition, |log| log.read_async(offset)).await {
+            Ok(record) => Ok(Replayed::Record(record)),
+            Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
+            Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
+            Err(source @ (Error::Corrupt { .. } | Error::UnknownCodec { .. })) => {
+                let topic = &hosted.topic.name;
+                tracing::warn!(%topic, %partition, error = %source, "a record that was asked for cannot be read");
+                Err(BrokerError::Unreadable { offset, source })
             }
-            Err(error) => return Err(failed(shard, hosted, error).await),
-        };
-        let run = Run { records: batch.records, next: batch.next };
-        let is_at_end = run.next == from;
-        if !run.records.is_empty() || (is_at_end && Instant::now() >= until) {
-            return Ok(run);
+            Err(error) => Err(failed(self, hosted, error).await),
         }
-        from = run.next;
-        if is_at_end {
-            tokio::select! {
-                () = news.changed() => {}
-                () = sleep_until(until) => return Ok(run),
-                () = shard.queues.closed() => return Ok(run),
+    }
+
+    /// Reads consecutive records. Waits for the first one as long as `request` says, but not once consumes are stopped.
+    pub(crate) async fn read_run(&self, hosted: &Hosted, request: ReadRun) -> Result<Run, BrokerError> {
+        let ReadRun { partition, mut from, max, max_bytes, wait } = request;
+        hosted.check_partition(partition)?;
+        let now = Instant::now();
+        let until = now.checked_add(wait).unwrap_or(now);
+        let _reading = reading(self, hosted).await;
+        loop {
+            let read = move |log: &Log| {
+                // Subscribe before looking for records, so that none is missed between looking and waiting.
+                let (news, batch) = (log.subscribe(), log.read_batch_async(from, max, max_bytes));
+                async move { batch.await.map(|batch| (batch, news)) }
+            };
+            let (batch, news) = match with_log(self, hosted.spec()?, partition, read).await {
+                Ok(read) => read,
+                Err(Error::Expired { oldest, .. }) => {
+                    from = oldest;
+                    continue;
+                }
+                Err(error) => return Err(failed(self, hosted, error).await),
+            };
+            let run = Run { records: batch.records, next: batch.next };
+            let is_at_end = run.next == from;
+            if !run.records.is_empty() || (is_at_end && Instant::now() >= until) {
+                return Ok(run);
+            }
+            from = run.next;
+            if is_at_end {
+                tokio::select! {
+                    () = news.changed() => {}
+                    () = sleep_until(until) => return Ok(run),
+                    () = self.queues.closed() => return Ok(run),
+                }
             }
         }
     }
-}
 
-pub(super) async fn offset_at(
-    shard: &Shard,
-    hosted: &Hosted,
-    partition: PartitionId,
-    unix_ms: i64,
-) -> Result<OffsetAt, BrokerError> {
-    hosted.check_partition(partition)?;
-    let _reading = reading(shard, hosted).await;
-    match with_log(shard, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await {
-        Ok(found) => Ok(found),
-        Err(error) => Err(failed(shard, hosted, error).await),
-    }
-}
-
-pub(super) async fn end(
-    shard: &Shard,
-    hosted: &Hosted,
-    partition: PartitionId,
-) -> Result<Offset, BrokerError> {
-    let _reading = reading(shard, hosted).await;
-    match shard.store.log_async(hosted.spec()?, partition).await {
-        Ok(log) => Ok(log.high_watermark()),
-        Err(error) => Err(failed(shard, hosted, error).await),
-    }
-}
-
-pub(super) async fn arrived(shard: &Shard, hosted: &Hosted) {
-    _ = timeout(ARRIVAL, shard.produce_logs.clear_of_working(hosted.topic.id)).await;
-}
-
-pub(super) async fn ends(shard: &Shard, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
-    let offsets = for_partitions(hosted.partitions_here(), |one| end(shard, hosted, one)).await?;
-    // A message can be in its partition before it is acknowledged.
-    timeout(WRITES_WAIT, hosted.state.writes.settled()).await.map_err(|_| BrokerError::Overloaded)?;
-    Ok(offsets.into())
-}
-
-pub(super) async fn starts(
-    shard: &Shard,
-    hosted: &Hosted,
-    start: GroupStart,
-) -> Result<Arc<[Offset]>, BrokerError> {
-    match start {
-        GroupStart::Earliest => {
-            // What retention deletes from now on counts as lost, even if the group never consumes.
-            let reports = stats::partitions(shard, hosted, None, None).await?;
-            let oldest = reports.iter().map(|report| Some(report.stats.as_ref()?.oldest));
-            Ok(oldest.collect::<Option<_>>().unwrap_or_default())
+    /// Finds the first message of a partition that was committed at or after `unix_ms`.
+    pub(crate) async fn offset_at(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        unix_ms: i64,
+    ) -> Result<OffsetAt, BrokerError> {
+        hosted.check_partition(partition)?;
+        let _reading = reading(self, hosted).await;
+        match with_log(self, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await {
+            Ok(found) => Ok(found),
+            Err(error) => Err(failed(self, hosted, error).await),
         }
-        GroupStart::Latest => {
-            // The group must not get messages that were accepted earlier, so wait for them to reach their partitions.
-            let logs = &shard.produce_logs;
-            while_shrinking(logs.clear_of(hosted.topic.id), || logs.backlog(), ARRIVAL, ARRIVAL_ROUNDS).await;
-            ends(shard, hosted).await
+    }
+
+    /// Returns the high watermark of a partition.
+    pub(crate) async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError> {
+        let _reading = reading(self, hosted).await;
+        match self.store.log_async(hosted.spec()?, partition).await {
+            Ok(log) => Ok(log.high_watermark()),
+            Err(error) => Err(failed(self, hosted, error).await),
         }
-        GroupStart::At(unix_ms) => {
-            let find = |partition| offset_at(shard, hosted, partition, unix_ms);
-            Ok(for_partitions(hosted.partitions_here(), find)
-                .await?
-                .iter()
-                .map(|found| found.offset)
-                .collect())
+    }
+
+    /// Waits until the accepted messages of a topic are in their partitions, but for at most a second.
+    pub(crate) async fn arrived(&self, hosted: &Hosted) {
+        _ = timeout(ARRIVAL, self.produce_logs.clear_of_working(hosted.topic.id)).await;
+    }
+
+    /// Returns the end of each partition. Every message that is acknowledged after this returns lies at or after it.
+    pub(crate) async fn ends(&self, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
+        let offsets = for_partitions(hosted.partitions_here(), |one| self.end(hosted, one)).await?;
+        // A message can be in its partition before it is acknowledged.
+        timeout(WRITES_WAIT, hosted.state.writes.settled()).await.map_err(|_| BrokerError::Overloaded)?;
+        Ok(offsets.into())
+    }
+
+    /// Returns where a new group begins in each partition.
+    pub(crate) async fn starts(
+        &self,
+        hosted: &Hosted,
+        start: GroupStart,
+    ) -> Result<Arc<[Offset]>, BrokerError> {
+        match start {
+            GroupStart::Earliest => {
+                // What retention deletes from now on counts as lost, even if the group never consumes.
+                let reports = self.stats(hosted, None, None).await?;
+                let oldest = reports.iter().map(|report| Some(report.stats.as_ref()?.oldest));
+                Ok(oldest.collect::<Option<_>>().unwrap_or_default())
+            }
+            GroupStart::Latest => {
+                // The group must not get messages that were accepted earlier, so wait for them to reach their partitions.
+                let logs = &self.produce_logs;
+                while_shrinking(logs.clear_of(hosted.topic.id), || logs.backlog(), ARRIVAL, ARRIVAL_ROUNDS)
+                    .await;
+                self.ends(hosted).await
+            }
+            GroupStart::At(unix_ms) => {
+                let find = |partition| self.offset_at(hosted, partition, unix_ms);
+                Ok(for_partitions(hosted.partitions_here(), find)
+                    .await?
+                    .iter()
+                    .map(|found| found.offset)
+                    .collect())
+            }
         }
     }
 }

@@ -9,9 +9,12 @@ use narad_core::{
     units::duration::millis,
 };
 use narad_meta::Topic;
-use narad_queue::leases::{KEPT_AFTER_DUE, Queues};
+use narad_queue::{
+    fanout::Linking,
+    leases::{KEPT_AFTER_DUE, Queues},
+};
 
-use super::{Hosted, catalog::Catalog, groups::KnownGroup};
+use super::{Hosted, Shard, catalog::Catalog, groups::KnownGroup};
 
 /// Answers the store's questions before a sweep.
 #[derive(Debug)]
@@ -130,5 +133,13 @@ impl Followers for Needs {
         if let Some(catalog) = self.catalog.upgrade() {
             catalog.readers.queues.wake(incarnation);
         }
+    }
+}
+
+impl Shard {
+    /// Keeps retention from counting messages of a topic as settled, until the guard is dropped. Hold it until the shard
+    /// has caught up with a new child or group.
+    pub(crate) fn hold_retention(&self, topic: Incarnation) -> Linking {
+        self.fanout.linking(topic)
     }
 }

@@ -14,28 +14,33 @@ pub(super) struct Wish {
     pub(super) refused_at_ms: i64,
 }
 
-/// See [`ShardApi::want_room`](super::ShardApi::want_room).
-pub(super) fn want(shard: &Shard, hosted: &Hosted, bytes: Option<u64>) -> Option<u64> {
-    let wish = bytes.map(|bytes| Wish {
-        bytes,
-        version: *shard.meta.version().borrow(),
-        refused_at_ms: shard.runtime.clock().unix_ms(),
-    });
-    let before = std::mem::replace(&mut *hosted.state.wish.lock(), wish);
-    if wish.is_some() {
-        shard.store.sweep_soon(&hosted.topic.name);
+impl Shard {
+    /// Asks the topic's retention to make room for `bytes` that a quota has refused. `None` takes that back. Returns what
+    /// was asked for before.
+    pub(crate) fn want_room(&self, hosted: &Hosted, bytes: Option<u64>) -> Option<u64> {
+        let wish = bytes.map(|bytes| Wish {
+            bytes,
+            version: *self.meta.version().borrow(),
+            refused_at_ms: self.runtime.clock().unix_ms(),
+        });
+        let before = std::mem::replace(&mut *hosted.state.wish.lock(), wish);
+        if wish.is_some() {
+            self.store.sweep_soon(&hosted.topic.name);
+        }
+        before.map(|before| before.bytes)
     }
-    before.map(|before| before.bytes)
 }
 
-/// See [`ShardApi::use_room`](super::ShardApi::use_room).
-pub(super) fn deduct(hosted: &Hosted, staged: &[Staged]) -> bool {
-    let is_met = |wish: &mut Wish| {
-        // A shard may see only its part of the request.
-        let bytes =
-            staged.iter().map(Staged::size).sum::<usize>().saturating_mul(hosted.topic.shards().len());
-        wish.bytes = wish.bytes.saturating_sub(bytes as u64);
-        wish.bytes == 0
-    };
-    hosted.state.wish.lock().take_if(is_met).is_some()
+impl Hosted {
+    /// Deducts accepted messages from the room that was asked for. Returns true if they use it up.
+    pub(crate) fn use_room(&self, staged: &[Staged]) -> bool {
+        let is_met = |wish: &mut Wish| {
+            // A shard may see only its part of the request.
+            let bytes =
+                staged.iter().map(Staged::size).sum::<usize>().saturating_mul(self.topic.shards().len());
+            wish.bytes = wish.bytes.saturating_sub(bytes as u64);
+            wish.bytes == 0
+        };
+        self.state.wish.lock().take_if(is_met).is_some()
+    }
 }

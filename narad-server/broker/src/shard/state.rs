@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use narad_core::{runtime::Runtime, store::Store};
-use narad_meta::RedbMetaStore;
+use narad_meta::{GivenSettings, RedbMetaStore, TopicSettings};
 use narad_queue::{fanout::Fanout, leases::Queues};
 
 use super::{
-    Common, Metadata, Role, bucket::Bucket, catalog::Catalog, data_dir::DataDir, groups::Groups,
-    idempotency::Requests, partition_gauges::PartitionGaugeCache, produce_logs::ProduceLogs,
+    Common, Hosted, Metadata, Role, bucket::Bucket, catalog::Catalog, data_dir::DataDir, follow,
+    groups::Groups, idempotency::Requests, partition_gauges::PartitionGaugeCache, produce_logs::ProduceLogs,
     startup::Startup,
 };
+use crate::{BrokerError, tasks::blocking};
 
 /// One data directory that this process has open.
 pub(crate) struct Shard {
@@ -37,4 +38,35 @@ pub(crate) struct Shard {
     pub(super) startup: Startup,
     pub(super) data_dir: DataDir,
     pub(super) partition_gauges: PartitionGaugeCache,
+}
+
+impl Shard {
+    /// Returns the topic called `name` as the metadata have it now.
+    pub(crate) async fn topic(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError> {
+        self.catalog.find(name).await
+    }
+
+    /// Returns true if [`topic`](Self::topic) would find `hosted` again.
+    pub(crate) fn is_current(&self, hosted: &Hosted) -> bool {
+        // Only a node has groups that others change.
+        self.catalog.is_current(hosted) && (self.role != Role::Local || follow::has_kept_up(hosted))
+    }
+
+    /// Returns every known topic, sorted by name: those found at the start and those used since.
+    pub(crate) fn topics(&self) -> Vec<Arc<Hosted>> {
+        self.catalog.entries()
+    }
+
+    /// Checks the plugins in `given`, and returns the settings as a topic stores them. `current` holds its present
+    /// settings. A plugin may access files or addresses that its settings name only if an admin asks.
+    pub(crate) async fn check_plugins(
+        &self,
+        given: GivenSettings,
+        current: TopicSettings,
+        by_admin: bool,
+    ) -> Result<GivenSettings, BrokerError> {
+        let plugins = Arc::clone(self.catalog.plugins());
+        // Plugins may read files.
+        blocking(move || plugins.check(given, &current, by_admin)).await?
+    }
 }

@@ -12,7 +12,7 @@ use narad_core::{
 use narad_queue::fanout::{Lag, LinkStats};
 use tokio::time::timeout;
 
-use super::{Hosted, Shard, data_dir::Seen, demand::reading, leases};
+use super::{Hosted, PartitionGauges, Shard, data_dir::Seen, demand::reading, leases};
 use crate::{BrokerError, cluster::Member};
 
 /// How long a measurement waits for the disk.
@@ -157,76 +157,93 @@ pub(crate) fn total_lag(reports: &[PartitionReport]) -> Option<u64> {
     reports.iter().map(|report| report.stats.is_some().then(|| report.lag())).sum()
 }
 
-pub(super) async fn partitions(
-    shard: &Shard,
-    hosted: &Hosted,
-    only: Option<PartitionId>,
-    group: Option<&str>,
-) -> Result<Vec<PartitionReport>, BrokerError> {
-    let group = group.map(|name| shard.groups.get(&hosted.topic, name)).transpose()?;
-    let wanted = match only {
-        Some(partition) => vec![hosted.check_partition(partition)?],
-        None => hosted.partitions_here().collect(),
-    };
-    let spec = match hosted.spec() {
-        Ok(spec) => spec,
-        Err(error) => {
-            let reason = Some(error.to_string());
-            let report = |partition| PartitionReport::unavailable(partition, reason.clone());
-            return Ok(wanted.into_iter().map(report).collect());
-        }
-    };
-    let _reading = reading(shard, hosted).await;
-    let waiting = shard.produce_logs.waiting(Some(hosted.topic.id)).await;
-    let (store, spec) = (shard.store.clone(), Arc::clone(spec));
-    let is_default = group.is_none();
-    let look =
-        move || wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect();
-    let mut reports: Vec<PartitionReport> = shard.runtime.run_blocking(&hosted.topic.name, look).await;
-    for report in &mut reports {
-        report.waiting = waiting.of(hosted.topic.id, report.partition);
-    }
-    if let Some(group) = group {
-        leases::load_positions(shard, hosted).await?;
+impl Shard {
+    /// Reports all partitions of a topic, or just `only`, with the positions of `group` or of the default group.
+    pub(crate) async fn stats(
+        &self,
+        hosted: &Hosted,
+        only: Option<PartitionId>,
+        group: Option<&str>,
+    ) -> Result<Vec<PartitionReport>, BrokerError> {
+        let group = group.map(|name| self.groups.get(&hosted.topic, name)).transpose()?;
+        let wanted = match only {
+            Some(partition) => vec![hosted.check_partition(partition)?],
+            None => hosted.partitions_here().collect(),
+        };
+        let spec = match hosted.spec() {
+            Ok(spec) => spec,
+            Err(error) => {
+                let reason = Some(error.to_string());
+                let report = |partition| PartitionReport::unavailable(partition, reason.clone());
+                return Ok(wanted.into_iter().map(report).collect());
+            }
+        };
+        let _reading = reading(self, hosted).await;
+        let waiting = self.produce_logs.waiting(Some(hosted.topic.id)).await;
+        let (store, spec) = (self.store.clone(), Arc::clone(spec));
+        let is_default = group.is_none();
+        let look = move || {
+            wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect()
+        };
+        let mut reports: Vec<PartitionReport> = self.runtime.run_blocking(&hosted.topic.name, look).await;
         for report in &mut reports {
-            report.frontier =
-                shard.queues.frontier(hosted.topic.id, group.queue(), report.partition).flatten();
+            report.waiting = waiting.of(hosted.topic.id, report.partition);
+        }
+        if let Some(group) = group {
+            leases::load_positions(self, hosted).await?;
+            for report in &mut reports {
+                report.frontier =
+                    self.queues.frontier(hosted.topic.id, group.queue(), report.partition).flatten();
+            }
+        }
+        Ok(reports)
+    }
+
+    /// Returns what the child of each link has not received yet. All links have the same parent.
+    pub(crate) async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
+        let waiting = match epochs.iter().find_map(|&epoch| self.fanout.parent_of(epoch)) {
+            Some(parent) => self.produce_logs.waiting(Some(parent)).await.of_topic(parent),
+            None => 0,
+        };
+        let mut lags = self.fanout.lags(epochs).await;
+        lags.iter_mut().for_each(|lag| lag.messages = lag.messages.saturating_add(waiting));
+        lags
+    }
+
+    /// Returns how many bytes the topics store; `None` if the disk does not answer.
+    pub(crate) async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64> {
+        join_all(topics.iter().map(|hosted| reading(self, hosted))).await;
+        let store = self.store.clone();
+        let look = move || {
+            // A topic that cannot be measured cannot accept messages either.
+            let stored = topics.iter().filter_map(|hosted| store.stored_bytes(hosted.spec().ok()?).ok());
+            stored.fold(0, u64::saturating_add)
+        };
+        timeout(PATIENCE, self.runtime.run_blocking("broker/quotas", look)).await.ok()
+    }
+
+    /// Reports every partition, sorted by topic. Reads records for up to `reading` to find their age. Returns nothing if
+    /// the disk does not answer.
+    pub(crate) async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges> {
+        self.partition_gauges.look(self, reading).await
+    }
+
+    /// Reports the shard as a whole. Answers within seconds, even if the disk hangs.
+    pub(crate) async fn gauges(&self) -> Gauges {
+        Gauges {
+            backlog: self.produce_logs.backlog(),
+            produce_log_failed: self.produce_logs.failure().is_some(),
+            available_bytes: available_bytes(self).await,
+            links: links(self).await,
+            store: self.store.counts(),
+            errors: self.runtime.metrics().errors(),
         }
     }
-    Ok(reports)
-}
 
-pub(super) async fn stored_bytes(shard: &Shard, topics: Vec<Arc<Hosted>>) -> Option<u64> {
-    join_all(topics.iter().map(|hosted| reading(shard, hosted))).await;
-    let store = shard.store.clone();
-    let look = move || {
-        // A topic that cannot be measured cannot accept messages either.
-        let stored = topics.iter().filter_map(|hosted| store.stored_bytes(hosted.spec().ok()?).ok());
-        stored.fold(0, u64::saturating_add)
-    };
-    timeout(PATIENCE, shard.runtime.run_blocking("broker/quotas", look)).await.ok()
-}
-
-pub(super) async fn gauges(shard: &Shard) -> Gauges {
-    Gauges {
-        backlog: shard.produce_logs.backlog(),
-        produce_log_failed: shard.produce_logs.failure().is_some(),
-        available_bytes: available_bytes(shard).await,
-        links: links(shard).await,
-        store: shard.store.counts(),
-        errors: shard.runtime.metrics().errors(),
+    /// Returns how long the start took, and what the data directory holds.
+    pub(crate) async fn usage(&self) -> Usage {
+        Usage { startup: self.startup.took(), files: self.data_dir.look(&self.runtime).await }
     }
-}
-
-/// See [`ShardApi::lags`](super::ShardApi::lags). All links have the same parent.
-pub(super) async fn lags(shard: &Shard, epochs: &[u64]) -> Vec<Lag> {
-    let waiting = match epochs.iter().find_map(|&epoch| shard.fanout.parent_of(epoch)) {
-        Some(parent) => shard.produce_logs.waiting(Some(parent)).await.of_topic(parent),
-        None => 0,
-    };
-    let mut lags = shard.fanout.lags(epochs).await;
-    lags.iter_mut().for_each(|lag| lag.messages = lag.messages.saturating_add(waiting));
-    lags
 }
 
 async fn links(shard: &Shard) -> Vec<LinkStats> {

@@ -59,24 +59,28 @@ pub(super) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)
     }
 }
 
-/// Refuses messages that may have to wait in a partition where too many wait already.
-pub(super) fn check_room(shard: &Shard, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
-    let (most, mut checked) = (shard.common.settings.max_waiting_messages.unwrap_or(MAX_WAITING), None);
-    for message in staged {
-        let may_wait = hosted.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
-        let partition = message.partition;
-        if may_wait
-            && checked.replace(partition) != Some(partition)
-            && count(shard, hosted, partition) >= most
-        {
-            return Err(Exceeded::Waiting {
-                topic: Arc::clone(&hosted.topic.name),
-                partition: partition.0,
-                most,
-            });
+impl Shard {
+    /// Refuses messages that may have to wait, for their time or for an earlier one of their key, in a partition where
+    /// too many wait already.
+    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
+        let (most, mut checked) = (self.common.settings.max_waiting_messages.unwrap_or(MAX_WAITING), None);
+        for message in staged {
+            let may_wait =
+                hosted.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
+            let partition = message.partition;
+            if may_wait
+                && checked.replace(partition) != Some(partition)
+                && count(self, hosted, partition) >= most
+            {
+                return Err(Exceeded::Waiting {
+                    topic: Arc::clone(&hosted.topic.name),
+                    partition: partition.0,
+                    most,
+                });
+            }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Returns how many messages are known to wait in a partition.

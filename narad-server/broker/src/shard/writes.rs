@@ -17,53 +17,60 @@ use crate::{BrokerError, tasks::within};
 /// The record version that supports headers and the other newer fields.
 const NEWEST_VERSION: u32 = FULL_RECORD_VERSION as u32;
 
-/// Stores messages, and a note for each of `first_runs`.
-pub(super) async fn store(
-    shard: &Shard,
-    hosted: &Hosted,
-    mut staged: Vec<Staged>,
-    mut first_runs: Vec<FirstRun>,
-) -> Result<(), BrokerError> {
-    let write = Write::begin(shard, hosted, &staged).await?;
-    let messages = staged.len();
-    for first_run in &mut first_runs {
-        staged.push(first_run.note(
-            shard,
-            hosted,
-            staged.get(..messages).unwrap_or_default(),
-            write.is_local,
-        )?);
-    }
-    // A request with a key runs to its end, or a repeat could be stored too. Its caller has a bound of its own.
-    let patience = write.patience().filter(|_| first_runs.is_empty());
-    let stored = within(patience, pin!(write.log.produce(staged))).await?;
-    for first_run in first_runs.into_iter().filter(|_| stored.is_ok()) {
-        first_run.accepted(&**shard.runtime.clock());
-    }
-    write.end(stored).await
-}
-
-/// Commits messages to their partition, and returns the offset of the first.
-pub(super) async fn append(
-    shard: &Shard,
-    hosted: &Hosted,
-    staged: Vec<Staged>,
-) -> Result<Offset, BrokerError> {
-    let write = Write::begin(shard, hosted, &staged).await?;
-    let appended = {
-        // It waits for the earlier commits of its partition, and then for its own.
-        let work = pin!(write.log.append(staged));
-        match write.patience() {
-            Some(patience) => within(Some(patience), shard.bucket.hurry(patience / 2, work)).await?,
-            None => work.await,
+impl Shard {
+    /// Stores messages in order, all or none, and with them the keys of `first_runs`. When this returns `Ok`, they survive
+    /// a power loss, and the bucket has them unless the topic is local. They may reach their partitions later.
+    pub(crate) async fn store(
+        &self,
+        hosted: &Hosted,
+        mut staged: Vec<Staged>,
+        mut first_runs: Vec<FirstRun>,
+    ) -> Result<(), BrokerError> {
+        let write = Write::begin(self, hosted, &staged).await?;
+        let messages = staged.len();
+        for first_run in &mut first_runs {
+            staged.push(first_run.note(
+                self,
+                hosted,
+                staged.get(..messages).unwrap_or_default(),
+                write.is_local,
+            )?);
         }
-    };
-    if appended.is_err()
-        && let Err(deleted @ BrokerError::NoTopic(_)) = shard.catalog.same(&hosted.topic).await
-    {
-        return Err(deleted);
+        // A request with a key runs to its end, or a repeat could be stored too. Its caller has a bound of its own.
+        let patience = write.patience().filter(|_| first_runs.is_empty());
+        let stored = within(patience, pin!(write.log.produce(staged))).await?;
+        for first_run in first_runs.into_iter().filter(|_| stored.is_ok()) {
+            first_run.accepted(&**self.runtime.clock());
+        }
+        write.end(stored).await
     }
-    write.end(appended).await
+
+    /// Like [`store`](Self::store) for messages of one partition, but returns only when they are in that partition,
+    /// behind every message that was stored before. Returns the offset of the first.
+    pub(crate) async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError> {
+        let write = Write::begin(self, hosted, &staged).await?;
+        let appended = {
+            // It waits for the earlier commits of its partition, and then for its own.
+            let work = pin!(write.log.append(staged));
+            match write.patience() {
+                Some(patience) => within(Some(patience), self.bucket.hurry(patience / 2, work)).await?,
+                None => work.await,
+            }
+        };
+        if appended.is_err()
+            && let Err(deleted @ BrokerError::NoTopic(_)) = self.catalog.same(&hosted.topic).await
+        {
+            return Err(deleted);
+        }
+        write.end(appended).await
+    }
+
+    /// Waits until the writes that have begun have their outcome.
+    pub(crate) async fn writes_ended(&self) {
+        for hosted in self.catalog.entries() {
+            hosted.state.writes.settled().await;
+        }
+    }
 }
 
 /// Marks the topic as having records that older programs cannot read. Call it before the first such record is stored.
@@ -75,15 +82,6 @@ pub(super) fn note_record_version<'a>(
         let change = TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() };
         shard.catalog.amend(&hosted.topic, change).await.map(drop)
     })
-}
-
-impl Shard {
-    /// Waits until the writes that have begun have their outcome.
-    pub(crate) async fn writes_ended(&self) {
-        for hosted in self.catalog.entries() {
-            hosted.state.writes.settled().await;
-        }
-    }
 }
 
 /// A running write to a produce log.

@@ -9,7 +9,7 @@ use narad_meta::{GivenSettings, Group, Topic, TopicSettings, UpTo};
 use narad_security::Caller;
 
 use super::Topics;
-use crate::{BrokerError, shard::ShardApi};
+use crate::BrokerError;
 
 /// The likely minimum number of partitions of an adopted topic: our default, and the minimum of other engines. A
 /// partition that was never used has no directory.
@@ -106,7 +106,7 @@ impl Topics {
         topic: Topic,
         record: Option<TopicRecord>,
     ) -> Result<Topic, BrokerError> {
-        let _held = self.shards.home.hold_retention(topic.id).await;
+        let _held = self.shards.home.hold_retention(topic.id);
         self.shards.home.adopt(directory, &topic).await?;
         let schema = record.as_ref().and_then(|record| record.schema.clone());
         // A group keeps its id, and does not expire right away, however long it was idle.

@@ -6,11 +6,7 @@ use futures_util::{StreamExt, future::BoxFuture, stream};
 use narad_meta::{Group, GroupStart, is_group_name};
 
 use super::{TopicEntry, Topics};
-use crate::{
-    BrokerError,
-    error::check_time,
-    shard::{ShardApi, total_lag},
-};
+use crate::{BrokerError, error::check_time, shard::total_lag};
 
 /// How many groups a list describes at a time. In a cluster, each takes two round trips.
 const GROUPS_AT_ONCE: usize = 8;

@@ -14,10 +14,7 @@ use narad_security::{Caller, quotas::Exceeded};
 use tokio::time::{sleep, timeout};
 
 use super::{TopicEntry, Topics};
-use crate::{
-    BrokerError,
-    shard::{PartitionReport, ShardApi},
-};
+use crate::{BrokerError, shard::PartitionReport};
 
 /// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
 const DOUBT_PAUSE: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use narad_security::Caller;
 use serde_json::Value;
 
 use super::{TopicEdit, Topics};
-use crate::{BrokerError, settings::BrokerSettings, shard::ShardApi};
+use crate::{BrokerError, settings::BrokerSettings};
 
 /// What the configuration says about the settings of topics.
 pub(super) struct Defaults {

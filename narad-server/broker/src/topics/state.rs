@@ -17,7 +17,7 @@ use crate::{
     BrokerError,
     routing::Shards,
     settings::BrokerSettings,
-    shard::{Hosted, Metadata, ShardApi},
+    shard::{Hosted, Metadata},
 };
 
 /// The topics of a broker.

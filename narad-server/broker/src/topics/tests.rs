@@ -2,9 +2,7 @@
 
 use serde_json::{Value, from_value, json};
 
-use crate::{
-    Consume, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, shard::ShardApi, tests::start,
-};
+use crate::{Consume, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
 
 async fn create(session: &Session, settings: Value) -> Topic {
     let new =

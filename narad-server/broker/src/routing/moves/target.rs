@@ -19,7 +19,7 @@ use crate::{
         holds::Lock,
         served::{Served, Tenure},
     },
-    shard::{Hosted, ShardApi, ShardFiles},
+    shard::{Hosted, ShardFiles},
 };
 
 /// The pause between two looks at the metadata. It is also the least time between two moves to a shard.

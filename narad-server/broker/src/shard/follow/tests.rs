@@ -7,7 +7,7 @@ use narad_security::Caller;
 use serde_json::{from_value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::{Broker, Consume, Message, NewTopic, NewUser, Session, Topic, shard::ShardApi, tests::start};
+use crate::{Broker, Consume, Message, NewTopic, NewUser, Session, Topic, tests::start};
 
 /// Longer than anything takes unless it is stuck.
 const PATIENCE: Duration = Duration::from_secs(30);
