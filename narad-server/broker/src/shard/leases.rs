@@ -7,7 +7,12 @@ use narad_queue::leases::{
     Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
 };
 
-use super::{Hosted, Shard, demand::reading, groups::InUse, reads, waiting};
+use super::{
+    Hosted, Shard,
+    demand::reading,
+    reads,
+    topics::{groups::InUse, waiting},
+};
 use crate::{BrokerError, tasks::for_partitions};
 
 /// How long a purge waits for accepted messages to reach their partitions.

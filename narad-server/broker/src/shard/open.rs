@@ -24,19 +24,16 @@ use rustix::process::{Resource, getrlimit};
 use super::{
     Metadata, Shard,
     bucket::Bucket,
-    catalog::Catalog,
-    data_dir::DataDir,
-    directories, follow, group_expiry,
-    groups::Groups,
-    idempotency,
+    files::{directories, upgrade::LastRun},
     others::Others,
-    partition_gauges::PartitionGaugeCache,
     plugins::{Plugins, WakeRelay},
     produce_logs::ProduceLogs,
-    retention::Needs,
-    reused_offsets::Readers,
+    repeats::idempotency,
+    reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
     startup::{self, Startup},
-    upgrade::LastRun,
+    topics::{
+        catalog::Catalog, follow, group_expiry, groups::Groups, retention::Needs, reused_offsets::Readers,
+    },
 };
 use crate::{
     BrokerError,

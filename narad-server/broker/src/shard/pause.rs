@@ -6,7 +6,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use narad_core::identity::PartitionId;
 
-use super::{Hosted, Shard, ShardFiles, group_expiry, open::close_files, produce_logs::stuck};
+use super::{Hosted, Shard, ShardFiles, open::close_files, produce_logs::stuck, topics::group_expiry};
 use crate::{BrokerError, tasks::blocking};
 
 /// How long the backlog of the produce log may take.

@@ -11,7 +11,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use super::{Shard, durability, former_codecs, idempotency, leases};
+use super::{Shard, files::durability, leases, plugins::former_codecs, repeats::idempotency};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.

@@ -7,9 +7,13 @@ use narad_meta::{GivenSettings, RedbMetaStore, TopicSettings};
 use narad_queue::{fanout::Fanout, leases::Queues};
 
 use super::{
-    Common, Hosted, Metadata, Role, bucket::Bucket, catalog::Catalog, data_dir::DataDir, follow,
-    groups::Groups, idempotency::Requests, partition_gauges::PartitionGaugeCache, produce_logs::ProduceLogs,
+    Common, Hosted, Metadata, Role,
+    bucket::Bucket,
+    produce_logs::ProduceLogs,
+    repeats::idempotency::Requests,
+    reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
     startup::Startup,
+    topics::{catalog::Catalog, follow, groups::Groups},
 };
 use crate::{BrokerError, tasks::blocking};
 
@@ -31,7 +35,7 @@ pub(crate) struct Shard {
     pub(super) fanout: Fanout,
     /// Set when [`stop_copies`](Self::stop_copies) has waited.
     pub(super) copies_stopped: tokio::sync::OnceCell<()>,
-    /// See [`durability::correct_once`](super::durability::correct_once).
+    /// See [`durability::correct_once`](super::files::durability::correct_once).
     pub(super) places_corrected: tokio::sync::OnceCell<()>,
     /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
     pub(super) links: tokio::sync::Mutex<()>,

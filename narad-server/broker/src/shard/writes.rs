@@ -11,7 +11,7 @@ use narad_meta::TopicChange;
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 use tokio::sync::RwLockReadGuard;
 
-use super::{FirstRun, Hosted, Shard, running_calls::Running, waiting};
+use super::{FirstRun, Hosted, Shard, running_calls::Running, topics::waiting};
 use crate::{BrokerError, tasks::within};
 
 /// The record version that supports headers and the other newer fields.

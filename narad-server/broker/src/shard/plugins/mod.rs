@@ -1,6 +1,9 @@
 //! Builds and checks the plugins of a shard's logs.
 
 mod configured;
+pub(super) mod former_codecs;
+mod keys;
+mod new_keys;
 mod of_topic;
 mod stored_sizes;
 mod wake;

@@ -10,14 +10,17 @@ use narad_core::{Error, identity::PartitionId};
 use narad_meta::{Durability, GivenSettings, MetaError, Topic, TopicChange};
 use tokio::{sync::OwnedRwLockWriteGuard, time::timeout};
 
-use super::{Hosted, Role, Shard, produce_logs::stuck};
-use crate::{BrokerError, tasks::blocking};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Role, Shard, produce_logs::stuck},
+    tasks::blocking,
+};
 
 /// How long the producers of a topic wait while its last local messages reach their partitions.
 const MOVE_WAIT: Duration = Duration::from_secs(5);
 
 /// Includes a directory below `topics/` in the bucket, or excludes it.
-pub(super) async fn place(
+pub(in crate::shard) async fn place(
     shard: &Shard,
     directory: &str,
     durability: Option<Durability>,
@@ -105,7 +108,7 @@ async fn require_all_files(shard: &Shard, entry: &Hosted) -> Result<(), BrokerEr
 }
 
 /// Makes the records of all topics agree with the places of their directories, once after a start.
-pub(super) async fn correct_once(shard: &Shard) -> Result<(), BrokerError> {
+pub(in crate::shard) async fn correct_once(shard: &Shard) -> Result<(), BrokerError> {
     if shard.bucket.replica().is_none() || shard.role != Role::First {
         return Ok(());
     }

@@ -29,33 +29,36 @@ use narad_produce_log::{
 use tokio::sync::watch;
 
 use super::{
-    Common, Hosted, Metadata, Parcel, Role,
     hosted::{Unserved, places_here},
-    idempotency,
-    loss::FirstMessages,
-    plugins::Plugins,
     reused_offsets::Readers,
 };
-use crate::{BrokerError, tasks::blocking};
+use crate::{
+    BrokerError,
+    shard::{
+        Common, Hosted, Metadata, Parcel, Role, files::loss::FirstMessages, plugins::Plugins,
+        repeats::idempotency,
+    },
+    tasks::blocking,
+};
 
 /// How long a readiness check waits for the plugins of a topic to be built.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-pub(super) struct Catalog {
+pub(in crate::shard) struct Catalog {
     runtime: Runtime,
-    pub(super) role: Role,
+    pub(in crate::shard) role: Role,
     common: Arc<Common>,
     meta: Metadata,
     version: watch::Receiver<u64>,
     store: Store,
     plugins: Arc<Plugins>,
     entries: DashMap<Arc<str>, Arc<Hosted>, RandomState>,
-    pub(super) readers: Readers,
-    pub(super) first_messages: FirstMessages,
+    pub(in crate::shard) readers: Readers,
+    pub(in crate::shard) first_messages: FirstMessages,
 }
 
 impl Catalog {
-    pub(super) fn new(
+    pub(in crate::shard) fn new(
         runtime: Runtime,
         (role, common): (Role, Arc<Common>),
         meta: Metadata,
@@ -78,26 +81,26 @@ impl Catalog {
         }
     }
 
-    pub(super) fn meta(&self) -> &Metadata {
+    pub(in crate::shard) fn meta(&self) -> &Metadata {
         &self.meta
     }
 
-    pub(super) fn store(&self) -> &Store {
+    pub(in crate::shard) fn store(&self) -> &Store {
         &self.store
     }
 
-    pub(super) fn runtime(&self) -> &Runtime {
+    pub(in crate::shard) fn runtime(&self) -> &Runtime {
         &self.runtime
     }
 
     /// Returns true if a partition of `topic` lies in this shard.
-    pub(super) fn is_here(&self, topic: &Topic, partition: PartitionId) -> bool {
+    pub(in crate::shard) fn is_here(&self, topic: &Topic, partition: PartitionId) -> bool {
         self.role.number() == Some(topic.shard_of(partition))
     }
 
     /// Returns true if this shard should know `topic`: it has a partition of it, removes its unused groups, or looks
     /// topics up for the broker.
-    pub(super) fn concerns(&self, topic: &Topic) -> bool {
+    pub(in crate::shard) fn concerns(&self, topic: &Topic) -> bool {
         match self.role {
             Role::First | Role::Local | Role::Numbered(0) => true,
             Role::Numbered(number) => topic.shards().contains(&number),
@@ -106,7 +109,7 @@ impl Catalog {
 
     /// Waits until the metadata have every change that was made before this call. Only then does a topic that they lack
     /// count as deleted.
-    pub(super) async fn confirm_metadata(&self) -> Result<(), BrokerError> {
+    pub(in crate::shard) async fn confirm_metadata(&self) -> Result<(), BrokerError> {
         if self.role.number() == Some(0) {
             Ok(())
         } else {
@@ -124,7 +127,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTopic`.
-    pub(super) async fn topic(&self, name: &str) -> Result<Arc<Hosted>, BrokerError> {
+    pub(in crate::shard) async fn topic(&self, name: &str) -> Result<Arc<Hosted>, BrokerError> {
         self.find(name).await?.ok_or_else(|| BrokerError::NoTopic(name.to_owned()))
     }
 
@@ -132,12 +135,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTopic`.
-    pub(super) async fn same(&self, topic: &Topic) -> Result<Arc<Hosted>, BrokerError> {
+    pub(in crate::shard) async fn same(&self, topic: &Topic) -> Result<Arc<Hosted>, BrokerError> {
         let found = self.find(&topic.name).await?.filter(|found| found.topic.id == topic.id);
         found.ok_or_else(|| BrokerError::NoTopic(topic.name.to_string()))
     }
 
-    pub(super) async fn find(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError> {
+    pub(in crate::shard) async fn find(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError> {
         let before = match self.get(name) {
             Some(entry) if self.is_current(&entry) => return Ok(Some(entry)),
             before => before,
@@ -153,13 +156,13 @@ impl Catalog {
     }
 
     /// Returns true if a lookup would find `entry` again.
-    pub(super) fn is_current(&self, entry: &Hosted) -> bool {
+    pub(in crate::shard) fn is_current(&self, entry: &Hosted) -> bool {
         entry.checked.load(Ordering::Acquire) == *self.version.borrow()
             && !entry.is_retry_due(&**self.runtime.clock())
     }
 
     /// Reads the topic from the metastore. If it was deleted, its leases end and its groups are forgotten.
-    pub(super) async fn read(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError> {
+    pub(in crate::shard) async fn read(&self, name: &str) -> Result<Option<Arc<Hosted>>, BrokerError> {
         // Take the version before reading, so that a concurrent change makes the next lookup read again.
         let version = *self.version.borrow();
         if let Some(topic) = self.meta.topic(name).await? {
@@ -178,7 +181,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `Stopped`.
-    pub(super) async fn adopt(&self, topic: Topic, version: u64) -> Result<Arc<Hosted>, BrokerError> {
+    pub(in crate::shard) async fn adopt(
+        &self,
+        topic: Topic,
+        version: u64,
+    ) -> Result<Arc<Hosted>, BrokerError> {
         let before = match self.up_to_date(self.get(&topic.name), &topic, version) {
             Ok(entry) => return Ok(entry),
             Err(before) => before,
@@ -228,7 +235,7 @@ impl Catalog {
     }
 
     /// Gives the topic and its open logs other plugins. Returns false if `before` is not its latest entry.
-    pub(super) fn replace_spec(&self, before: &Arc<Hosted>, spec: TopicSpec) -> bool {
+    pub(in crate::shard) fn replace_spec(&self, before: &Arc<Hosted>, spec: TopicSpec) -> bool {
         let place = self.entries.get_mut(&before.topic.name);
         let Some(mut place) = place.filter(|place| Arc::ptr_eq(place, before)) else { return false };
         let version = before.checked.swap(u64::MAX, Ordering::AcqRel);
@@ -262,7 +269,11 @@ impl Catalog {
     }
 
     /// Stores a change that the shard itself makes to a topic's record, and returns the changed topic.
-    pub(super) async fn amend(&self, topic: &Topic, change: TopicChange) -> Result<Arc<Hosted>, BrokerError> {
+    pub(in crate::shard) async fn amend(
+        &self,
+        topic: &Topic,
+        change: TopicChange,
+    ) -> Result<Arc<Hosted>, BrokerError> {
         let topic = self.meta.update_topic(&topic.name, topic.id, change).await?;
         let version = topic.version;
         self.adopt(topic, version).await
@@ -319,7 +330,7 @@ impl Catalog {
     }
 
     /// Returns a topic as it was last used. Does no I/O.
-    pub(super) fn cached(&self, name: &str, id: Incarnation) -> Option<Arc<Hosted>> {
+    pub(in crate::shard) fn cached(&self, name: &str, id: Incarnation) -> Option<Arc<Hosted>> {
         self.get(name).filter(|entry| entry.topic.id == id)
     }
 
@@ -336,13 +347,13 @@ impl Catalog {
         self.entries.get(name).map(|entry| Arc::clone(&entry))
     }
 
-    pub(super) fn plugins(&self) -> &Arc<Plugins> {
+    pub(in crate::shard) fn plugins(&self) -> &Arc<Plugins> {
         &self.plugins
     }
 
     /// Returns the unserved topics, sorted by name, each with the reason. Retries building their plugins if a retry is
     /// due.
-    pub(super) async fn unserved(&self) -> Vec<BrokerError> {
+    pub(in crate::shard) async fn unserved(&self) -> Vec<BrokerError> {
         let mut unserved = Vec::new();
         for entry in self.entries().into_iter().filter(|entry| entry.queue().is_err()) {
             match tokio::time::timeout(PATIENCE, self.find(&entry.topic.name)).await {
@@ -354,12 +365,12 @@ impl Catalog {
     }
 
     /// Returns true if `matches` is true for a known topic. It must not use the catalog's topics itself.
-    pub(super) fn any(&self, mut matches: impl FnMut(&Hosted) -> bool) -> bool {
+    pub(in crate::shard) fn any(&self, mut matches: impl FnMut(&Hosted) -> bool) -> bool {
         self.entries.iter().any(|entry| matches(&entry))
     }
 
     /// Returns every known topic, sorted by name: those found at startup and those used since.
-    pub(super) fn entries(&self) -> Vec<Arc<Hosted>> {
+    pub(in crate::shard) fn entries(&self) -> Vec<Arc<Hosted>> {
         let mut entries: Vec<_> = self.entries.iter().map(|entry| Arc::clone(&entry)).collect();
         entries.sort_by(|one, other| one.topic.name.cmp(&other.topic.name));
         entries
@@ -460,7 +471,9 @@ impl Partitions for Catalog {
 }
 
 /// Wraps a failure from outside the engine in the engine's error type.
-pub(super) fn unavailable(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> narad_core::Error {
+pub(in crate::shard) fn unavailable(
+    cause: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> narad_core::Error {
     let source = Arc::new(io::Error::other(cause));
     narad_core::Error::Io { op: "look up", path: PathBuf::from("metadata"), source }
 }

@@ -7,7 +7,7 @@ use narad_produce_log::Staged;
 use narad_queue::headers::{DELIVER_AT, own};
 use narad_security::quotas::Exceeded;
 
-use super::{Hosted, Shard};
+use crate::shard::{Hosted, Shard};
 
 /// The default of [`max_waiting_messages`](crate::settings::BrokerSettings::max_waiting_messages).
 const MAX_WAITING: u64 = 10_000_000;
@@ -16,7 +16,7 @@ const PRECISION: i64 = 64;
 
 /// Counts the delayed messages that this process has accepted for a partition. It needs no consumer to find them.
 #[derive(Debug, Default)]
-pub(super) struct Delayed {
+pub(in crate::shard) struct Delayed {
     /// How many are due at each time, in Unix milliseconds.
     by_time: BTreeMap<i64, u64>,
     count: u64,
@@ -46,12 +46,12 @@ fn due_ms(message: &Staged) -> Option<i64> {
 }
 
 /// Returns the partition and the time of each delayed message.
-pub(super) fn delays(staged: &[Staged]) -> Vec<(PartitionId, i64)> {
+pub(in crate::shard) fn delays(staged: &[Staged]) -> Vec<(PartitionId, i64)> {
     staged.iter().filter_map(|message| Some((message.partition, due_ms(message)?))).collect()
 }
 
 /// Counts the [`delays`] of messages that were accepted.
-pub(super) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)>) {
+pub(in crate::shard) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)>) {
     for (partition, due_ms) in delays {
         if let Some(state) = hosted.partition(partition) {
             state.delayed.lock().add(due_ms, shard.runtime.clock().unix_ms());
@@ -89,7 +89,7 @@ fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
 }
 
 /// Returns how many of the messages that this process has accepted for a partition are not due.
-pub(super) fn delayed(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
+pub(in crate::shard) fn delayed(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
     let now_ms = shard.runtime.clock().unix_ms();
     hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms))
 }

@@ -13,15 +13,18 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{Hosted, Shard, idempotency::digest, reused_offsets::lost_ends};
-use crate::BrokerError;
+use super::idempotency::digest;
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard, topics::reused_offsets::lost_ends},
+};
 
 /// How long a check waits for messages in the produce log. After that, the keys stay.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How far some logs reach at least, once the messages of a request are in them.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Reach {
+pub(in crate::shard) struct Reach {
     /// See [`name`].
     logs: u64,
     /// The sum of their high watermarks.
@@ -30,7 +33,7 @@ pub(super) struct Reach {
 
 impl Reach {
     /// Returns the reach of a partition with `coming` more messages.
-    pub(super) fn of(shard: &Shard, entry: &Hosted, partition: PartitionId, coming: usize) -> Self {
+    pub(in crate::shard) fn of(shard: &Shard, entry: &Hosted, partition: PartitionId, coming: usize) -> Self {
         Self { logs: name(entry, &[partition]), end: end(shard, entry, &[partition], coming) }
     }
 
@@ -59,7 +62,7 @@ fn end(shard: &Shard, entry: &Hosted, partitions: &[PartitionId], coming: usize)
 
 /// Keeps the [`name`] of all logs of a topic until their history changes. Its hash can cost as much as a produce.
 #[derive(Debug, Default)]
-pub(super) struct CachedName(Mutex<Option<(Vec<PartitionHistory>, u64)>>);
+pub(in crate::shard) struct CachedName(Mutex<Option<(Vec<PartitionHistory>, u64)>>);
 
 impl CachedName {
     fn get(&self, history: &TopicHistory, name: impl FnOnce() -> u64) -> u64 {
@@ -79,16 +82,16 @@ fn name(entry: &Hosted, partitions: &[PartitionId]) -> u64 {
 
 /// The furthest reach that earlier processes have noted under each name.
 #[derive(Debug, Default)]
-pub(super) struct Reached(HashMap<u64, u64>);
+pub(in crate::shard) struct Reached(HashMap<u64, u64>);
 
 impl Reached {
-    pub(super) fn add(&mut self, reach: Reach) {
+    pub(in crate::shard) fn add(&mut self, reach: Reach) {
         let end = self.0.entry(reach.logs).or_default();
         *end = reach.end.max(*end);
     }
 
     /// Ends the keys of a topic if its logs are too short. Looks once in each process.
-    pub(super) async fn check(&self, shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
+    pub(in crate::shard) async fn check(&self, shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
         let (checked, Ok(spec)) = (&entry.state.reach_checked, entry.spec()) else { return Ok(()) };
         // Missing files may still come back as an older copy.
         if self.0.is_empty()

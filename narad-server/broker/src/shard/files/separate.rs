@@ -16,8 +16,12 @@ use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{Common, Role, Shard, produce_logs::stuck, startup};
-use crate::{BrokerError, settings::BrokerSettings, tasks::blocking};
+use crate::{
+    BrokerError,
+    settings::BrokerSettings,
+    shard::{Common, Role, Shard, produce_logs::stuck, startup},
+    tasks::blocking,
+};
 
 /// How long messages may wait for a partition that fails.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ use narad_core::{
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
 
-use super::Hosted;
+use crate::shard::Hosted;
 
 /// Names in a topic's directory: see `store/layout.rs` of narad-core.
 const MARKER: &str = "incarnation";

@@ -2,14 +2,14 @@
 
 use narad_produce_log::Staged;
 
-use super::{Hosted, Shard};
+use crate::shard::{Hosted, Shard};
 
 /// The room that retention should make in a topic.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wish {
-    pub(super) bytes: u64,
+pub(in crate::shard) struct Wish {
+    pub(in crate::shard) bytes: u64,
     /// The version of the metadata at the refusal.
-    pub(super) version: u64,
+    pub(in crate::shard) version: u64,
     /// Messages from after this Unix time are not deleted for it.
     pub(super) refused_at_ms: i64,
 }

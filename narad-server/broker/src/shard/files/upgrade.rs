@@ -19,15 +19,14 @@ use narad_core::{
 use narad_meta::{Learned, Topic};
 use narad_produce_log::Dispatched;
 
-use super::catalog::Catalog;
-use crate::{BrokerError, tasks::blocking};
+use crate::{BrokerError, shard::topics::catalog::Catalog, tasks::blocking};
 
 /// Topics that are read at a time.
 const PAGE: usize = 1000;
 
 /// What a data directory shows of its last run. The names of the files are those of the releases.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LastRun {
+pub(in crate::shard) struct LastRun {
     /// True if a release after 4db3d01 has used the directory.
     is_later_release: bool,
     /// When the first and the last run began, in Unix milliseconds, if the files still have their times.
@@ -36,7 +35,7 @@ pub(super) struct LastRun {
 
 impl LastRun {
     /// Call it before the store opens, because each start writes to `LOCK`. Blocking.
-    pub(super) fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Self, Error> {
+    pub(in crate::shard) fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Self, Error> {
         let modified_ms = |name: &str| {
             let path = data_dir.join(name);
             match if_there(disk.metadata(&path)) {
@@ -78,7 +77,7 @@ impl LastRun {
 impl Catalog {
     /// Gives topics without a history the one that the data directory proves. Call it before the produce log opens and any
     /// topic is looked up. After a failure, topics without a directory count as missing until the next start.
-    pub(super) async fn recognize_unused_topics(&self, last_run: LastRun) {
+    pub(in crate::shard) async fn recognize_unused_topics(&self, last_run: LastRun) {
         if let Err(error) = self.try_to_recognize_unused_topics(last_run).await {
             tracing::warn!(%error, "unused topics of an earlier release could not be recognized; the next start tries again");
         }

@@ -8,8 +8,10 @@ use narad_core::{
 };
 use narad_meta::Topic;
 
-use super::{Hosted, Shard, plugins::Plugins};
-use crate::tasks::blocking;
+use crate::{
+    shard::{Hosted, Shard, plugins::Plugins},
+    tasks::blocking,
+};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 

@@ -21,7 +21,7 @@ const QUARANTINED: &str = ".stale-";
 
 /// The data directory and its last measurement.
 #[derive(Debug)]
-pub(super) struct DataDir {
+pub(in crate::shard) struct DataDir {
     dir: PathBuf,
     looked: Arc<Mutex<Looked>>,
 }
@@ -43,12 +43,12 @@ pub(crate) struct Seen {
 }
 
 impl DataDir {
-    pub(super) fn new(dir: PathBuf) -> Self {
+    pub(in crate::shard) fn new(dir: PathBuf) -> Self {
         Self { dir, looked: Arc::default() }
     }
 
     /// Returns the latest measurement, and measures first if one is due. `None` until the first measurement finishes.
-    pub(super) async fn look(&self, runtime: &Runtime) -> Option<Seen> {
+    pub(in crate::shard) async fn look(&self, runtime: &Runtime) -> Option<Seen> {
         let now = runtime.clock().monotonic();
         let due = {
             let mut looked = self.looked.lock();

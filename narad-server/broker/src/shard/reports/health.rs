@@ -9,8 +9,7 @@ use narad_core::{
 };
 use narad_queue::leases::Blocked;
 
-use super::Shard;
-use crate::BrokerError;
+use crate::{BrokerError, shard::Shard};
 
 /// How long the metastore or a partition may take to answer before it counts as failed.
 const PATIENCE: Duration = Duration::from_secs(1);

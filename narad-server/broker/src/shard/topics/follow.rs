@@ -15,14 +15,16 @@ use narad_meta::{Link, MetaError, Topic};
 use narad_queue::fanout;
 use tokio::time::{sleep, timeout};
 
-use super::{Hosted, Role, Shard, former_codecs, leases, metadata::PAUSE};
-use crate::BrokerError;
+use crate::{
+    BrokerError,
+    shard::{Hosted, Role, Shard, leases, metadata::PAUSE, plugins::former_codecs},
+};
 
 /// How long a change waits to find out which codecs a topic that is not served still needs.
 const CODECS_WAIT: Duration = Duration::from_secs(2);
 
 /// Catches up with all links, and starts to catch up with each topic that differs from the metadata.
-pub(super) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
+pub(in crate::shard) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
     links(&shard).await?;
     let topics = shard.meta.all_topics().await?;
     // Elsewhere, topics are created without a lookup in this shard.
@@ -122,7 +124,7 @@ impl Shard {
 }
 
 /// Returns true if the settings and groups of a topic are as new as its last lookup.
-pub(super) fn has_kept_up(hosted: &Hosted) -> bool {
+pub(in crate::shard) fn has_kept_up(hosted: &Hosted) -> bool {
     hosted.state.caught_up.load(Ordering::Acquire) >= hosted.checked.load(Ordering::Acquire)
 }
 

@@ -5,18 +5,21 @@ use std::sync::Arc;
 use narad_core::store::TopicSpec;
 use narad_meta::{Topic, TopicChange, UnusedCodecs};
 
-use super::{Hosted, Shard};
-use crate::{BrokerError, tasks::blocking};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard},
+    tasks::blocking,
+};
 
 /// Forgets the unused codecs of every topic whose codec has changed.
-pub(super) async fn forget_unused(shard: &Shard) {
+pub(in crate::shard) async fn forget_unused(shard: &Shard) {
     for entry in shard.catalog.entries() {
         without_unused(shard, entry).await;
     }
 }
 
 /// Forgets the topic's unused codecs and returns the updated topic. A failure is harmless: this is retried later.
-pub(super) async fn without_unused(shard: &Shard, entry: Arc<Hosted>) -> Arc<Hosted> {
+pub(in crate::shard) async fn without_unused(shard: &Shard, entry: Arc<Hosted>) -> Arc<Hosted> {
     // A message in the produce log may be encrypted with a former codec, so wait for the backlog. An unserved topic
     // is the exception: its messages wait until it is served again, which may require forgetting a codec.
     let may_be_needed = entry.queue().is_ok() && shard.produce_logs.backlog() > 0;

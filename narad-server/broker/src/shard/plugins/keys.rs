@@ -13,8 +13,7 @@ use narad_core::{
 use narad_meta::{Topic, TopicName, TopicSettings, plugin_name};
 use serde_json::Value;
 
-use super::Shard;
-use crate::{BrokerError, tasks::blocking};
+use crate::{BrokerError, shard::Shard, tasks::blocking};
 
 /// A codec that is to replace another configuration of itself. A topic has only one codec for each number, so the new
 /// one must read all that the old one reads.

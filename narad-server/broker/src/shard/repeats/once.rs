@@ -6,12 +6,10 @@ use narad_meta::Topic;
 use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Hosted, Shard,
-    idempotency::{Claim, claim, digest},
-};
+use super::idempotency::{Claim, claim, digest};
 use crate::{
     BrokerError,
+    shard::{Hosted, Shard},
     tasks::{run_to_completion, within},
 };
 

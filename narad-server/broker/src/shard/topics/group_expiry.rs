@@ -10,8 +10,11 @@ use std::{
 use narad_core::units::duration::millis;
 use narad_meta::{Group, Topic};
 
-use super::{Role, Shard, groups::KnownGroup, total_lag};
-use crate::tasks::{periodically, within};
+use super::groups::KnownGroup;
+use crate::{
+    shard::{Role, Shard, total_lag},
+    tasks::{periodically, within},
+};
 
 /// The longest interval between two sweeps for unused groups.
 const SWEEP: Duration = Duration::from_secs(30);
@@ -21,7 +24,7 @@ const LEADER_WAIT: Duration = Duration::from_millis(300);
 const STORED_PART: u32 = 168;
 
 /// Removes groups that were not used for `expiry`, until the shard is dropped. Zero keeps them for ever.
-pub(super) fn sweep_periodically(shard: &Arc<Shard>, expiry: Duration) {
+pub(in crate::shard) fn sweep_periodically(shard: &Arc<Shard>, expiry: Duration) {
     let pause = if expiry.is_zero() { SWEEP } else { (expiry / 4).min(SWEEP) };
     periodically(shard, pause, pause, move |shard| sweep(shard, expiry));
 }
@@ -137,7 +140,7 @@ async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
 }
 
 /// Stores when each group was last used. Called at shutdown.
-pub(super) async fn store_uses(shard: &Shard) {
+pub(in crate::shard) async fn store_uses(shard: &Shard) {
     // The leader may be away.
     _ = within(shard.metastore.is_none().then_some(LEADER_WAIT), store(shard, &shard.groups.all())).await;
 }

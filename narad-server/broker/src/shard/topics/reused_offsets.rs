@@ -10,11 +10,10 @@ use narad_meta::{TableChange, Topic, TopicChange};
 use narad_queue::{fanout, leases::Queues};
 
 use super::{
-    Hosted,
     catalog::{Catalog, unavailable},
     groups::Groups,
 };
-use crate::BrokerError;
+use crate::{BrokerError, shard::Hosted};
 
 /// The pauses between the attempts to read the files of readers.
 const PAUSES_MS: [u64; 3] = [10, 100, 500];
@@ -22,17 +21,17 @@ const PAUSES_MS: [u64; 3] = [10, 100, 500];
 const LOST_ENDS: &str = "narad.lost-ends";
 
 /// Returns how many starts have found a log of the topic without its newest messages. Each ends its idempotency keys.
-pub(super) fn lost_ends(topic: &Topic) -> u64 {
+pub(in crate::shard) fn lost_ends(topic: &Topic) -> u64 {
     topic.table.get(LOST_ENDS).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 /// The parts of a shard that remember offsets.
 #[derive(Debug)]
-pub(super) struct Readers {
-    pub(super) queues: Arc<Queues>,
-    pub(super) groups: Arc<Groups>,
+pub(in crate::shard) struct Readers {
+    pub(in crate::shard) queues: Arc<Queues>,
+    pub(in crate::shard) groups: Arc<Groups>,
     /// True if a plugin is told of each commit.
-    pub(super) has_notifier: bool,
+    pub(in crate::shard) has_notifier: bool,
 }
 
 impl Readers {
@@ -52,7 +51,7 @@ impl Hosted {
 
 impl Catalog {
     /// Raises [`lost_ends`] if a log of the topic was opened without its newest messages.
-    pub(super) async fn count_lost_end(&self, entry: &Hosted) -> Result<(), BrokerError> {
+    pub(in crate::shard) async fn count_lost_end(&self, entry: &Hosted) -> Result<(), BrokerError> {
         let (topic, Ok(spec)) = (&entry.topic, entry.spec()) else { return Ok(()) };
         let mut logs = spec.partitions_here().filter_map(|one| self.store().open_stats(spec, one));
         if logs.any(|stats| stats.lost_at_open > 0) {
@@ -62,7 +61,7 @@ impl Catalog {
     }
 
     /// Raises [`lost_ends`].
-    pub(super) async fn end_keys(&self, topic: &Topic) -> Result<(), BrokerError> {
+    pub(in crate::shard) async fn end_keys(&self, topic: &Topic) -> Result<(), BrokerError> {
         let mut table = TableChange::default();
         table.set(LOST_ENDS, Some(lost_ends(topic).wrapping_add(1).to_string()));
         let changed = self.meta().update_table(&topic.name, topic.id, table, TopicChange::default()).await?;

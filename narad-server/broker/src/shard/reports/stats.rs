@@ -12,8 +12,12 @@ use narad_core::{
 use narad_queue::fanout::{Lag, LinkStats};
 use tokio::time::timeout;
 
-use super::{Hosted, PartitionGauges, Shard, data_dir::Seen, demand::reading, leases};
-use crate::{BrokerError, cluster::Member};
+use super::data_dir::Seen;
+use crate::{
+    BrokerError,
+    cluster::Member,
+    shard::{Hosted, PartitionGauges, Shard, demand::reading, leases},
+};
 
 /// How long a measurement waits for the disk.
 const PATIENCE: Duration = Duration::from_secs(1);

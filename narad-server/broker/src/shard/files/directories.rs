@@ -14,9 +14,10 @@ use narad_core::{Error, format::Offset, identity::Incarnation, store::TopicDirec
 use narad_meta::{Durability, Topic};
 use tokio::time::timeout;
 
-use super::{Hosted, Role, Shard, durability, former_codecs, idempotency, leases, writes};
+use super::durability;
 use crate::{
     BrokerError,
+    shard::{Hosted, Role, Shard, leases, plugins::former_codecs, repeats::idempotency, writes},
     tasks::{blocking, periodically},
 };
 
@@ -256,7 +257,7 @@ async fn remove_missed(shard: &Arc<Shard>) {
 }
 
 /// Deletes quarantined directories and forgets unused codecs, now and every few minutes until the shard is dropped.
-pub(super) fn tidy_periodically(shard: &Arc<Shard>) {
+pub(in crate::shard) fn tidy_periodically(shard: &Arc<Shard>) {
     periodically(shard, Duration::ZERO, RECLAIM_INTERVAL, |shard| async move {
         if shard.role != Role::First {
             remove_missed(&shard).await;

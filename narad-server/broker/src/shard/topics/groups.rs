@@ -16,16 +16,18 @@ use narad_core::{clock::Clock, identity::Incarnation, units::duration::millis};
 use narad_meta::{Group, Topic};
 use narad_queue::leases::{self, QueueTopic};
 
-use super::{Hosted, Shard};
-use crate::BrokerError;
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard},
+};
 
 /// The minimum time for which groups that exist at startup are kept.
 const KEPT_AFTER_START: Duration = Duration::from_secs(3600);
 
 /// A group in memory.
 #[derive(Debug)]
-pub(super) struct KnownGroup {
-    pub(super) record: Group,
+pub(in crate::shard) struct KnownGroup {
+    pub(in crate::shard) record: Group,
     queue: leases::Group,
     /// Running consumes and acks.
     uses: AtomicUsize,
@@ -41,7 +43,7 @@ pub(super) struct KnownGroup {
 
 /// A guard that marks a group as in use until it is dropped.
 #[derive(Debug)]
-pub(super) struct InUse<'a> {
+pub(in crate::shard) struct InUse<'a> {
     group: Arc<KnownGroup>,
     clock: &'a dyn Clock,
 }
@@ -72,12 +74,12 @@ impl KnownGroup {
         }
     }
 
-    pub(super) fn queue(&self) -> &leases::Group {
+    pub(in crate::shard) fn queue(&self) -> &leases::Group {
         &self.queue
     }
 
     /// Returns the topic as the queue of this group sees it.
-    pub(super) fn queue_of(&self, topic: &QueueTopic) -> QueueTopic {
+    pub(in crate::shard) fn queue_of(&self, topic: &QueueTopic) -> QueueTopic {
         QueueTopic { group: self.queue.clone(), ..topic.clone() }
     }
 
@@ -85,7 +87,10 @@ impl KnownGroup {
     ///
     /// # Errors
     /// `Waiting` while the group expires, because its leases and its position are about to go.
-    pub(super) fn begin<'a>(self: &Arc<Self>, clock: &'a dyn Clock) -> Result<InUse<'a>, BrokerError> {
+    pub(in crate::shard) fn begin<'a>(
+        self: &Arc<Self>,
+        clock: &'a dyn Clock,
+    ) -> Result<InUse<'a>, BrokerError> {
         self.uses.fetch_add(1, Ordering::SeqCst);
         let in_use = InUse { group: Arc::clone(self), clock };
         if self.is_expiring.load(Ordering::SeqCst) {
@@ -116,18 +121,18 @@ impl KnownGroup {
 }
 
 /// What [`Groups::set`] has changed.
-pub(super) struct GroupChanges {
+pub(in crate::shard) struct GroupChanges {
     pub(super) has_new: bool,
-    pub(super) deleted: Vec<Arc<KnownGroup>>,
+    pub(in crate::shard) deleted: Vec<Arc<KnownGroup>>,
 }
 
 /// The groups of all topics.
 #[derive(Debug, Default)]
-pub(super) struct Groups(DashMap<Incarnation, BTreeMap<Arc<str>, Arc<KnownGroup>>>);
+pub(in crate::shard) struct Groups(DashMap<Incarnation, BTreeMap<Arc<str>, Arc<KnownGroup>>>);
 
 impl Groups {
     /// Adds the groups that exist at startup.
-    pub(super) fn load(&self, groups: Vec<Group>, clock: &dyn Clock) {
+    pub(in crate::shard) fn load(&self, groups: Vec<Group>, clock: &dyn Clock) {
         let kept_until = clock.monotonic().saturating_add(KEPT_AFTER_START);
         for group in groups {
             let mut known = self.0.entry(group.topic).or_default();
@@ -136,7 +141,12 @@ impl Groups {
     }
 
     /// Makes `stored` the groups of a topic. Those that are known already keep their state.
-    pub(super) fn set(&self, topic: Incarnation, stored: Vec<Group>, clock: &dyn Clock) -> GroupChanges {
+    pub(in crate::shard) fn set(
+        &self,
+        topic: Incarnation,
+        stored: Vec<Group>,
+        clock: &dyn Clock,
+    ) -> GroupChanges {
         let mut known = self.0.entry(topic).or_default();
         let (mut before, mut has_new) = (std::mem::take(&mut *known), false);
         for group in stored {
@@ -156,20 +166,20 @@ impl Groups {
 
     /// # Errors
     /// `NoGroup`.
-    pub(super) fn get(&self, topic: &Topic, name: &str) -> Result<Arc<KnownGroup>, BrokerError> {
+    pub(in crate::shard) fn get(&self, topic: &Topic, name: &str) -> Result<Arc<KnownGroup>, BrokerError> {
         self.find(topic.id, name).ok_or_else(|| BrokerError::no_group(topic, name))
     }
 
-    pub(super) fn find(&self, topic: Incarnation, name: &str) -> Option<Arc<KnownGroup>> {
+    pub(in crate::shard) fn find(&self, topic: Incarnation, name: &str) -> Option<Arc<KnownGroup>> {
         self.0.get(&topic)?.get(name).cloned()
     }
 
     /// Returns the groups of a topic, sorted by name.
-    pub(super) fn of(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
+    pub(in crate::shard) fn of(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
         self.0.get(&topic).map(|groups| groups.values().cloned().collect()).unwrap_or_default()
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<KnownGroup>> {
+    pub(in crate::shard) fn all(&self) -> Vec<Arc<KnownGroup>> {
         self.0.iter().flat_map(|groups| groups.values().cloned().collect::<Vec<_>>()).collect()
     }
 

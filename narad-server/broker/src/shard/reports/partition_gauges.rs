@@ -19,9 +19,9 @@ use narad_produce_log::Waiting;
 use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
-use super::{
+use crate::shard::{
     Hosted, Shard,
-    groups::{Groups, KnownGroup},
+    topics::groups::{Groups, KnownGroup},
 };
 
 /// The timeout of a scan. After a timeout, the partition series are omitted.
@@ -98,7 +98,7 @@ impl GroupGauges {
 
 /// Values cached between scans, for partitions that still exist.
 #[derive(Debug, Default)]
-pub(super) struct PartitionGaugeCache(Arc<Mutex<Known>>);
+pub(in crate::shard) struct PartitionGaugeCache(Arc<Mutex<Known>>);
 
 type Known = HashMap<(Incarnation, PartitionId), Seen>;
 
@@ -120,7 +120,7 @@ struct Seen {
 impl PartitionGaugeCache {
     /// Scans every partition. Reads records for up to `reading` to find their age. Returns nothing if the disk does not
     /// respond.
-    pub(super) async fn look(&self, shard: &Shard, reading: Duration) -> Vec<PartitionGauges> {
+    pub(in crate::shard) async fn look(&self, shard: &Shard, reading: Duration) -> Vec<PartitionGauges> {
         let waiting = shard.produce_logs.waiting(None).await;
         let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
         let opens = logs.iter().filter_map(|log| {

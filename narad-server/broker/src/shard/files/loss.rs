@@ -16,17 +16,20 @@ use narad_meta::{Durability, Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;
 use parking_lot::Mutex;
 
-use super::{
-    Hosted, Shard,
-    catalog::{Catalog, unavailable},
-    durability,
+use super::durability;
+use crate::{
+    BrokerError,
+    shard::{
+        Hosted, Shard,
+        topics::catalog::{Catalog, unavailable},
+    },
+    tasks::blocking,
 };
-use crate::{BrokerError, tasks::blocking};
 
 /// Group commit for the records of partitions that get their first message. With a bucket, each transaction of the
 /// metastore waits for several writes to it.
 #[derive(Debug, Default)]
-pub(super) struct FirstMessages {
+pub(in crate::shard) struct FirstMessages {
     /// The records that are not stored yet. Only the caller whose turn it is removes any.
     waiting: Mutex<Vec<Arc<Learned>>>,
     turn: tokio::sync::Mutex<()>,
@@ -49,7 +52,7 @@ impl FirstMessages {
 
 impl Catalog {
     /// Loads the partition history from the topic's record. Call it before any file of the topic is opened.
-    pub(super) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
+    pub(in crate::shard) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
         // No log is opened under a name that the store refuses.
         let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
         let partitions =
@@ -74,7 +77,7 @@ impl Catalog {
 
     /// Records durably that the partition has messages. Call it before each commit: it writes only when the log nears
     /// the recorded limit.
-    pub(super) async fn before_commit(
+    pub(in crate::shard) async fn before_commit(
         &self,
         spec: &Arc<TopicSpec>,
         partition: PartitionId,
@@ -103,7 +106,7 @@ impl Catalog {
     }
 
     /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.
-    pub(super) async fn learn(&self, entries: &[Arc<Hosted>], failures: &[OpenFailure]) {
+    pub(in crate::shard) async fn learn(&self, entries: &[Arc<Hosted>], failures: &[OpenFailure]) {
         let learned = entries.iter().filter_map(|entry| {
             let spec = entry.spec().ok()?;
             entry.partitions_here().next()?;

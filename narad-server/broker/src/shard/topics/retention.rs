@@ -14,13 +14,14 @@ use narad_queue::{
     leases::{KEPT_AFTER_DUE, Queues},
 };
 
-use super::{Hosted, Shard, catalog::Catalog, groups::KnownGroup};
+use super::{catalog::Catalog, groups::KnownGroup};
+use crate::shard::{Hosted, Shard};
 
 /// Answers the store's questions before a sweep.
 #[derive(Debug)]
-pub(super) struct Needs {
-    pub(super) children: Arc<dyn Followers>,
-    pub(super) catalog: Weak<Catalog>,
+pub(in crate::shard) struct Needs {
+    pub(in crate::shard) children: Arc<dyn Followers>,
+    pub(in crate::shard) catalog: Weak<Catalog>,
 }
 
 impl Needs {

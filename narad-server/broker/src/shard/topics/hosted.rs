@@ -18,10 +18,11 @@ use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
 
-use super::{
-    Role, demand::Demand, reach::CachedName, room::Wish, running_calls::RunningCalls, waiting::Delayed,
+use super::{room::Wish, waiting::Delayed};
+use crate::{
+    BrokerError,
+    shard::{Role, demand::Demand, repeats::reach::CachedName, running_calls::RunningCalls},
 };
-use crate::BrokerError;
 
 /// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
@@ -33,53 +34,53 @@ pub(crate) struct Hosted {
     role: Role,
     /// The version of the metadata at which `topic` was last known to be current. `u64::MAX` once the topic has
     /// got new keys, so that all who keep this one look it up again.
-    pub(super) checked: AtomicU64,
+    pub(in crate::shard) checked: AtomicU64,
     served: Result<QueueTopic, Unserved>,
     /// The recorded history of its partitions, shared with the store.
-    pub(super) history: Arc<TopicHistory>,
-    pub(super) name_of_logs: CachedName,
-    pub(super) state: Arc<TopicState>,
+    pub(in crate::shard) history: Arc<TopicHistory>,
+    pub(in crate::shard) name_of_logs: CachedName,
+    pub(in crate::shard) state: Arc<TopicState>,
     partitions: Vec<Arc<PartitionState>>,
 }
 
 /// Why a topic is not served.
 #[derive(Debug)]
-pub(super) struct Unserved {
+pub(in crate::shard) struct Unserved {
     pub(super) why: Arc<RegistryError>,
     /// When the plugins could not be built, by the monotonic clock.
-    pub(super) since: Duration,
+    pub(in crate::shard) since: Duration,
 }
 
 /// The state of a topic that survives a change of its record.
 #[derive(Debug)]
-pub(super) struct TopicState {
+pub(in crate::shard) struct TopicState {
     /// The record that the queues have. Locked while the shard catches up with the topic.
     pub(super) followed: tokio::sync::Mutex<Arc<Topic>>,
     /// The version of the metadata at which the shard has last caught up with the topic.
     pub(super) caught_up: AtomicU64,
     /// Writes that have not been answered yet.
-    pub(super) writes: RunningCalls,
-    pub(super) demand: Demand,
+    pub(in crate::shard) writes: RunningCalls,
+    pub(in crate::shard) demand: Demand,
     /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
     /// the other produce log.
-    pub(super) turns: Arc<tokio::sync::RwLock<()>>,
+    pub(in crate::shard) turns: Arc<tokio::sync::RwLock<()>>,
     pub(super) wish: Mutex<Option<Wish>>,
     /// Set once the logs were compared with the notes of idempotent requests.
-    pub(super) reach_checked: tokio::sync::OnceCell<()>,
+    pub(in crate::shard) reach_checked: tokio::sync::OnceCell<()>,
 }
 
 /// The state of a partition that survives a change of its topic's record.
 #[derive(Debug, Default)]
-pub(super) struct PartitionState {
+pub(in crate::shard) struct PartitionState {
     /// The accepted messages that are not due yet.
-    pub(super) delayed: Mutex<Delayed>,
+    pub(in crate::shard) delayed: Mutex<Delayed>,
     /// Set once no group and no child is beyond the end of the log.
     pub(super) readers_cut: tokio::sync::OnceCell<()>,
 }
 
 impl Hosted {
     /// `topic` was read at `version` of the metadata. It takes over the state of `before`, an earlier version of it.
-    pub(super) fn new(
+    pub(in crate::shard) fn new(
         topic: Topic,
         role: Role,
         version: u64,
@@ -149,14 +150,14 @@ impl Hosted {
     }
 
     /// Returns the partitions that lie in this shard.
-    pub(super) fn partitions_here(&self) -> impl Iterator<Item = PartitionId> + use<> {
+    pub(in crate::shard) fn partitions_here(&self) -> impl Iterator<Item = PartitionId> + use<> {
         let (topic, shard) = (Arc::clone(&self.topic), self.role.number());
         self.partitions().filter(move |&partition| shard == Some(topic.shard_of(partition)))
     }
 
     /// # Errors
     /// `Invalid` if the topic has no such partition in this shard.
-    pub(super) fn check_here(&self, partition: PartitionId) -> Result<PartitionId, BrokerError> {
+    pub(in crate::shard) fn check_here(&self, partition: PartitionId) -> Result<PartitionId, BrokerError> {
         let shard = self.topic.shard_of(self.check_partition(partition)?);
         if self.role.number() == Some(shard) {
             return Ok(partition);
@@ -201,7 +202,7 @@ impl Hosted {
     ///
     /// # Errors
     /// As [`check_served`](Self::check_served).
-    pub(super) fn queue(&self) -> Result<&QueueTopic, BrokerError> {
+    pub(in crate::shard) fn queue(&self) -> Result<&QueueTopic, BrokerError> {
         self.served.as_ref().map_err(|unserved| BrokerError::Unserved {
             topic: Arc::clone(&self.topic.name),
             source: Arc::clone(&unserved.why),
@@ -212,11 +213,11 @@ impl Hosted {
     ///
     /// # Errors
     /// As [`check_served`](Self::check_served).
-    pub(super) fn spec(&self) -> Result<&Arc<TopicSpec>, BrokerError> {
+    pub(in crate::shard) fn spec(&self) -> Result<&Arc<TopicSpec>, BrokerError> {
         self.queue().map(|queue| &queue.spec)
     }
 
-    pub(super) fn partition(&self, partition: PartitionId) -> Option<&PartitionState> {
+    pub(in crate::shard) fn partition(&self, partition: PartitionId) -> Option<&PartitionState> {
         self.partitions.get(partition.0 as usize).map(|state| &**state)
     }
 

@@ -34,13 +34,10 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    Hosted, Shard, durability,
-    reach::{Reach, Reached},
-    reused_offsets::lost_ends,
-};
+use super::reach::{Reach, Reached};
 use crate::{
     BrokerError,
+    shard::{Hosted, Shard, files::durability, topics::reused_offsets::lost_ends},
     tasks::{blocking, periodically},
 };
 
@@ -55,7 +52,7 @@ const NOTES: &str = "idempotency keys";
 /// The directory of the notes for topics that are only on this disk.
 const LOCAL_NOTES: &str = "idempotency keys (local)";
 /// The incarnation of both note logs.
-pub(super) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
+pub(in crate::shard) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
 /// How long the first request after a start waits until the notes can be read.
 const PATIENCE: Duration = Duration::from_secs(10);
 const READ_RECORDS: usize = 4096;
@@ -129,7 +126,7 @@ impl IdempotencyKey {
     }
 }
 
-pub(super) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
+pub(in crate::shard) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
     let mut digest = Sha256::new();
     for part in parts {
         digest.update((part.len() as u64).to_be_bytes());
@@ -178,13 +175,13 @@ impl Place {
 
 /// The recent requests.
 #[derive(Debug, Default)]
-pub(super) struct Requests {
+pub(in crate::shard) struct Requests {
     known: Mutex<Known>,
     loaded: OnceCell<Reached>,
 }
 
 /// Forgets old requests even if no new ones come, until the shard is dropped.
-pub(super) fn sweep_periodically(shard: &Arc<Shard>) {
+pub(in crate::shard) fn sweep_periodically(shard: &Arc<Shard>) {
     periodically(shard, SWEEP_INTERVAL, SWEEP_INTERVAL, |shard| async move {
         shard.requests.known.lock().sweep(millis(shard.runtime.clock().monotonic()));
     });
@@ -241,7 +238,7 @@ pub(crate) struct FirstRun {
 
 impl FirstRun {
     /// Returns the note to store with the messages in `staged`.
-    pub(super) fn note(
+    pub(in crate::shard) fn note(
         &mut self,
         shard: &Shard,
         entry: &Hosted,
@@ -281,7 +278,7 @@ impl FirstRun {
     }
 
     /// Called once the messages and the note are stored.
-    pub(super) fn accepted(self, clock: &dyn Clock) {
+    pub(in crate::shard) fn accepted(self, clock: &dyn Clock) {
         self.requests.known.lock().accept(self.note, millis(clock.monotonic()));
     }
 }
@@ -318,7 +315,7 @@ impl Shard {
 }
 
 /// What is known of a name.
-pub(super) enum Claim {
+pub(in crate::shard) enum Claim {
     /// It is new, and the caller has it now.
     First(Box<FirstRun>),
     /// Messages were stored under it, with this content.
@@ -376,7 +373,7 @@ async fn end_lost_keys(shard: &Shard, entry: &Hosted) -> Result<(), BrokerError>
 
 /// Ends the keys of all topics that have lost messages. Call it at a start, before new messages hide the loss. After an
 /// error, the first request with a key tries again.
-pub(super) async fn end_all_lost_keys(shard: Arc<Shard>) -> Result<(), BrokerError> {
+pub(in crate::shard) async fn end_all_lost_keys(shard: Arc<Shard>) -> Result<(), BrokerError> {
     let notes = if shard.bucket.replica().is_some() { LOCAL_NOTES } else { NOTES };
     let store = shard.store.clone();
     if blocking(move || store.has_files(notes)).await?? {
@@ -423,7 +420,11 @@ async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
 }
 
 /// Like [`open`], but returns only when a crash can no longer take the directory away.
-pub(super) async fn open_for_commit(runtime: &Runtime, store: &Store, name: &str) -> Result<Log, Error> {
+pub(in crate::shard) async fn open_for_commit(
+    runtime: &Runtime,
+    store: &Store,
+    name: &str,
+) -> Result<Log, Error> {
     let log = open(store, name).await?;
     // A start sets aside a local directory that the bucket has not heard of.
     if let Some(replica) =

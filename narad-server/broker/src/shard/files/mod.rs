@@ -1,0 +1,8 @@
+//! The directories of topics: where they lie, whether they are complete, and how they come and go.
+
+pub(super) mod directories;
+pub(super) mod durability;
+pub(super) mod loss;
+pub(super) mod separate;
+pub(super) mod transfer;
+pub(super) mod upgrade;

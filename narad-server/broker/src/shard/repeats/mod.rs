@@ -1,0 +1,5 @@
+//! Stores a request or a message only once, even if its producer sends it again.
+
+pub(super) mod idempotency;
+pub(super) mod once;
+pub(super) mod reach;
