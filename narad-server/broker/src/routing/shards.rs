@@ -130,7 +130,7 @@ impl Shards {
     ) -> BoxFuture<'static, Result<Arc<Self>, BrokerError>> {
         Box::pin(async move {
             let following = Following::new();
-            let home = Shard::open(runtime.clone(), &common, Role::Local, Some(following.store())).await?;
+            let home = Shard::open(runtime.clone(), &common, Role::Home, Some(following.store())).await?;
             let node = Node {
                 view: cluster.view(),
                 cluster,

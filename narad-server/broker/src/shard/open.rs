@@ -85,7 +85,7 @@ pub(crate) enum Role {
     /// A shard below `shards/`. Shard 0 has the metastore, and a local shard has no bucket.
     Numbered(u32),
     /// The home of a node. It knows all topics and keeps no partition.
-    Local,
+    Home,
 }
 
 impl Role {
@@ -93,7 +93,7 @@ impl Role {
         match self {
             Self::First => Some(0),
             Self::Numbered(number) => Some(number),
-            Self::Local => None,
+            Self::Home => None,
         }
     }
 
@@ -105,7 +105,7 @@ impl Role {
                 data_dir.join(format!("shards/local-{number}"))
             }
             Self::Numbered(number) => data_dir.join(format!("shards/{number}")),
-            Self::Local => data_dir.join("shards/local"),
+            Self::Home => data_dir.join("shards/local"),
         }
     }
 }

@@ -53,7 +53,7 @@ impl Shard {
     /// Returns true if [`topic`](Self::topic) would find `hosted` again.
     pub(crate) fn is_current(&self, hosted: &Hosted) -> bool {
         // Only a node has groups that others change.
-        self.catalog.is_current(hosted) && (self.role != Role::Local || follow::has_kept_up(hosted))
+        self.catalog.is_current(hosted) && (self.role != Role::Home || follow::has_kept_up(hosted))
     }
 
     /// Returns every known topic, sorted by name: those found at the start and those used since.

@@ -102,7 +102,7 @@ impl Catalog {
     /// topics up for the broker.
     pub(in crate::shard) fn concerns(&self, topic: &Topic) -> bool {
         match self.role {
-            Role::First | Role::Local | Role::Numbered(0) => true,
+            Role::First | Role::Home | Role::Numbered(0) => true,
             Role::Numbered(number) => topic.shards().contains(&number),
         }
     }

@@ -32,7 +32,7 @@ pub(in crate::shard) fn sweep_periodically(shard: &Arc<Shard>, expiry: Duration)
 async fn sweep(shard: Arc<Shard>, expiry: Duration) {
     let clock = &**shard.runtime.clock();
     let mut used = Vec::new();
-    for group in shard.groups.all().into_iter().filter(|_| shard.role != Role::Local) {
+    for group in shard.groups.all().into_iter().filter(|_| shard.role != Role::Home) {
         let is_unused = !expiry.is_zero() && group.idle_ms(clock) >= millis(expiry);
         if is_unused && shard.metastore.is_some() && clock.monotonic() >= group.kept_until {
             if !was_used_elsewhere(&shard, &group, expiry).await {
