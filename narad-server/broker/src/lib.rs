@@ -17,6 +17,7 @@
 //! | `messages` | checks messages, gives them their partitions, and counts them |
 //! | `topics`, `users` | check and change the metadata |
 //! | `routing` | finds the shard of each partition, in this process or on another node |
+//! | `link` | sends the bytes of a call to another node |
 //! | `shard` | one data directory: stores, leases and reads messages |
 
 pub mod backup;
@@ -25,6 +26,7 @@ pub mod cluster;
 mod compat;
 mod error;
 pub mod front_end;
+mod link;
 mod memory;
 mod messages;
 mod observe;

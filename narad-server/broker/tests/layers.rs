@@ -11,7 +11,7 @@ const LAYERS: &[&[&str]] = &[
     &["security"],
     &["error", "BrokerError", "ErrorKind", "settings", "cluster"],
     &["tasks", "retry_after", "memory"],
-    &["shard"],
+    &["shard", "link"],
     &["routing"],
     &["topics", "users"],
     &["messages"],

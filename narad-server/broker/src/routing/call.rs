@@ -12,14 +12,14 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{
-    Shards, owners,
-    served::Served,
-    wire::{Refusal, Reply},
-};
+use super::{Shards, owners, served::Served};
 use crate::{
     BrokerError,
     cluster::{CallError, View},
+    link::{
+        Link, Request,
+        wire::{self, Header, Ping, Refusal, Reply},
+    },
     shard::{Hosted, Shard},
 };
 
@@ -54,6 +54,19 @@ pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     fn run(self, at: &At) -> impl Future<Output = Result<Self::Answer, BrokerError>> + Send;
+
+    /// See [`Link::send`]. Without a `shard`, the call is for the node itself.
+    async fn send(
+        &self,
+        link: &Link,
+        to: &Arc<str>,
+        shard: Option<u32>,
+    ) -> Result<Reply<Self::Answer>, CallError> {
+        let encode = &|header: &Header| wire::request(header, self);
+        let request =
+            Request { name: Self::NAME, can_repeat: Self::CAN_REPEAT, is_waiting: self.is_waiting(), encode };
+        link.send(to, shard, request).await
+    }
 }
 
 /// A call that nodes answer. The list in `host.rs` implements it.
@@ -179,12 +192,8 @@ impl Call for End {
     }
 }
 
-/// Does nothing. Like each call, it makes the node catch up with the caller's metadata.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Ping {}
-
 impl Call for Ping {
-    const NAME: &'static str = "ping";
+    const NAME: &'static str = wire::PING;
     type Answer = ();
 
     async fn run(self, _: &At) -> Result<(), BrokerError> {
@@ -205,11 +214,11 @@ impl Call for CallBack {
     }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        let Some((node, caller)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return Ok(None) };
+        let Some((link, caller)) = at.shards.link.as_ref().zip(at.from.as_ref()) else { return Ok(None) };
         // The caller may not be a member yet.
         let until = Instant::now() + HAND_OVER;
         loop {
-            match at.shards.send(node, caller, None, &Ping {}).await {
+            match (Ping {}).send(link, caller, None).await {
                 Ok(_) => return Ok(None),
                 Err(CallError::NotSent(why) | CallError::Lost(why)) if Instant::now() >= until => {
                     return Ok(Some(why));
@@ -280,10 +289,10 @@ impl Shards {
         call: C,
         patience: Duration,
     ) -> Vec<(Arc<str>, Result<C::Answer, BrokerError>)> {
-        let Some(node) = &self.node else { return Vec::new() };
+        let Some(link) = &self.link else { return Vec::new() };
         let call = &call;
         let ask = |member: Arc<str>| async move {
-            let reply = timeout(patience, self.send(node, &member, None, call)).await.ok()?.ok()?;
+            let reply = timeout(patience, call.send(link, &member, None)).await.ok()?.ok()?;
             Some((member, reply.outcome?.map_err(BrokerError::from)))
         };
         join_all(self.other_members().into_iter().map(ask)).await.into_iter().flatten().collect()
@@ -299,7 +308,7 @@ impl Shards {
     ) -> (u64, Result<C::Answer, BrokerError>) {
         let until = Instant::now() + patience;
         let (mut here, mut view) =
-            (self.served.subscribe(), self.node.as_ref().map(|node| node.view.clone()));
+            (self.served.subscribe(), self.link.as_ref().map(|link| link.view.clone()));
         loop {
             let served = here.borrow_and_update().get(&shard).cloned();
             if let Some(served) = served
@@ -313,12 +322,12 @@ impl Shards {
             }
             let owner =
                 view.as_mut().and_then(|view| Some(Arc::clone(&view.borrow_and_update().owner(shard)?.id)));
-            let why = match (&self.node, &owner) {
-                (Some(node), Some(owner)) if **owner != *self.node_id() => {
+            let why = match (&self.link, &owner) {
+                (Some(link), Some(owner)) if **owner != *self.node_id() => {
                     if owners::must_stay(&call) {
                         return (0, Err(BrokerError::NotOwner { owner: Some(Arc::clone(owner)) }));
                     }
-                    match self.send(node, owner, Some(shard), &call).await {
+                    match call.send(link, owner, Some(shard)).await {
                         Ok(Reply { outcome: Some(Err(Refusal::Moved(to))), .. })
                             if call.partition().is_some() =>
                         {

@@ -12,10 +12,10 @@ use tokio::{
 use super::{
     Shards,
     call::{At, Call, End, Ending, HAND_OVER, RETRY, TAKEOVER, TopicRef},
-    send::PING_PAUSE,
 };
 use crate::{
     BrokerError,
+    link::PING_PAUSE,
     shard::{Hosted, OtherShards},
 };
 
@@ -88,7 +88,7 @@ impl Drop for Release {
 impl Shards {
     /// Keeps other nodes from creating topics and tokens, and from changing the routes between topics.
     pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
-        if self.node.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
+        if self.link.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
     }
 
     /// See [`crate::shard::Shard::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
@@ -163,8 +163,8 @@ impl Call for Hold {
 
 /// Refuses a node that has lost its membership. Its hold would end at once, as if it had died.
 async fn require_member(at: &At) -> Result<(), BrokerError> {
-    let Some((node, from)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return Ok(()) };
-    let mut view = node.view.clone();
+    let Some((link, from)) = at.shards.link.as_ref().zip(at.from.as_ref()) else { return Ok(()) };
+    let mut view = link.view.clone();
     let seen = timeout(HAND_OVER, view.wait_for(|view| view.member(from).is_some())).await;
     seen.map(drop)
         .map_err(|_| BrokerError::Away(format!("node {from} is cut off from etcd: use another one")))
@@ -206,17 +206,17 @@ impl Call for StillHolds {
 /// Waits until the caller has died or let go. It must be asked, because its [`End`] can be lost, and a node that restarts
 /// at once stays a member.
 async fn abandoned(at: &At, id: u64) {
-    let Some((node, from)) = at.shards.node.as_ref().zip(at.from.as_ref()) else { return pending().await };
+    let Some((link, from)) = at.shards.link.as_ref().zip(at.from.as_ref()) else { return pending().await };
     let given_up = async {
         loop {
             sleep(PING_PAUSE).await;
-            let reply = at.shards.send(node, from, None, &StillHolds { id }).await;
+            let reply = StillHolds { id }.send(link, from, None).await;
             if reply.is_ok_and(|reply| matches!(reply.outcome, Some(Ok(false)))) {
                 return;
             }
         }
     };
-    let mut view = node.view.clone();
+    let mut view = link.view.clone();
     tokio::select! {
         _ = view.wait_for(|view| view.member(from).is_none()) => {}
         () = given_up => {}

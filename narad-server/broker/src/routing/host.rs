@@ -15,16 +15,18 @@ use tracing::Instrument;
 
 use super::{
     Shards,
-    call::{At, Call, CallBack, End, HAND_OVER, Ping, Routed},
+    call::{At, Call, CallBack, End, HAND_OVER, Routed},
     changes, holds, keys, leases, local, metadata, moves, queues, reads, reports,
     served::{COPIES_WAIT, Served},
     settle,
     shards::shards_in_use,
-    snapshots, status,
-    wire::{self, Header, Refusal, Reply},
-    writes,
+    snapshots, status, writes,
 };
-use crate::{BrokerError, shard::OtherShards};
+use crate::{
+    BrokerError,
+    link::wire::{self, Header, Ping, Refusal, Reply},
+    shard::OtherShards,
+};
 
 /// How long a shard that is given away moves its backlog to the partitions. The next owner moves the rest.
 const BACKLOG: Duration = Duration::from_secs(1);
@@ -147,6 +149,7 @@ impl ShardHost {
 
     async fn run<C: Call>(&self, header: &Header, arguments: &[u8]) -> Bytes {
         let shards = &self.0;
+        let Some(link) = &shards.link else { return wire::not_understood(BrokerError::NoCluster) };
         let run = async {
             let served = self.served(header.shard).await?;
             if header.shard != Some(0) {
@@ -162,7 +165,7 @@ impl ShardHost {
                 At { shards: Arc::clone(shards), served: Arc::clone(&served), from, version: header.version };
             Some(match at.moved_to(&call).await {
                 Some(shard) => Err(Refusal::Moved(shard)),
-                None if header.deadline.is_some_and(|time| shards.clocks.has_passed(time)) => {
+                None if header.deadline.is_some_and(|time| link.clocks.has_passed(time)) => {
                     Err(Refusal::Late)
                 }
                 None => at.run(call).await.map_err(|error| at.unless_behind(error).into()),
@@ -173,17 +176,16 @@ impl ShardHost {
             .as_ref()
             .map_or_else(tracing::Span::none, |parent| spans::call_of_node(C::NAME, &header.from, parent));
         let outcome = run.instrument(span).await;
-        let owner = header.shard.filter(|_| outcome.is_none()).and_then(|shard| self.owner_of(shard));
-        wire::reply(&Reply { version: shards.version(), time: shards.clocks.now(), outcome, owner })
-    }
-
-    fn owner_of(&self, shard: u32) -> Option<Arc<str>> {
-        Some(Arc::clone(&self.0.node.as_ref()?.view.borrow().owner(shard)?.id))
+        let owner = header
+            .shard
+            .filter(|_| outcome.is_none())
+            .and_then(|shard| Some(Arc::clone(&link.view.borrow().owner(shard)?.id)));
+        wire::reply(&Reply { version: shards.version(), time: link.clocks.now(), outcome, owner })
     }
 
     async fn served(&self, shard: Option<u32>) -> Option<Arc<Served>> {
         let Some(shard) = shard else { return Some(Arc::clone(&self.0.at_home)) };
-        let (mut served, mut view) = (self.0.served.subscribe(), self.0.node.as_ref()?.view.clone());
+        let (mut served, mut view) = (self.0.served.subscribe(), self.0.link.as_ref()?.view.clone());
         tokio::select! {
             biased;
             served = served.wait_for(|served| served.contains_key(&shard)) => served.ok()?.get(&shard).cloned(),

@@ -21,11 +21,12 @@ use tokio::{
 
 use super::{
     Shards,
-    call::{At, Call, HAND_OVER, Ping, RETRY, TAKEOVER},
+    call::{At, Call, HAND_OVER, RETRY, TAKEOVER},
     holds::Lock,
 };
 use crate::{
     BrokerError, ErrorKind,
+    link::wire::Ping,
     shard::{OtherShards, Parcel},
 };
 
@@ -113,7 +114,7 @@ impl OtherShards for Shards {
     }
 
     fn misses_leader(&self) -> bool {
-        self.node.as_ref().is_some_and(|node| node.following.trouble().is_some())
+        self.following.as_ref().is_some_and(|following| following.trouble().is_some())
     }
 
     fn know_parked_messages(&self) -> bool {
@@ -122,7 +123,7 @@ impl OtherShards for Shards {
 
     fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
         Box::pin(async move {
-            if self.node.is_none() {
+            if self.link.is_none() {
                 return Ok(());
             }
             self.reach(self.call(0, Confirm {}, TAKEOVER).await?, TAKEOVER).await
@@ -157,13 +158,13 @@ impl Shards {
 
     /// Returns a member that does not confirm within [`TO_CONFIRM`] that it has `version`. A silent one fails at once.
     pub(super) async fn member_behind(&self, version: u64) -> Option<Arc<str>> {
-        let node = self.node.as_ref()?;
+        let link = self.link.as_ref()?;
         let until = Instant::now() + TO_CONFIRM;
         let unless_confirmed = |member: Arc<str>| async move {
-            while node.view.borrow().member(&member).is_some() {
-                match self.send(node, &member, None, &Ping {}).await {
+            while link.view.borrow().member(&member).is_some() {
+                match (Ping {}).send(link, &member, None).await {
                     Ok(reply) if reply.version >= version => break,
-                    _ if Instant::now() >= until || node.silent.lock().contains(&member) => {
+                    _ if Instant::now() >= until || link.is_silent(&member) => {
                         return Some(member);
                     }
                     _ => sleep(RETRY).await,
@@ -181,15 +182,15 @@ impl Shards {
 
     /// Waits until the copy was loaded for the first time.
     pub(super) async fn until_loaded(&self) {
-        if let Some(node) = &self.node {
-            _ = node.following.is_loaded.subscribe().wait_for(|&is_loaded| is_loaded).await;
+        if let Some(following) = &self.following {
+            _ = following.is_loaded.subscribe().wait_for(|&is_loaded| is_loaded).await;
         }
     }
 
     /// Catches up with the version of another node. While the leader is away, this node goes on with its copy.
     pub(super) async fn catch_up_with(self: &Arc<Self>, version: u64) {
         if self.version() < version
-            && self.node.as_ref().is_some_and(|node| node.following.trouble().is_none())
+            && self.following.as_ref().is_some_and(|following| following.trouble().is_none())
         {
             _ = Box::pin(self.reach(version, SPREAD)).await;
         }
@@ -197,7 +198,7 @@ impl Shards {
 
     /// Waits for up to `patience` until the copy has `version`.
     pub(super) async fn reach(self: &Arc<Self>, version: u64, patience: Duration) -> Result<(), BrokerError> {
-        let Some(Following { fetching, trouble, .. }) = self.node.as_ref().map(|node| &node.following) else {
+        let Some(Following { fetching, trouble, .. }) = &self.following else {
             return Ok(());
         };
         let mut own = self.meta_version.clone();
@@ -225,8 +226,8 @@ impl Shards {
 
     /// Loads each new version of the metadata, until the shards are closed.
     pub(super) fn follow_leader(self: &Arc<Self>) {
-        let Some(node) = &self.node else { return };
-        node.following.leader.0.get_or_init(|| Arc::downgrade(self));
+        let Some(following) = &self.following else { return };
+        following.leader.0.get_or_init(|| Arc::downgrade(self));
         let shards = Arc::clone(self);
         tokio::spawn(async move {
             let follow = async {
@@ -245,7 +246,7 @@ impl Shards {
 
     /// Waits for metadata that are newer than the copy, and loads them.
     async fn fetch(self: &Arc<Self>) -> Result<(), BrokerError> {
-        let Some(following) = self.node.as_ref().map(|node| &node.following) else { return Ok(()) };
+        let Some(following) = &self.following else { return Ok(()) };
         // After a failure, an answer at once shows that the leader is back.
         let waits = following.is_loaded() && following.trouble().is_none();
         let call = Fetch { known: following.is_loaded().then(|| self.version()), waits };

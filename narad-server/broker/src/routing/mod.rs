@@ -1,12 +1,11 @@
 //! Finds the shard of each partition, in this process or on another node, and makes all shards look like one.
 //!
 //! With one shard, produce, consume and ack go straight to it. Other requests are split into [calls](call::Call), which
-//! run here or travel to the shard's owner (`call.rs`, `send.rs`, `wire.rs`). Each file below has the calls for one
+//! run here or travel to the shard's owner (`call.rs`). Each file below has the calls for one
 //! subject, next to the code that splits a request and joins the answers.
 
 mod call;
 mod changes;
-mod clocks;
 mod coordinators;
 mod gather;
 mod holds;
@@ -21,13 +20,11 @@ mod places;
 mod queues;
 mod reads;
 mod reports;
-mod send;
 mod served;
 mod settle;
 mod shards;
 mod snapshots;
 mod status;
-mod wire;
 mod writes;
 
 pub use self::host::{Leave, ShardHost};

@@ -40,13 +40,13 @@ pub(super) fn view_alone(id: &str) -> watch::Sender<Arc<View>> {
 impl Shards {
     /// Watches the members, and in a cluster the owners of the shards.
     pub(crate) fn watch_members(&self) -> watch::Receiver<Arc<View>> {
-        self.node.as_ref().map_or_else(|| self.view_alone.subscribe(), |node| node.view.clone())
+        self.link.as_ref().map_or_else(|| self.view_alone.subscribe(), |link| link.view.clone())
     }
 
     /// Tells all members where clients reach a front end of this one.
     pub(crate) fn advertise(&self, front_end: &str, addr: &str) {
-        match &self.node {
-            Some(node) => node.cluster.advertise(front_end, addr),
+        match &self.link {
+            Some(link) => link.cluster.advertise(front_end, addr),
             None => self.view_alone.send_modify(|view| {
                 for member in &mut Arc::make_mut(view).members {
                     member.front_ends.insert(front_end.to_owned(), addr.to_owned());
@@ -87,7 +87,7 @@ impl Shards {
 
     /// Fails unless this process is known to have owned `shard` a moment ago.
     pub(super) fn check_proof(&self, shard: u32) -> Result<(), BrokerError> {
-        if self.node.as_ref().is_none_or(|node| node.cluster.has_proof(shard)) {
+        if self.link.as_ref().is_none_or(|link| link.cluster.has_proof(shard)) {
             return Ok(());
         }
         let node = self.node_id();

@@ -1,7 +1,7 @@
 //! Joins the reports of shards. Those on a topic cover all its shards. Gauges and readiness cover this process.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -10,7 +10,6 @@ use futures_util::future::{BoxFuture, join_all};
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{Group, Topic, is_local_shard};
 use narad_queue::fanout::Lag;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -22,6 +21,7 @@ use super::{
 use crate::{
     BrokerError,
     cluster::{ClusterReport, Order, View},
+    link::CallCounts,
     shard::{Gauges, Hosted, PartitionGauges, PartitionReport, Readiness, Usage},
 };
 
@@ -41,19 +41,6 @@ pub(crate) struct TopicTotals {
 pub(crate) trait Counts: Send + Sync {
     fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>>;
 }
-
-/// The calls to other nodes, by kind and outcome.
-#[derive(Default)]
-pub(super) struct CallCounts(Mutex<Calls>);
-
-impl CallCounts {
-    pub(super) fn count(&self, call: &'static str, outcome: &'static str) {
-        *self.0.lock().entry((call, outcome)).or_default() += 1;
-    }
-}
-
-/// Numbers of calls, by kind and outcome.
-type Calls = BTreeMap<(&'static str, &'static str), u64>;
 
 /// Reports on topics.
 impl Shards {
@@ -206,15 +193,15 @@ impl Shards {
     /// See [`crate::shard::Shard::readiness`]. A node is ready once it has the metadata, whatever shards it is opening.
     pub(crate) async fn readiness(&self) -> Readiness {
         let mut degraded = Vec::new();
-        if let Some(node) = &self.node {
-            if !node.following.is_loaded() {
+        if let (Some(link), Some(following)) = (&self.link, &self.following) {
+            if !following.is_loaded() {
                 return Readiness::Starting { reason: "this node waits for the leader".to_owned() };
             }
-            degraded = [node.cluster.troubles(), self.local.troubles()].concat();
+            degraded = [link.cluster.troubles(), self.local.troubles()].concat();
             for (shard, _) in self.served.borrow().iter().filter(|(_, served)| served.is_paused()) {
                 degraded.push(format!("shard {shard}: it is paused for a move"));
             }
-            let trouble = node.following.trouble();
+            let trouble = following.trouble();
             degraded.extend(trouble.map(|(time, why)| {
                 format!("metadata: this node goes on with its copy of {} s ago: {why}", time.as_secs())
             }));
@@ -236,12 +223,9 @@ impl Shards {
     }
 
     /// Returns the calls to other nodes by kind and outcome, and for how long the metadata may be out of date.
-    pub(crate) fn node_figures(&self) -> Option<(Calls, Duration)> {
-        let node = self.node.as_ref()?;
-        Some((
-            node.calls.0.lock().clone(),
-            node.following.trouble().map(|(time, _)| time).unwrap_or_default(),
-        ))
+    pub(crate) fn node_figures(&self) -> Option<(CallCounts, Duration)> {
+        let trouble = self.following.as_ref()?.trouble();
+        Some((self.link.as_ref()?.counts(), trouble.map(|(time, _)| time).unwrap_or_default()))
     }
 }
 
@@ -249,7 +233,7 @@ impl Shards {
 impl Shards {
     /// Returns the cluster as this node sees it. `None` for a single broker.
     pub(crate) fn view(&self) -> Option<Arc<View>> {
-        self.node.as_ref().map(|node| Arc::clone(&node.view.borrow()))
+        self.link.as_ref().map(|link| Arc::clone(&link.view.borrow()))
     }
 
     /// Returns true if this node is drained, and another one can take its clients.
@@ -272,7 +256,7 @@ impl Shards {
 
     /// Checks an order, and passes it on unless it `is_trial`.
     pub(crate) async fn order(&self, order: Order, is_trial: bool) -> Result<(), BrokerError> {
-        let (Some(node), Some(view)) = (&self.node, self.view()) else { return Err(BrokerError::NoCluster) };
+        let (Some(link), Some(view)) = (&self.link, self.view()) else { return Err(BrokerError::NoCluster) };
         let member =
             |id: &str| view.member(id).ok_or_else(|| BrokerError::NotInCluster(format!("node {id}")));
         let refuse = |reason: String| Err(BrokerError::ClusterRefuses(reason));
@@ -293,7 +277,7 @@ impl Shards {
             }
             Order::Place { .. } => {}
         }
-        if is_trial { Ok(()) } else { node.cluster.order(order).await.map_err(BrokerError::Away) }
+        if is_trial { Ok(()) } else { link.cluster.order(order).await.map_err(BrokerError::Away) }
     }
 }
 

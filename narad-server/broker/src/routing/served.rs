@@ -103,9 +103,14 @@ impl Served {
 }
 
 impl Tenure {
+    /// Watches a flag that becomes true when the shard begins to leave.
+    pub(super) fn watch_leaving(&self) -> watch::Receiver<bool> {
+        self.is_leaving.subscribe()
+    }
+
     /// Waits until the shard begins to leave.
     pub(super) async fn leaves(&self) {
         // This fails only without a sender, and `self` holds it.
-        _ = self.is_leaving.subscribe().wait_for(|&is_leaving| is_leaving).await;
+        _ = self.watch_leaving().wait_for(|&is_leaving| is_leaving).await;
     }
 }

@@ -16,10 +16,10 @@ use super::{
     Shards,
     call::{At, Call, HAND_OVER, Routed, TopicRef},
     leases::Queue,
-    wire::Refusal,
 };
 use crate::{
     BrokerError,
+    link::wire::Refusal,
     shard::{Hosted, Outcomes},
 };
 

@@ -1,7 +1,7 @@
 //! The shards of a broker: opens and closes those of this process.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::BTreeMap,
     io,
     path::PathBuf,
     pin::Pin,
@@ -14,7 +14,6 @@ use futures_util::future::{BoxFuture, join_all};
 use narad_core::{disk::Disk, runtime::Runtime};
 use narad_meta::is_local_shard;
 use narad_queue::leases::DeadLetters;
-use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
@@ -22,18 +21,17 @@ use tokio::{
 
 use super::{
     Counts,
-    clocks::Clocks,
     gather::Gathering,
     local::{self, LocalShards},
     metadata::Following,
     owners::view_alone,
-    reports::CallCounts,
     served::Served,
     snapshots::Parts,
 };
 use crate::{
     BrokerError,
     cluster::{Cluster, View},
+    link::Link,
     shard::{Common, Hosted, Metadata, Role, Shard, ShardFiles},
 };
 
@@ -55,10 +53,11 @@ pub(crate) struct Shards {
     pub(super) at_home: Arc<Served>,
     /// The numbered shards that this process serves.
     pub(super) served: watch::Sender<BTreeMap<u32, Arc<Served>>>,
-    pub(super) node: Option<Node>,
+    /// Only a node of a cluster has these two.
+    pub(super) link: Option<Link>,
+    pub(super) following: Option<Following>,
     pub(super) local: LocalShards,
     pub(super) gathering: Gathering,
-    pub(super) clocks: Clocks,
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
@@ -70,16 +69,6 @@ pub(crate) struct Shards {
     /// The shards that coordinate the names of each slot, as far as this process has looked them up.
     pub(super) coordinators: DashMap<u32, u32>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
-}
-
-/// What only a node of a cluster has.
-pub(super) struct Node {
-    pub(super) cluster: Arc<dyn Cluster>,
-    pub(super) view: watch::Receiver<Arc<View>>,
-    pub(super) following: Following,
-    /// The nodes that get no calls until they answer a ping.
-    pub(super) silent: Arc<Mutex<HashSet<Arc<str>>>>,
-    pub(super) calls: CallCounts,
 }
 
 impl Shards {
@@ -131,14 +120,7 @@ impl Shards {
         Box::pin(async move {
             let following = Following::new();
             let home = Shard::open(runtime.clone(), &common, Role::Home, Some(following.store())).await?;
-            let node = Node {
-                view: cluster.view(),
-                cluster,
-                following,
-                silent: Arc::default(),
-                calls: CallCounts::default(),
-            };
-            let shards = Self::new(runtime, common, home, Some(node), false);
+            let shards = Self::new(runtime, common, home, Some((cluster, following)), false);
             if let Err(error) = shards.find_local_shards().await {
                 shards.abandon().await;
                 return Err(error);
@@ -152,13 +134,23 @@ impl Shards {
         runtime: Runtime,
         common: Arc<Common>,
         home: Arc<Shard>,
-        node: Option<Node>,
+        cluster: Option<(Arc<dyn Cluster>, Following)>,
         is_alone: bool,
     ) -> Arc<Self> {
+        let at_home = Served::new(Arc::clone(&home));
+        let (cluster, following) = cluster.unzip();
+        let link = cluster.map(|cluster| {
+            Link::new(
+                cluster,
+                common.settings.node.id.clone(),
+                home.metadata().version(),
+                at_home.tenure.watch_leaving(),
+            )
+        });
         let shards = Arc::new(Self {
             meta: home.metadata().clone(),
             meta_version: home.metadata().version(),
-            at_home: Served::new(Arc::clone(&home)),
+            at_home,
             view_alone: view_alone(&common.settings.node.id),
             coordinators: DashMap::new(),
             home,
@@ -166,10 +158,10 @@ impl Shards {
             common,
             is_alone,
             served: watch::Sender::default(),
-            node,
+            link,
+            following,
             local: LocalShards::default(),
             gathering: Gathering::default(),
-            clocks: Clocks::new(),
             counts: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),
@@ -268,7 +260,7 @@ impl Shards {
             let mut outcomes =
                 join_all(numbers.into_iter().map(|number| self.close_shard(number, deadline / 2))).await;
             outcomes.push(self.close_shard(0, deadline / 2).await);
-            if self.node.is_some() {
+            if self.link.is_some() {
                 self.at_home.end_calls().await;
                 outcomes.push(self.home.close(Duration::ZERO).await);
                 self.meta.close().await;
@@ -301,7 +293,7 @@ impl Shards {
     }
 
     pub(crate) fn is_node(&self) -> bool {
-        self.node.is_some()
+        self.link.is_some()
     }
 
     pub(super) fn node_id(&self) -> &str {
@@ -310,16 +302,16 @@ impl Shards {
 
     /// Returns the numbers of all shards.
     pub(super) fn numbers(&self) -> Vec<u32> {
-        match &self.node {
-            Some(node) => (0..).take(node.view.borrow().owners.len()).collect(),
+        match &self.link {
+            Some(link) => (0..).take(link.view.borrow().owners.len()).collect(),
             None => self.served.borrow().keys().copied().collect(),
         }
     }
 
     /// Returns the other nodes.
     pub(super) fn other_members(&self) -> Vec<Arc<str>> {
-        let Some(node) = &self.node else { return Vec::new() };
-        let view = node.view.borrow();
+        let Some(link) = &self.link else { return Vec::new() };
+        let view = link.view.borrow();
         view.members
             .iter()
             .map(|member| Arc::clone(&member.id))

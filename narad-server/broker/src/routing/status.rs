@@ -27,7 +27,7 @@ impl Shards {
     pub(super) fn etcd_keys_of_another(&self) -> BoxFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             let member = self.other_members().choose(&mut rand::rng()).cloned()?;
-            self.send(self.node.as_ref()?, &member, None, &EtcdKeys {}).await.ok()?.outcome?.ok()?
+            EtcdKeys {}.send(self.link.as_ref()?, &member, None).await.ok()?.outcome?.ok()?
         })
     }
 
@@ -62,6 +62,6 @@ impl Call for EtcdKeys {
     type Answer = Option<Bytes>;
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        Ok(at.shards.node.as_ref().and_then(|node| node.cluster.etcd_keys()))
+        Ok(at.shards.link.as_ref().and_then(|link| link.cluster.etcd_keys()))
     }
 }

@@ -15,11 +15,12 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Shards,
-    call::{At, Call, HAND_OVER, Ping, RETRY, TAKEOVER, TopicRef},
+    call::{At, Call, HAND_OVER, RETRY, TAKEOVER, TopicRef},
     gather::{Outcome, Target},
 };
 use crate::{
     BrokerError,
+    link::wire::Ping,
     shard::{Hosted, IdempotencyKey, Parcel},
     tasks::run_to_completion,
 };

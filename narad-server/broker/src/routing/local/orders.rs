@@ -121,14 +121,14 @@ impl Shards {
     }
 
     async fn forget_now(&self, name: &str, accepts_loss: bool) -> Result<Vec<LocalPartition>, BrokerError> {
-        let (node, topics) =
-            (self.node.as_ref().ok_or(BrokerError::NoCluster)?, self.meta.all_topics().await?);
-        if node.cluster.membership().is_none() || !node.cluster.refresh_view().await {
+        let (link, topics) =
+            (self.link.as_ref().ok_or(BrokerError::NoCluster)?, self.meta.all_topics().await?);
+        if link.cluster.membership().is_none() || !link.cluster.refresh_view().await {
             return Err(BrokerError::Away(format!(
                 "without etcd, it is not known whether node {name} lives"
             )));
         }
-        let view = Arc::clone(&node.view.borrow());
+        let view = Arc::clone(&link.view.borrow());
         let (known, places) = (Known::of(&topics), topics.iter().flat_map(|topic| &topic.nodes));
         let is_away = |shard: u32| view.owner(shard).is_none() || known.is_forgotten(shard);
         let away = places.filter(|(shard, place)| *place.node == *name && is_away(**shard));
@@ -143,7 +143,7 @@ impl Shards {
             return Err(would_lose(name, &lost));
         }
         if view.member(name).is_none() {
-            node.cluster.order(Order::CancelDrain(name.to_owned())).await.map_err(BrokerError::Away)?;
+            link.cluster.order(Order::CancelDrain(name.to_owned())).await.map_err(BrokerError::Away)?;
         }
         for topic in &topics {
             for (&shard, place) in topic.nodes.iter().filter(|(shard, _)| away.contains(shard)) {

@@ -120,7 +120,7 @@ impl Shards {
     where
         F: Future<Output = Result<bool, BrokerError>> + Send,
     {
-        let Some(mut view) = self.node.as_ref().map(|node| node.view.clone()) else { return };
+        let Some(mut view) = self.link.as_ref().map(|link| link.view.clone()) else { return };
         let (shards, mut version) = (Arc::clone(self), self.meta_version.clone());
         let mut is_stopped = self.local.is_stopped.subscribe();
         tokio::spawn(async move {
@@ -204,7 +204,7 @@ impl Shards {
 
     /// Tells the other nodes which shards this one has, except those that were forgotten. Creates one if none is left.
     async fn announce(&self, known: &Known) -> Result<(), BrokerError> {
-        let Some(node) = &self.node else { return Ok(()) };
+        let Some(link) = &self.link else { return Ok(()) };
         let mut own: Vec<u32> = self.local.found.lock().keys().copied().collect();
         own.retain(|&shard| !known.is_forgotten(shard));
         let mut created = Ok(());
@@ -217,7 +217,7 @@ impl Shards {
                 own.push(shard);
             }
         }
-        node.cluster.announce(own);
+        link.cluster.announce(own);
         created
     }
 

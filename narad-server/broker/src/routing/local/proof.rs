@@ -44,8 +44,8 @@ impl Shards {
         shard: u32,
     ) -> BoxFuture<'_, Result<(), BrokerError>> {
         Box::pin(async move {
-            let Some(node) = &self.node else { return Ok(()) };
-            let (membership, name) = (node.cluster.membership(), self.node_id());
+            let Some(link) = &self.link else { return Ok(()) };
+            let (membership, name) = (link.cluster.membership(), self.node_id());
             self.check_no_twin(shard, name)?;
             if membership.is_none() || *self.local.confirmed.lock() != membership {
                 let catch_up =

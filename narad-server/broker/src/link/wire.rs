@@ -11,36 +11,43 @@ use crate::{BrokerError, ErrorKind};
 
 /// What comes before the arguments of a call.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Header {
-    pub(super) call: String,
+pub(crate) struct Header {
+    pub(crate) call: String,
     /// `None` if the call is for the node itself.
-    pub(super) shard: Option<u32>,
-    pub(super) from: String,
+    pub(crate) shard: Option<u32>,
+    pub(crate) from: String,
     /// The caller's version of the metadata.
-    pub(super) version: u64,
-    pub(super) traceparent: Option<String>,
+    pub(crate) version: u64,
+    pub(crate) traceparent: Option<String>,
     /// The call must begin before this time, or not at all.
     #[serde(default)]
-    pub(super) deadline: Option<NodeTime>,
+    pub(crate) deadline: Option<NodeTime>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Reply<T> {
+pub(crate) struct Reply<T> {
     /// The version of the metadata at the node that answers.
-    pub(super) version: u64,
+    pub(crate) version: u64,
     /// The time at that node.
     #[serde(default)]
-    pub(super) time: NodeTime,
+    pub(crate) time: NodeTime,
     /// `None` if the node does not serve the shard.
-    pub(super) outcome: Option<Result<T, Refusal>>,
+    pub(crate) outcome: Option<Result<T, Refusal>>,
     /// Without an outcome: the owner of the shard, as far as the node knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) owner: Option<Arc<str>>,
+    pub(crate) owner: Option<Arc<str>>,
 }
+
+/// The name of [`Ping`].
+pub(crate) const PING: &str = "ping";
+
+/// Does nothing. Like each call, it makes the node catch up with the caller's metadata.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Ping {}
 
 /// A [`BrokerError`] on its way. It keeps its variant only if the calling broker looks at that.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     NoTopic(String),
     NoGroup { topic: String, group: String },
     KeyReused(String),
@@ -107,24 +114,24 @@ impl From<Refusal> for BrokerError {
     }
 }
 
-pub(super) fn request(header: &Header, arguments: &impl Serialize) -> Result<Bytes, BrokerError> {
+pub(crate) fn request(header: &Header, arguments: &impl Serialize) -> Result<Bytes, BrokerError> {
     let mut bytes = rmp_serde::to_vec_named(header).map_err(unreadable)?;
     rmp_serde::encode::write_named(&mut bytes, arguments).map_err(unreadable)?;
     Ok(bytes.into())
 }
 
 /// Returns the header of a request, and the bytes of its arguments.
-pub(super) fn split_request(mut request: &[u8]) -> Result<(Header, &[u8]), BrokerError> {
+pub(crate) fn split_request(mut request: &[u8]) -> Result<(Header, &[u8]), BrokerError> {
     Ok((rmp_serde::from_read(&mut request).map_err(unreadable)?, request))
 }
 
 /// Returns the bytes of a reply. If there are none, the caller says that it cannot read the answer.
-pub(super) fn reply<T: Serialize>(reply: &Reply<T>) -> Bytes {
+pub(crate) fn reply<T: Serialize>(reply: &Reply<T>) -> Bytes {
     rmp_serde::to_vec_named(reply).unwrap_or_default().into()
 }
 
 /// Returns the reply to a request that this node cannot read.
-pub(super) fn not_understood(error: BrokerError) -> Bytes {
+pub(crate) fn not_understood(error: BrokerError) -> Bytes {
     reply::<()>(&Reply {
         version: 0,
         time: NodeTime::default(),
@@ -133,10 +140,10 @@ pub(super) fn not_understood(error: BrokerError) -> Bytes {
     })
 }
 
-pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BrokerError> {
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BrokerError> {
     rmp_serde::from_slice(bytes).map_err(unreadable)
 }
 
-pub(super) fn unreadable(why: impl std::fmt::Display) -> BrokerError {
+pub(crate) fn unreadable(why: impl std::fmt::Display) -> BrokerError {
     BrokerError::InDoubt(format!("two nodes do not understand each other; check their versions: {why}"))
 }

@@ -15,7 +15,7 @@ const SLOWEST: f64 = 0.999;
 
 /// A time on the monotonic clock of one process. As a deadline, the default is always too late.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct NodeTime {
+pub(crate) struct NodeTime {
     process: u64,
     ms: i64,
 }
@@ -27,7 +27,7 @@ impl NodeTime {
 }
 
 /// The clock of this process, and what it knows of those of other nodes.
-pub(super) struct Clocks {
+pub(crate) struct Clocks {
     process: u64,
     started: Instant,
     /// The time in each node's last reply, and when that arrived.
@@ -39,12 +39,12 @@ impl Clocks {
         Self { process: rand::random(), started: Instant::now(), heard: Mutex::default() }
     }
 
-    pub(super) fn now(&self) -> NodeTime {
+    pub(crate) fn now(&self) -> NodeTime {
         NodeTime { process: self.process, ms: 0 }.plus(self.started.elapsed())
     }
 
     /// Returns true if `deadline` has passed, or was meant for another process.
-    pub(super) fn has_passed(&self, deadline: NodeTime) -> bool {
+    pub(crate) fn has_passed(&self, deadline: NodeTime) -> bool {
         deadline.process != self.process || deadline.ms <= self.now().ms
     }
 

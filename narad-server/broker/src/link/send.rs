@@ -1,65 +1,103 @@
 //! Sends one call to another node, and notices when no reply will come.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use narad_produce_log::spans;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
 use super::{
-    Shards,
-    call::{Call, Ping, RETRY},
-    shards::Node,
-    wire::{self, Header, Refusal, Reply},
+    clocks::Clocks,
+    wire::{self, Header, Ping, Refusal, Reply},
 };
 use crate::{
     BrokerError,
-    cluster::{CallError, View},
+    cluster::{CallError, Cluster, View},
 };
 
 /// While a call has no answer, its node is pinged this often.
-pub(super) const PING_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const PING_PAUSE: Duration = Duration::from_secs(1);
 /// A node counts as silent if a ping takes longer. It then gets no calls until it answers one.
 const SILENCE: Duration = Duration::from_secs(2);
 /// A call to a shard must begin within this time. Shorter than `PING_PAUSE + SILENCE`.
 const TO_BEGIN: Duration = Duration::from_secs(2);
+/// The pause between two pings of a node that counts as silent.
+const PING_AGAIN: Duration = Duration::from_millis(50);
+
+/// Numbers of calls, by kind and outcome.
+pub(crate) type CallCounts = BTreeMap<(&'static str, &'static str), u64>;
 
 /// A call of any kind, so that the code that sends it is not compiled for each.
-struct Request<'a> {
-    name: &'static str,
-    can_repeat: bool,
-    is_waiting: bool,
+pub(crate) struct Request<'a> {
+    pub(crate) name: &'static str,
+    pub(crate) can_repeat: bool,
+    pub(crate) is_waiting: bool,
     /// Returns the header and the arguments as bytes.
-    encode: &'a (dyn Fn(&Header) -> Result<Bytes, BrokerError> + Sync),
+    pub(crate) encode: &'a (dyn Fn(&Header) -> Result<Bytes, BrokerError> + Sync),
 }
 
-impl Shards {
-    /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
-    /// If a change that cannot be repeated arrives after this has returned, the node refuses it.
-    pub(super) async fn send<C: Call>(
-        &self,
-        node: &Node,
-        to: &Arc<str>,
-        shard: Option<u32>,
-        call: &C,
-    ) -> Result<Reply<C::Answer>, CallError> {
-        let encode = &|header: &Header| wire::request(header, call);
-        let request =
-            Request { name: C::NAME, can_repeat: C::CAN_REPEAT, is_waiting: call.is_waiting(), encode };
-        self.send_request(node, to, shard, request).await
+/// The way from a node to the other nodes of its cluster.
+pub(crate) struct Link {
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) view: watch::Receiver<Arc<View>>,
+    pub(crate) clocks: Clocks,
+    node_id: String,
+    meta_version: watch::Receiver<u64>,
+    is_closing: watch::Receiver<bool>,
+    /// The nodes that get no calls until they answer a ping.
+    silent: Arc<Mutex<HashSet<Arc<str>>>>,
+    counts: Mutex<CallCounts>,
+}
+
+impl Link {
+    /// Each call carries `node_id` and `meta_version`. The pings in the background end when `is_closing` becomes true.
+    pub(crate) fn new(
+        cluster: Arc<dyn Cluster>,
+        node_id: String,
+        meta_version: watch::Receiver<u64>,
+        is_closing: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            view: cluster.view(),
+            cluster,
+            clocks: Clocks::new(),
+            node_id,
+            meta_version,
+            is_closing,
+            silent: Arc::default(),
+            counts: Mutex::default(),
+        }
     }
 
-    async fn send_request<A: DeserializeOwned + Send>(
+    pub(crate) fn counts(&self) -> CallCounts {
+        self.counts.lock().clone()
+    }
+
+    /// Returns true while calls to `node` fail at once.
+    pub(crate) fn is_silent(&self, node: &str) -> bool {
+        self.silent.lock().contains(node)
+    }
+
+    /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
+    /// If a change that cannot be repeated arrives after this has returned, the node refuses it.
+    pub(crate) async fn send<A: DeserializeOwned + Send>(
         &self,
-        node: &Node,
         to: &Arc<str>,
         shard: Option<u32>,
         request: Request<'_>,
     ) -> Result<Reply<A>, CallError> {
         if shard.is_none() || request.is_waiting {
-            let answered = self.exchange(node, to, self.header(request.name, shard), &request).await;
-            return self.read_reply(node, to, request.name, answered);
+            let answered = self.exchange(to, self.header(request.name, shard), &request).await;
+            return self.read_reply(to, request.name, answered);
         }
         let begun = Instant::now();
         loop {
@@ -69,8 +107,8 @@ impl Shards {
                 deadline: Some(self.clocks.passed_by(to, until)),
                 ..self.header(request.name, shard)
             };
-            let answered = self.exchange(node, to, header, &request).await;
-            let reply = self.read_reply(node, to, request.name, answered);
+            let answered = self.exchange(to, header, &request).await;
+            let reply = self.read_reply(to, request.name, answered);
             match reply {
                 Ok(Reply { outcome: Some(Err(Refusal::Late)), .. }) => continue,
                 // The call may still be on its way.
@@ -84,25 +122,24 @@ impl Shards {
     /// Sends one request, and returns the bytes of its reply.
     async fn exchange(
         &self,
-        node: &Node,
         to: &Arc<str>,
         header: Header,
         request: &Request<'_>,
     ) -> Result<Bytes, CallError> {
-        if node.silent.lock().contains(to) {
+        if self.is_silent(to) {
             return Err(CallError::NotSent("it does not answer".to_owned()));
         }
         let bytes = (request.encode)(&header).map_err(|error| CallError::NotSent(error.to_string()))?;
         let begun = Instant::now();
         let answered = tokio::select! {
             biased;
-            answered = node.cluster.call(to, bytes) => answered,
-            () = until_replaced(node, to, header.shard) => Err(CallError::Lost("it was replaced".to_owned())),
-            () = self.until_silent(node, to), if !request.is_waiting => Err(CallError::Lost("it does not answer".to_owned())),
+            answered = self.cluster.call(to, bytes) => answered,
+            () = until_replaced(self.view.clone(), to, header.shard) => Err(CallError::Lost("it was replaced".to_owned())),
+            () = self.until_silent(to), if !request.is_waiting => Err(CallError::Lost("it does not answer".to_owned())),
         };
         // A connect can time out before a ping does.
         if matches!(answered, Err(CallError::NotSent(_))) && begun.elapsed() >= PING_PAUSE {
-            self.avoid(node, to);
+            self.avoid(to);
         }
         answered
     }
@@ -110,7 +147,6 @@ impl Shards {
     /// Decodes a reply, and counts the outcome of the call `name`.
     fn read_reply<A: DeserializeOwned>(
         &self,
-        node: &Node,
         to: &Arc<str>,
         name: &'static str,
         answered: Result<Bytes, CallError>,
@@ -129,7 +165,7 @@ impl Shards {
             Err(CallError::NotSent(_)) => "not_sent",
             Err(CallError::Lost(_)) => "lost",
         };
-        node.calls.count(name, outcome);
+        *self.counts.lock().entry((name, outcome)).or_default() += 1;
         reply
     }
 
@@ -137,40 +173,40 @@ impl Shards {
         Header {
             call: call.to_owned(),
             shard,
-            from: self.node_id().to_owned(),
-            version: self.version(),
+            from: self.node_id.clone(),
+            version: *self.meta_version.borrow(),
             traceparent: spans::traceparent(),
             deadline: None,
         }
     }
 
     /// Waits until the node `to` does not answer a ping.
-    async fn until_silent(&self, node: &Node, to: &Arc<str>) {
+    async fn until_silent(&self, to: &Arc<str>) {
         loop {
             sleep(PING_PAUSE).await;
-            if timeout(SILENCE, node.cluster.call(to, self.ping())).await.is_err() {
-                return self.avoid(node, to);
+            if timeout(SILENCE, self.cluster.call(to, self.ping())).await.is_err() {
+                return self.avoid(to);
             }
         }
     }
 
     /// Makes calls to the node `to` fail at once, until it answers or is no member. A task pings it, so no request waits.
-    fn avoid(&self, node: &Node, to: &Arc<str>) {
-        if !node.silent.lock().insert(Arc::clone(to)) {
+    fn avoid(&self, to: &Arc<str>) {
+        if !self.silent.lock().insert(Arc::clone(to)) {
             return;
         }
-        let (cluster, silent, to) = (Arc::clone(&node.cluster), Arc::clone(&node.silent), Arc::clone(to));
-        let (ping, home, mut view) = (self.ping(), Arc::clone(&self.at_home.tenure), node.view.clone());
+        let (cluster, silent, to) = (Arc::clone(&self.cluster), Arc::clone(&self.silent), Arc::clone(to));
+        let (ping, mut is_closing, mut view) = (self.ping(), self.is_closing.clone(), self.view.clone());
         tokio::spawn(async move {
             let answers = async {
                 while !matches!(timeout(SILENCE, cluster.call(&to, ping.clone())).await, Ok(Ok(_))) {
-                    sleep(RETRY).await;
+                    sleep(PING_AGAIN).await;
                 }
             };
             tokio::select! {
                 () = answers => {}
                 _ = view.wait_for(|view| view.member(&to).is_none()) => {}
-                () = home.leaves() => {}
+                _ = is_closing.wait_for(|&is_closing| is_closing) => {}
             }
             silent.lock().remove(&to);
         });
@@ -178,19 +214,18 @@ impl Shards {
 
     fn ping(&self) -> Bytes {
         // Without a version, the node has nothing to catch up with.
-        let header = Header { version: 0, traceparent: None, ..self.header(Ping::NAME, None) };
+        let header = Header { version: 0, traceparent: None, ..self.header(wire::PING, None) };
         wire::request(&header, &Ping {}).unwrap_or_default()
     }
 }
 
 /// Waits until the node `to` has ended, or has not owned `shard` for a moment. The last answers of an owner may arrive
 /// after it has given the shard away.
-async fn until_replaced(node: &Node, to: &str, shard: Option<u32>) {
+async fn until_replaced(mut view: watch::Receiver<Arc<View>>, to: &str, shard: Option<u32>) {
     let is_gone = |view: &Arc<View>| match shard {
         Some(shard) => view.owner(shard).is_none_or(|owner| *owner.id != *to),
         None => view.member(to).is_none(),
     };
-    let mut view = node.view.clone();
     while view.wait_for(is_gone).await.is_ok() {
         sleep(PING_PAUSE).await;
         if is_gone(&view.borrow()) {

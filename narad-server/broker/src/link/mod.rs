@@ -1,0 +1,7 @@
+//! Sends bytes to another node, and gets its reply. It knows no shard, and not what a call does.
+
+mod clocks;
+mod send;
+pub(crate) mod wire;
+
+pub(crate) use self::send::{CallCounts, Link, PING_PAUSE, Request};
