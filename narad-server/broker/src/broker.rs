@@ -18,8 +18,8 @@ use crate::{
     backup::BackupDir,
     cluster::{Cluster, View},
     memory::Memory,
+    node::{Node, OpenDisk, ShardHost},
     parts::Parts,
-    routing::{OpenDisk, ShardHost, Shards},
     session::Session,
     settings::BrokerSettings,
     shard::{Common, Gauges, Readiness},
@@ -90,8 +90,8 @@ impl Broker {
         open_disk: Option<OpenDisk<'_>>,
     ) -> Result<Self, BrokerError> {
         let settings = common.settings.clone();
-        let shards = Shards::open(runtime.clone(), common, open_disk).await?;
-        Ok(Self(Arc::new(Parts::on(shards, runtime, settings).await?), None))
+        let node = Node::open(runtime.clone(), common, open_disk).await?;
+        Ok(Self(Arc::new(Parts::on(node, runtime, settings).await?), None))
     }
 
     /// Opens a node of `cluster`. It has no shards until the returned host gets some.
@@ -107,9 +107,9 @@ impl Broker {
         cluster: Arc<dyn Cluster>,
     ) -> Result<(Self, ShardHost), BrokerError> {
         let common = Common::new(registry, settings.clone(), adjust);
-        let shards = Shards::open_node(runtime.clone(), common, cluster).await?;
-        let host = ShardHost(Arc::clone(&shards));
-        Ok((Self(Arc::new(Parts::on(shards, runtime, settings).await?), None), host))
+        let node = Node::open_in_cluster(runtime.clone(), common, cluster).await?;
+        let host = ShardHost(Arc::clone(&node));
+        Ok((Self(Arc::new(Parts::on(node, runtime, settings).await?), None), host))
     }
 
     /// Returns the cluster as this node sees it. `None` for a single broker.
@@ -200,7 +200,7 @@ impl Broker {
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.0.backups.cancel_all();
-        self.0.shards.close(deadline).await
+        self.0.node.close(deadline).await
     }
 
     /// Lets backups go to object stores. `open` opens the target by its URL. It is called on a thread that may block,

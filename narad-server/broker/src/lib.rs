@@ -16,6 +16,7 @@
 //! | `observe`, `backup` | metrics, activity, readiness and the audit log; backups |
 //! | `messages` | checks messages, gives them their partitions, and counts them |
 //! | `topics`, `users` | check and change the metadata |
+//! | `node` | opens and closes the shards of this process, and moves partitions |
 //! | `routing` | finds the shard of each partition, in this process or on another node |
 //! | `link` | sends the bytes of a call to another node |
 //! | `shard` | one data directory: stores, leases and reads messages |
@@ -29,6 +30,7 @@ pub mod front_end;
 mod link;
 mod memory;
 mod messages;
+mod node;
 mod observe;
 mod parts;
 mod retry_after;
@@ -68,8 +70,8 @@ pub use self::{
         DeliverTime, Envelope, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_HEADER_BYTES, MAX_HEADERS,
         MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message, SHORTEST_LEASE, check_headers,
     },
+    node::{Leave, ShardHost},
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
-    routing::{Leave, ShardHost},
     session::{Consumer, Coordinator, OwnerWatch, Producer, Received, Session},
     shard::{
         Gauges, IdempotencyKey, Once, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,

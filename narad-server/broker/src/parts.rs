@@ -10,6 +10,7 @@ use crate::{
     backup::Backups,
     memory::Memory,
     messages::{Copies, Messages},
+    node::Node,
     observe::{AuditLog, Observer},
     routing::Shards,
     settings::BrokerSettings,
@@ -24,6 +25,7 @@ use crate::{
 pub(crate) struct Parts {
     pub(crate) node_id: String,
     pub(crate) runtime: Runtime,
+    pub(crate) node: Arc<Node>,
     pub(crate) shards: Arc<Shards>,
     pub(crate) users: Arc<Users>,
     pub(crate) topics: Arc<Topics>,
@@ -45,15 +47,16 @@ impl std::fmt::Debug for Parts {
 impl Parts {
     /// Builds the other parts on the open shards, and starts these.
     pub(crate) fn on(
-        shards: Arc<Shards>,
+        node: Arc<Node>,
         runtime: Runtime,
         settings: BrokerSettings,
     ) -> BoxFuture<'static, Result<Self, BrokerError>> {
         Box::pin(async move {
+            let shards = Arc::clone(&node.shards);
             let users = match Users::open(&runtime, Arc::clone(&shards), &settings).await {
                 Ok(users) => users,
                 Err(error) => {
-                    shards.abandon().await;
+                    node.abandon().await;
                     return Err(error.into());
                 }
             };
@@ -80,6 +83,7 @@ impl Parts {
                 memory: Memory::new(body_bytes),
                 response_memory: Memory::new(body_bytes),
                 runtime,
+                node,
                 shards,
                 users,
                 topics,

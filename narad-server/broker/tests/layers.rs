@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["tasks", "retry_after", "memory"],
     &["shard", "link"],
     &["routing"],
+    &["node"],
     &["topics", "users"],
     &["messages"],
     &["observe", "backup"],

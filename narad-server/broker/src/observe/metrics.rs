@@ -20,6 +20,7 @@ use parking_lot::RwLock;
 
 use super::{Observer, group_series, metric_names};
 use crate::{
+    node,
     shard::{Gauges, PartitionGauges},
     topics::{Outcome, TopicEntry},
 };
@@ -78,7 +79,7 @@ impl Observer {
                     );
                 }
             }
-            if let Ok(moves) = self.shards.moves().await {
+            if let Ok(moves) = node::moves(&self.shards).await {
                 use crate::cluster::MoveState::{Blocked, Copying, Switching, Waiting};
                 for state in [Waiting, Copying, Switching, Blocked] {
                     let count = moves.iter().filter(|one| one.state == state).count() as u64;

@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// How long a request waits for a shard that is away. A hand-over takes less.
-pub(super) const HAND_OVER: Duration = Duration::from_secs(3);
+pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
 /// How long a request waits that has nowhere else to go. A takeover takes less.
 pub(super) const TAKEOVER: Duration = Duration::from_secs(12);
 /// The pause before an owner is asked again.
-pub(super) const RETRY: Duration = Duration::from_millis(50);
+pub(crate) const RETRY: Duration = Duration::from_millis(50);
 
 /// One thing that a shard or a node can be asked.
-pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
+pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Names the call between nodes and in metrics.
     const NAME: &'static str;
     /// False if the call must not be sent again after its answer was lost.
@@ -69,10 +69,10 @@ pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 }
 
-/// A call that nodes answer. The list in `host.rs` implements it.
+/// A call that nodes answer. [`calls!`](super::calls) implements it.
 ///
 /// Its method is neither generic nor `async`. So only this crate compiles the call, its route and its encoding.
-pub(super) trait Routed: Call {
+pub(crate) trait Routed: Call {
     fn boxed(
         self,
         shards: &Arc<Shards>,
@@ -83,35 +83,35 @@ pub(super) trait Routed: Call {
 
 /// Names one incarnation of a topic in a call.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct TopicRef {
-    pub(super) name: Arc<str>,
-    pub(super) id: Incarnation,
+pub(crate) struct TopicRef {
+    pub(crate) name: Arc<str>,
+    pub(crate) id: Incarnation,
 }
 
 impl TopicRef {
-    pub(super) fn of(topic: &Topic) -> Self {
+    pub(crate) fn of(topic: &Topic) -> Self {
         Self { name: Arc::clone(&topic.name), id: topic.id }
     }
 }
 
 /// Where a call runs, and for whom.
 #[derive(Clone)]
-pub(super) struct At {
-    pub(super) shards: Arc<Shards>,
-    pub(super) served: Arc<Served>,
+pub(crate) struct At {
+    pub(crate) shards: Arc<Shards>,
+    pub(crate) served: Arc<Served>,
     /// The node that calls; `None` for this one.
-    pub(super) from: Option<Arc<str>>,
+    pub(crate) from: Option<Arc<str>>,
     /// The caller's version of the metadata.
-    pub(super) version: u64,
+    pub(crate) version: u64,
 }
 
 impl At {
-    pub(super) fn shard(&self) -> &Arc<Shard> {
+    pub(crate) fn shard(&self) -> &Arc<Shard> {
         &self.served.shard
     }
 
     /// Looks a topic up, with its current settings and groups.
-    pub(super) async fn topic(&self, topic: &TopicRef) -> Result<Arc<Hosted>, BrokerError> {
+    pub(crate) async fn topic(&self, topic: &TopicRef) -> Result<Arc<Hosted>, BrokerError> {
         let found = self.shard().topic(&topic.name).await?.filter(|found| found.topic.id == topic.id);
         let hosted = found.ok_or_else(|| BrokerError::NoTopic(topic.name.to_string()))?;
         self.shard().keep_up(&hosted).await?;
@@ -203,7 +203,7 @@ impl Call for Ping {
 
 /// Calls the caller. Returns why that fails, if it does.
 #[derive(Serialize, Deserialize)]
-pub(super) struct CallBack {}
+pub(crate) struct CallBack {}
 
 impl Call for CallBack {
     const NAME: &'static str = "call_back";
@@ -234,7 +234,7 @@ impl Shards {
     ///
     /// # Errors
     /// Those of the call; `Away` if it did not run; `InDoubt` if it may have.
-    pub(super) fn call<C: Routed>(
+    pub(crate) fn call<C: Routed>(
         self: &Arc<Self>,
         shard: u32,
         call: C,
@@ -244,7 +244,7 @@ impl Shards {
     }
 
     /// The body of [`call`](Self::call), for [`Routed`].
-    pub(super) async fn call_unboxed<C: Call>(
+    pub(crate) async fn call_unboxed<C: Call>(
         self: &Arc<Self>,
         shard: u32,
         call: C,
@@ -284,7 +284,7 @@ impl Shards {
     }
 
     /// Runs a call at each other node. Returns the outcomes of those that answer within `patience`.
-    pub(super) async fn call_members<C: Call>(
+    pub(crate) async fn call_members<C: Call>(
         &self,
         call: C,
         patience: Duration,

@@ -41,7 +41,7 @@ impl Locks {
 
 /// What can be held.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Lock {
+pub(crate) enum Lock {
     /// At the leader: nobody else creates a topic or a token, or changes a route between topics.
     Routes,
     /// At the leader: no backup takes its snapshots.
@@ -100,7 +100,7 @@ impl Shards {
     }
 
     /// Takes a lock at the leader, and catches up with the changes of its last holder.
-    pub(super) fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> BoxFuture<'_, Result<Held, BrokerError>> {
+    pub(crate) fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> BoxFuture<'_, Result<Held, BrokerError>> {
         Box::pin(async move {
             let release = Release::new(self, 0);
             self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;

@@ -57,7 +57,7 @@ impl Shards {
     }
 
     /// Fails if this node cannot read what the owners of `topics` write. One topic stands for all with its codec and shard.
-    pub(super) fn check_own_keys<'a>(
+    pub(crate) fn check_own_keys<'a>(
         self: &'a Arc<Self>,
         topics: &'a [Topic],
     ) -> BoxFuture<'a, Result<(), BrokerError>> {

@@ -40,7 +40,7 @@ pub(super) const SPREAD: Duration = Duration::from_secs(1);
 const TO_CONFIRM: Duration = Duration::from_secs(7);
 
 /// A node's copy of the metadata.
-pub(super) struct Following {
+pub(crate) struct Following {
     copy: Arc<MetaCopy>,
     leader: Arc<ToLeader>,
     is_loaded: watch::Sender<bool>,
@@ -51,7 +51,7 @@ pub(super) struct Following {
 }
 
 impl Following {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let leader = Arc::<ToLeader>::default();
         Self {
             copy: Arc::new(MetaCopy::new(Arc::<ToLeader>::clone(&leader))),
@@ -62,7 +62,7 @@ impl Following {
         }
     }
 
-    pub(super) fn store(&self) -> Arc<dyn MetaStore> {
+    pub(crate) fn store(&self) -> Arc<dyn MetaStore> {
         Arc::<MetaCopy>::clone(&self.copy)
     }
 
@@ -181,7 +181,7 @@ impl Shards {
     }
 
     /// Waits until the copy was loaded for the first time.
-    pub(super) async fn until_loaded(&self) {
+    pub(crate) async fn until_loaded(&self) {
         if let Some(following) = &self.following {
             _ = following.is_loaded.subscribe().wait_for(|&is_loaded| is_loaded).await;
         }
@@ -197,7 +197,7 @@ impl Shards {
     }
 
     /// Waits for up to `patience` until the copy has `version`.
-    pub(super) async fn reach(self: &Arc<Self>, version: u64, patience: Duration) -> Result<(), BrokerError> {
+    pub(crate) async fn reach(self: &Arc<Self>, version: u64, patience: Duration) -> Result<(), BrokerError> {
         let Some(Following { fetching, trouble, .. }) = &self.following else {
             return Ok(());
         };
@@ -225,7 +225,7 @@ impl Shards {
     }
 
     /// Loads each new version of the metadata, until the shards are closed.
-    pub(super) fn follow_leader(self: &Arc<Self>) {
+    pub(crate) fn follow_leader(self: &Arc<Self>) {
         let Some(following) = &self.following else { return };
         following.leader.0.get_or_init(|| Arc::downgrade(self));
         let shards = Arc::clone(self);

@@ -1,20 +1,19 @@
 //! Finds the shard of each partition, in this process or on another node, and makes all shards look like one.
 //!
 //! With one shard, produce, consume and ack go straight to it. Other requests are split into [calls](call::Call), which
-//! run here or travel to the shard's owner (`call.rs`). Each file below has the calls for one
+//! run here or travel to the shard's owner (`call.rs`, `answer.rs`). Each file below has the calls for one
 //! subject, next to the code that splits a request and joins the answers.
 
+mod answer;
 mod call;
 mod changes;
 mod coordinators;
 mod gather;
 mod holds;
-mod host;
 mod keys;
 mod leases;
-mod local;
+pub(crate) mod local;
 mod metadata;
-mod moves;
 mod owners;
 mod places;
 mod queues;
@@ -24,13 +23,16 @@ mod served;
 mod settle;
 mod shards;
 mod snapshots;
-mod status;
 mod writes;
 
-pub use self::host::{Leave, ShardHost};
 pub(crate) use self::{
-    holds::Held,
+    answer::{answer_named, calls},
+    call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TopicRef},
+    holds::{Held, Lock},
+    metadata::Following,
+    places::{loads, planned_places},
     reports::{Counts, TopicTotals},
-    shards::{OpenDisk, Shards},
+    served::{COPIES_WAIT, Served, Tenure},
+    shards::Shards,
     writes::Origin,
 };

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use narad_core::identity::PartitionId;
 use narad_meta::Topic;
 
 use super::Shards;
@@ -28,8 +29,17 @@ impl Shards {
     }
 }
 
+/// Returns the shard of each partition, once the topic's moves are finished.
+pub(crate) fn planned_places(topic: &Topic) -> Vec<u32> {
+    let place = |partition| {
+        let planned = topic.moves.iter().find(|one| one.partition == partition);
+        planned.map_or_else(|| topic.shard_of(partition), |one| one.to)
+    };
+    (0..topic.settings.partitions).map(PartitionId).map(place).collect()
+}
+
 /// Returns how many partitions each of `count` shards keeps.
-pub(super) fn loads(topics: &[Topic], count: usize) -> Vec<u64> {
+pub(crate) fn loads(topics: &[Topic], count: usize) -> Vec<u64> {
     let load = |shard| topics.iter().map(|topic| topic.partitions_in(shard).count() as u64).sum();
     (0..).take(count).map(load).collect()
 }

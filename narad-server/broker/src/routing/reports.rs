@@ -16,11 +16,10 @@ use super::{
     Shards,
     call::{At, Call, HAND_OVER, TopicRef},
     metadata::SPREAD,
-    places::loads,
 };
 use crate::{
     BrokerError,
-    cluster::{ClusterReport, Order, View},
+    cluster::View,
     link::CallCounts,
     shard::{Gauges, Hosted, PartitionGauges, PartitionReport, Readiness, Usage},
 };
@@ -197,7 +196,7 @@ impl Shards {
             if !following.is_loaded() {
                 return Readiness::Starting { reason: "this node waits for the leader".to_owned() };
             }
-            degraded = [link.cluster.troubles(), self.local.troubles()].concat();
+            degraded = [link.cluster.troubles(), self.local.troubles.lock().clone()].concat();
             for (shard, _) in self.served.borrow().iter().filter(|(_, served)| served.is_paused()) {
                 degraded.push(format!("shard {shard}: it is paused for a move"));
             }
@@ -242,42 +241,6 @@ impl Shards {
             view.member(self.node_id()).is_some_and(|own| own.is_draining)
                 && view.members.iter().any(|other| !other.is_draining)
         })
-    }
-
-    pub(crate) async fn cluster_report(&self) -> Result<ClusterReport, BrokerError> {
-        let view = View::clone(&*self.view().ok_or(BrokerError::NoCluster)?);
-        let topics = self.meta.all_topics().await?;
-        Ok(ClusterReport {
-            partitions: loads(&topics, view.owners.len()),
-            local: view.local_partitions(&topics),
-            view,
-        })
-    }
-
-    /// Checks an order, and passes it on unless it `is_trial`.
-    pub(crate) async fn order(&self, order: Order, is_trial: bool) -> Result<(), BrokerError> {
-        let (Some(link), Some(view)) = (&self.link, self.view()) else { return Err(BrokerError::NoCluster) };
-        let member =
-            |id: &str| view.member(id).ok_or_else(|| BrokerError::NotInCluster(format!("node {id}")));
-        let refuse = |reason: String| Err(BrokerError::ClusterRefuses(reason));
-        match &order {
-            Order::Drain(id) => {
-                let drained = member(id)?;
-                if view.members.iter().all(|other| other == drained || other.is_draining) {
-                    return refuse(format!("no other node can take the shards of {id}"));
-                }
-            }
-            // The node may be down for its repair.
-            Order::CancelDrain(_) => {}
-            Order::Place { shard, .. } if *shard as usize >= view.owners.len() => {
-                return Err(BrokerError::NotInCluster(format!("shard {shard}")));
-            }
-            Order::Place { node, .. } if member(node)?.is_draining => {
-                return refuse(format!("node {node} is draining"));
-            }
-            Order::Place { .. } => {}
-        }
-        if is_trial { Ok(()) } else { link.cluster.order(order).await.map_err(BrokerError::Away) }
     }
 }
 

@@ -15,41 +15,44 @@ use tokio::{
 };
 
 use super::holds::Locks;
-use crate::shard::{Shard, Tables};
+use crate::{
+    BrokerError,
+    shard::{Shard, Tables},
+};
 
 /// How long a shard that leaves or pauses waits for its running calls.
 const CALLS_WAIT: Duration = Duration::from_secs(5);
 /// How long it waits before that for its running copies to other topics.
-pub(super) const COPIES_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const COPIES_WAIT: Duration = Duration::from_secs(2);
 
 /// One opening of a shard. A move closes the shard and opens it again.
-pub(super) struct Served {
-    pub(super) shard: Arc<Shard>,
+pub(crate) struct Served {
+    pub(crate) shard: Arc<Shard>,
     pub(super) locks: Arc<Locks>,
-    pub(super) tenure: Arc<Tenure>,
+    pub(crate) tenure: Arc<Tenure>,
     /// Each running call that needs the partitions holds the read lock.
     calls: RwLock<()>,
     is_paused: AtomicBool,
 }
 
 /// What lasts for as long as this process owns a shard.
-pub(super) struct Tenure {
+pub(crate) struct Tenure {
     /// A random number.
-    pub(super) id: u64,
+    pub(crate) id: u64,
     /// Held by the move that pauses the shard, until it has opened it again.
-    pub(super) turn: Arc<Mutex<()>>,
+    pub(crate) turn: Arc<Mutex<()>>,
     /// Each part of a backup that is being written holds a clone.
     pub(super) backups: Arc<()>,
-    pub(super) tables: Arc<Tables>,
+    pub(crate) tables: Arc<Tables>,
     /// How many calls have begun.
-    pub(super) call_count: AtomicU64,
+    pub(crate) call_count: AtomicU64,
     /// Each running call that needs no partition holds the read lock.
     calls: RwLock<()>,
     is_leaving: watch::Sender<bool>,
 }
 
 impl Served {
-    pub(super) fn new(shard: Arc<Shard>) -> Arc<Self> {
+    pub(crate) fn new(shard: Arc<Shard>) -> Arc<Self> {
         let (turn, backups, call_count, calls, is_leaving) = Default::default();
         let (id, tables) = (rand::random(), Tables::of(&shard));
         let tenure = Arc::new(Tenure { id, turn, backups, tables, call_count, calls, is_leaving });
@@ -63,7 +66,7 @@ impl Served {
     }
 
     /// Returns the next opening of this shard.
-    pub(super) fn reopened(&self, shard: Arc<Shard>) -> Arc<Self> {
+    pub(crate) fn reopened(&self, shard: Arc<Shard>) -> Arc<Self> {
         let (locks, tenure) = (Arc::clone(&self.locks), Arc::clone(&self.tenure));
         Arc::new(Self { shard, locks, tenure, calls: RwLock::default(), is_paused: false.into() })
     }
@@ -77,19 +80,27 @@ impl Served {
         (!is_refused).then_some(running)
     }
 
+    /// Fails while a backup needs the shard to stay open.
+    pub(crate) fn check_no_backup(&self) -> Result<(), BrokerError> {
+        if self.locks.keeps_copies_out() || Arc::strong_count(&self.tenure.backups) > 1 {
+            return Err(BrokerError::ClusterRefuses("a backup is being written".to_owned()));
+        }
+        Ok(())
+    }
+
     pub(super) fn is_paused(&self) -> bool {
         self.is_paused.load(Ordering::SeqCst)
     }
 
     /// Refuses new calls that need the partitions, saves the leases, and waits for the running calls.
-    pub(super) async fn pause(&self) {
+    pub(crate) async fn pause(&self) {
         self.is_paused.store(true, Ordering::SeqCst);
         self.shard.stop_consumes();
         _ = timeout(CALLS_WAIT, self.shard.in_a_hurry(pin!(self.calls.write()))).await;
     }
 
     /// Refuses new calls, and waits for the running ones.
-    pub(super) async fn end_calls(&self) {
+    pub(crate) async fn end_calls(&self) {
         self.tenure.is_leaving.send_replace(true);
         let calls = async { tokio::join!(self.calls.write(), self.tenure.calls.write()) };
         let calls = pin!(calls);
@@ -109,7 +120,7 @@ impl Tenure {
     }
 
     /// Waits until the shard begins to leave.
-    pub(super) async fn leaves(&self) {
+    pub(crate) async fn leaves(&self) {
         // This fails only without a sender, and `self` holds it.
         _ = self.watch_leaving().wait_for(|&is_leaving| is_leaving).await;
     }

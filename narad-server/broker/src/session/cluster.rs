@@ -9,6 +9,7 @@ use super::Session;
 use crate::{
     BrokerError,
     cluster::{ClusterReport, NodeStatus, Order, PartitionMove},
+    node,
 };
 
 impl Session {
@@ -18,7 +19,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; `NoCluster`.
     pub async fn cluster(&self) -> Result<ClusterReport, BrokerError> {
         self.check_admin()?;
-        self.parts.shards.cluster_report().await
+        node::cluster_report(&self.parts.shards).await
     }
 
     /// Asks each node how it is. A node that does not answer within 3 s is left out.
@@ -27,7 +28,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; `NoCluster`.
     pub async fn node_statuses(&self) -> Result<BTreeMap<Arc<str>, NodeStatus>, BrokerError> {
         self.check_admin()?;
-        self.parts.shards.node_statuses().await
+        node::node_statuses(&self.parts.shards).await
     }
 
     /// Gives the cluster an order. The nodes carry it out after this returns.
@@ -42,7 +43,7 @@ impl Session {
         };
         self.audited(change, |session| async move {
             session.check_admin()?;
-            session.parts.shards.order(order, false).await
+            node::order(&session.parts.shards, order, false).await
         })
         .await
     }
@@ -53,7 +54,7 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; `NoCluster`.
     pub async fn moves(&self) -> Result<Vec<PartitionMove>, BrokerError> {
         self.check_admin()?;
-        self.parts.shards.moves().await
+        node::moves(&self.parts.shards).await
     }
 
     /// Orders a partition to move to `shard`. The order survives every crash, and the nodes carry it out after this
@@ -72,7 +73,7 @@ impl Session {
         let topic = topic.to_owned();
         self.audited(change, |session| async move {
             session.check_admin()?;
-            session.parts.shards.order_move(&topic, partition, shard).await
+            node::order_move(&session.parts.shards, &topic, partition, shard).await
         })
         .await
     }
@@ -93,7 +94,7 @@ impl Session {
         let (topic, target) = (topic.to_owned(), target.map(str::to_owned));
         self.audited(change, |session| async move {
             session.check_admin()?;
-            session.parts.shards.abort_move(&topic, partition, target.as_deref()).await
+            node::abort_move(&session.parts.shards, &topic, partition, target.as_deref()).await
         })
         .await
     }
@@ -107,7 +108,7 @@ impl Session {
         let (change, topic) = (Change::new("cluster.spread", topic.unwrap_or("*")), topic.map(str::to_owned));
         self.audited(change, |session| async move {
             session.check_admin()?;
-            session.parts.shards.spread(topic.as_deref()).await
+            node::spread(&session.parts.shards, topic.as_deref()).await
         })
         .await
     }
@@ -119,6 +120,6 @@ impl Session {
     /// `ClusterRefuses` if no node would be left for the shards, or if a shard is to go to a node that is draining.
     pub async fn check_order(&self, order: Order) -> Result<(), BrokerError> {
         self.check_admin()?;
-        self.parts.shards.order(order, true).await
+        node::order(&self.parts.shards, order, true).await
     }
 }

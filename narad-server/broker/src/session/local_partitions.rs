@@ -4,7 +4,7 @@ use narad_core::identity::PartitionId;
 use narad_security::audit::Change;
 
 use super::Session;
-use crate::{BrokerError, cluster::LocalPartition};
+use crate::{BrokerError, cluster::LocalPartition, node};
 
 impl Session {
     /// Orders a partition of a `local` topic to move to `node`. The order survives every crash, and the nodes carry it
@@ -23,7 +23,7 @@ impl Session {
         let (topic, node) = (topic.to_owned(), node.to_owned());
         self.audited(change, |session| async move {
             session.check_admin()?;
-            session.parts.shards.order_move_to_node(&topic, partition, &node).await
+            node::order_move_to_node(&session.parts.shards, &topic, partition, &node).await
         })
         .await
     }
@@ -47,7 +47,7 @@ impl Session {
         };
         self.audited_with(change, describe, |session| async move {
             session.check_admin()?;
-            session.parts.shards.forget(node, accept_loss).await
+            node::forget(&session.parts.shards, node, accept_loss).await
         })
         .await
     }

@@ -14,7 +14,7 @@ use narad_security::{Caller, quotas::Exceeded};
 use tokio::time::{sleep, timeout};
 
 use super::{TopicEntry, Topics};
-use crate::{BrokerError, shard::PartitionReport};
+use crate::{BrokerError, node, shard::PartitionReport};
 
 /// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
 const DOUBT_PAUSE: Duration = Duration::from_secs(1);
@@ -246,7 +246,7 @@ impl Topics {
         let is_shared = change.settings.durability == Some(Durability::Shared);
         if is_shared && !entry.topic.nodes.is_empty() {
             // A move cannot switch while a change runs.
-            Box::pin(self.shards.share(&entry.topic)).await?;
+            Box::pin(node::share(&self.shards, &entry.topic)).await?;
         }
         self.change(|topics| async move {
             let topic = &entry.topic;

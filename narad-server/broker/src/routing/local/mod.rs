@@ -7,21 +7,11 @@
 //! Only `forget` takes partitions from a local shard that is not there. They then move without their messages. A shard
 //! that was forgotten stays closed for as long as one of its topics exists, and none of its files is removed meanwhile.
 //!
-//! | file | what it does |
-//! | --- | --- |
-//! | `own.rs` | finds, opens and closes the local shards of this process |
-//! | `places.rs` | names the node of a local shard, and chooses shards for partitions |
-//! | `proof.rs` | keeps a shard that was forgotten, or a copy of a shard, from accepting messages |
-//! | `orders.rs` | moves a partition to a node, makes a topic shared, and forgets a node |
-//! | `plan.rs` | at the leader: empties the shards that are drained or forgotten |
+//! `places.rs` names the node of a local shard, and chooses shards for partitions. `proof.rs` keeps a shard that was
+//! forgotten, or a copy of a shard, from accepting messages. `node/local/` opens, empties and forgets local shards.
 
-mod orders;
-mod own;
 mod places;
-mod plan;
 mod proof;
 
-pub(super) use self::{
-    own::{LocalShards, in_use},
-    proof::Version,
-};
+pub(crate) use self::places::{Known, Loads, LocalShards, in_use};
+pub(super) use self::proof::Version;

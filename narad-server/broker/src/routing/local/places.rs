@@ -1,24 +1,47 @@
 //! Names the node of a local shard, and chooses shards for the partitions of local topics.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use narad_core::identity::PartitionId;
 use narad_meta::{LocalPlace, Topic, is_local_shard};
+use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::{
     BrokerError,
     cluster::{LocalPartition, Member, Obstacle, View},
-    routing::{Shards, moves::planned_places},
+    routing::{Shards, planned_places},
 };
 
-pub(super) const NO_RECEIVER: &str = "no node takes local partitions now";
+const NO_RECEIVER: &str = "no node takes local partitions now";
+
+/// What a process keeps about local shards.
+#[derive(Default)]
+pub(crate) struct LocalShards {
+    /// What the topics know of local shards, with the version of the metadata.
+    known: tokio::sync::Mutex<Option<(u64, Arc<Known>)>>,
+    /// The membership in which this node has last caught up with the leader.
+    pub(super) confirmed: Mutex<Option<i64>>,
+    /// Why local shards of this node are not served.
+    pub(crate) troubles: Mutex<Vec<String>>,
+    /// True once no local shard opens any more.
+    pub(crate) is_stopped: watch::Sender<bool>,
+}
+
+/// Returns the local shards that have partitions.
+pub(crate) fn in_use(topics: &[Topic]) -> BTreeSet<u32> {
+    topics.iter().flat_map(Topic::local_partitions).map(|(_, shard)| shard).collect()
+}
 
 /// What all topics together know of local shards.
 #[derive(Default)]
-pub(super) struct Known(BTreeMap<u32, LocalPlace>);
+pub(crate) struct Known(BTreeMap<u32, LocalPlace>);
 
 impl Known {
-    pub(super) fn of(topics: &[Topic]) -> Self {
+    pub(crate) fn of(topics: &[Topic]) -> Self {
         let mut all = BTreeMap::new();
         for (&shard, place) in topics.iter().flat_map(|topic| &topic.nodes) {
             all.entry(shard).or_insert_with(|| place.clone()).is_forgotten |= place.is_forgotten;
@@ -26,21 +49,21 @@ impl Known {
         Self(all)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the node that had `shard` last.
-    pub(super) fn node(&self, shard: u32) -> Option<&Arc<str>> {
+    pub(crate) fn node(&self, shard: u32) -> Option<&Arc<str>> {
         self.0.get(&shard).map(|place| &place.node)
     }
 
-    pub(super) fn is_forgotten(&self, shard: u32) -> bool {
+    pub(crate) fn is_forgotten(&self, shard: u32) -> bool {
         self.0.get(&shard).is_some_and(|place| place.is_forgotten)
     }
 
     /// Returns one local shard of each node that takes partitions, with the node's name.
-    pub(super) fn receivers(&self, view: &View) -> BTreeMap<u32, Arc<str>> {
+    pub(crate) fn receivers(&self, view: &View) -> BTreeMap<u32, Arc<str>> {
         let willing =
             view.local_shards.iter().filter(|(shard, one)| one.is_willing && !self.is_forgotten(**shard));
         let by_node: BTreeMap<_, _> = willing.map(|(&shard, one)| (&one.node, shard)).collect();
@@ -49,10 +72,10 @@ impl Known {
 }
 
 /// The shards that can take partitions, each with the number that it has once all moves are finished.
-pub(super) struct Loads(BTreeMap<u32, u64>);
+pub(crate) struct Loads(BTreeMap<u32, u64>);
 
 impl Loads {
-    pub(super) fn of(shards: impl IntoIterator<Item = u32>, topics: &[Topic]) -> Self {
+    pub(crate) fn of(shards: impl IntoIterator<Item = u32>, topics: &[Topic]) -> Self {
         let mut loads: BTreeMap<u32, u64> = shards.into_iter().map(|shard| (shard, 0)).collect();
         for place in topics.iter().flat_map(planned_places) {
             loads.entry(place).and_modify(|load| *load += 1);
@@ -62,7 +85,7 @@ impl Loads {
 
     /// Chooses the next shard of a partition, and notes it in the `planned` places of its topic. A topic that was
     /// created in one shard stays together. Others go where they have the fewest partitions.
-    pub(super) fn choose(
+    pub(crate) fn choose(
         &mut self,
         topic: &Topic,
         planned: &mut [u32],
@@ -81,7 +104,7 @@ impl Loads {
 
 impl Shards {
     /// Returns what the current metadata know of local shards.
-    pub(super) async fn known(&self) -> Result<Arc<Known>, BrokerError> {
+    pub(crate) async fn known(&self) -> Result<Arc<Known>, BrokerError> {
         let mut cached = self.local.known.lock().await;
         let version = self.version();
         if let Some((_, known)) = cached.as_ref().filter(|(read_at, _)| *read_at == version) {
@@ -124,7 +147,7 @@ impl Shards {
     }
 
     /// Returns the error for a shard that has not answered, because of `why`.
-    pub(in crate::routing) async fn away(&self, shard: u32, why: &str) -> BrokerError {
+    pub(crate) async fn away(&self, shard: u32, why: &str) -> BrokerError {
         if !is_local_shard(shard) {
             return BrokerError::Away(format!("shard {shard} is away: {why}"));
         }
@@ -147,7 +170,7 @@ impl Shards {
 
 impl View {
     /// Returns the local partitions of `topics`, except those that were given up.
-    pub(in crate::routing) fn local_partitions(&self, topics: &[Topic]) -> Vec<LocalPartition> {
+    pub(crate) fn local_partitions(&self, topics: &[Topic]) -> Vec<LocalPartition> {
         let known = Known::of(topics);
         let has_receiver = !known.receivers(self).is_empty();
         let describe = |topic: &Topic, (partition, shard): (PartitionId, u32)| {

@@ -39,7 +39,7 @@ impl At {
 
 impl Shards {
     /// Fails unless it is certain that `shard` was not forgotten before this call. Boxed, because it makes a call itself.
-    pub(super) fn check_not_forgotten(
+    pub(crate) fn check_not_forgotten(
         self: &Arc<Self>,
         shard: u32,
     ) -> BoxFuture<'_, Result<(), BrokerError>> {

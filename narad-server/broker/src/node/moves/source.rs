@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::{sync::oneshot, time::timeout};
 
-use super::pause::{Attempt, Pause, ended, on_files, while_owned};
+use super::pause::{Attempt, Pause, ended, on_files, served_in, while_owned};
 use crate::{
     BrokerError,
-    routing::call::{At, Call, HAND_OVER, TopicRef},
+    routing::{At, Call, HAND_OVER, TopicRef},
     shard::{Hosted, Listed},
 };
 
@@ -28,7 +28,7 @@ pub(super) fn hash(bytes: &[u8]) -> Hash {
 
 /// The files of a partition at one owner of its shard.
 #[derive(Serialize, Deserialize)]
-pub(in crate::routing) struct Listing {
+pub(in crate::node) struct Listing {
     pub(super) tenure: u64,
     pub(super) files: Vec<Listed>,
 }
@@ -41,7 +41,7 @@ async fn list(at: &At, topic: &TopicRef, partition: PartitionId) -> Result<Listi
 
 /// Lists the files of a partition that is served. Fails if it could not leave now.
 #[derive(Serialize, Deserialize)]
-pub(in crate::routing) struct ListFiles {
+pub(in crate::node) struct ListFiles {
     pub(super) topic: TopicRef,
     pub(super) partition: PartitionId,
 }
@@ -59,7 +59,7 @@ impl Call for ListFiles {
 
 /// Returns a chunk of a listed file with its hash, unless that is `known`.
 #[derive(Serialize, Deserialize)]
-pub(in crate::routing) struct ReadFile {
+pub(in crate::node) struct ReadFile {
     pub(super) topic: TopicRef,
     pub(super) tenure: u64,
     pub(super) name: String,
@@ -90,14 +90,14 @@ impl Call for ReadFile {
 
 /// Closes the shard until the attempt has ended, and lists the partition's final files.
 #[derive(Serialize, Deserialize)]
-pub(in crate::routing) struct Freeze {
+pub(in crate::node) struct Freeze {
     pub(super) attempt: Attempt,
     pub(super) partition: PartitionId,
 }
 
 /// A partition whose files no longer change.
 #[derive(Serialize, Deserialize)]
-pub(in crate::routing) struct Frozen {
+pub(in crate::node) struct Frozen {
     pub(super) listing: Listing,
     pub(super) has_default_group: bool,
 }
@@ -141,7 +141,7 @@ impl Freeze {
         }
         // The last move may still be opening the shard.
         drop(timeout(LONGEST_PAUSE, at.served.tenure.turn.lock()).await);
-        let at = At { served: at.shards.served_in(number, &at.served.tenure)?, ..at };
+        let at = At { served: served_in(&at.shards, number, &at.served.tenure)?, ..at };
         let hosted = at.topic(&self.attempt.topic).await?;
         at.shard().check_may_leave(&hosted, self.partition).await?;
         let pause = Pause::begin(&at.shards, number, &at.served.tenure).await?;

@@ -17,7 +17,9 @@ mod pause;
 mod source;
 mod target;
 
+pub(crate) use self::orders::{abort_move, moves, order_move, spread};
 pub(super) use self::{
-    orders::planned_places,
+    pause::end_switches,
     source::{Freeze, ListFiles, ReadFile},
+    target::take_moves,
 };

@@ -8,17 +8,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     copy::Copy,
-    pause::{Attempt, Pause, ended, on_files, while_owned},
+    pause::{Attempt, Pause, ended, on_files, served_in, while_owned},
     source::{CHUNK, Freeze, Frozen, LONGEST_PAUSE, ListFiles},
 };
 use crate::{
     BrokerError,
-    routing::{
-        Shards,
-        call::{HAND_OVER, TopicRef},
-        holds::Lock,
-        served::{Served, Tenure},
-    },
+    routing::{HAND_OVER, Lock, Served, Shards, Tenure, TopicRef},
     shard::{Hosted, ShardFiles},
 };
 
@@ -51,12 +46,10 @@ struct Tried {
     due: Instant,
 }
 
-impl Shards {
-    /// Begins to carry out the moves to a shard that this node has opened.
-    pub(in crate::routing) fn take_moves(self: &Arc<Self>, number: u32, served: &Served) {
-        let (tenure, files) = (Arc::clone(&served.tenure), served.shard.files());
-        tokio::spawn(Target { shards: Arc::clone(self), number, tenure, files, tried: HashMap::new() }.run());
-    }
+/// Begins to carry out the moves to a shard that this node has opened.
+pub(in crate::node) fn take_moves(shards: &Arc<Shards>, number: u32, served: &Served) {
+    let (tenure, files) = (Arc::clone(&served.tenure), served.shard.files());
+    tokio::spawn(Target { shards: Arc::clone(shards), number, tenure, files, tried: HashMap::new() }.run());
 }
 
 impl Target {
@@ -161,7 +154,7 @@ impl Job<'_> {
                 caught_up = self.catch_up(copy) => caught_up?,
                 cancelled = self.until_cancelled() => cancelled?,
             }
-            shards.served_in(*number, tenure)?.check_no_backup()?;
+            served_in(shards, *number, tenure)?.check_no_backup()?;
             // No backup begins from now on, no other move switches, and no group or child looks for its start.
             let held = shards.hold_at_leader(Lock::NoChanges).await?;
             self.attempt.step(&shards.meta, MoveStep::Switch { attempt: self.attempt.number }).await?;

@@ -9,35 +9,36 @@ use std::{
 
 use narad_meta::{LocalStep, Move, MoveState, MoveStep, Topic, is_local_shard};
 
-use super::places::{Known, Loads};
 use crate::{
     BrokerError,
     cluster::View,
-    routing::{Shards, moves::planned_places},
+    routing::{
+        Shards,
+        local::{Known, Loads},
+        planned_places,
+    },
 };
 
-impl Shards {
-    /// Takes the next steps, if this node is the leader.
-    pub(super) async fn empty_local_shards(&self) -> Result<(), BrokerError> {
-        let view =
-            self.view().filter(|view| view.owner(0).is_some_and(|leader| *leader.id == *self.node_id()));
-        match view {
-            Some(view) if !self.known().await?.is_empty() => self.take_next_steps(&view).await,
-            _ => Ok(()),
-        }
+/// Takes the next steps, if this node is the leader.
+pub(super) async fn empty_local_shards(shards: &Shards) -> Result<(), BrokerError> {
+    let view =
+        shards.view().filter(|view| view.owner(0).is_some_and(|leader| *leader.id == *shards.node_id()));
+    match view {
+        Some(view) if !shards.known().await?.is_empty() => take_next_steps(shards, &view).await,
+        _ => Ok(()),
     }
+}
 
-    pub(super) async fn take_next_steps(&self, view: &View) -> Result<(), BrokerError> {
-        let topics = self.meta.all_topics().await?;
-        let mut plan = Plan::new(view, &topics);
-        for topic in &topics {
-            for step in [repairs(view, topic), plan.orders(topic)].concat() {
-                // A step is refused if the metadata have changed, which starts the next round.
-                self.meta.step_move(&topic.name, topic.id, step).await?;
-            }
+pub(super) async fn take_next_steps(shards: &Shards, view: &View) -> Result<(), BrokerError> {
+    let topics = shards.meta.all_topics().await?;
+    let mut plan = Plan::new(view, &topics);
+    for topic in &topics {
+        for step in [repairs(view, topic), plan.orders(topic)].concat() {
+            // A step is refused if the metadata have changed, which starts the next round.
+            shards.meta.step_move(&topic.name, topic.id, step).await?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns the steps that note new names of nodes, and end the attempts of targets that are away. No other node takes

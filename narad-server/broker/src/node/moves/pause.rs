@@ -11,11 +11,7 @@ use tokio::{
 
 use crate::{
     BrokerError,
-    routing::{
-        Shards,
-        call::{HAND_OVER, RETRY, TopicRef},
-        served::{COPIES_WAIT, Served, Tenure},
-    },
+    routing::{COPIES_WAIT, HAND_OVER, RETRY, Served, Shards, Tenure, TopicRef},
     shard::{Metadata, ShardFiles},
     tasks::blocking,
 };
@@ -101,7 +97,7 @@ impl Pause {
     ) -> Result<Self, BrokerError> {
         let turn = timeout(HAND_OVER, Arc::clone(&tenure.turn).lock_owned()).await;
         let turn = turn.map_err(|_| BrokerError::Away(format!("another move pauses shard {number}")))?;
-        let served = shards.served_in(number, tenure)?;
+        let served = served_in(shards, number, tenure)?;
         served.check_no_backup()?;
         served.shard.stop_copies(COPIES_WAIT).await;
         Ok(Self { served, shards: Arc::clone(shards), number, _turn: turn })
@@ -156,43 +152,29 @@ impl Pause {
     }
 }
 
-impl Served {
-    /// Fails while a backup needs the shard to stay open.
-    pub(super) fn check_no_backup(&self) -> Result<(), BrokerError> {
-        if self.locks.keeps_copies_out() || Arc::strong_count(&self.tenure.backups) > 1 {
-            return Err(BrokerError::ClusterRefuses("a backup is being written".to_owned()));
-        }
-        Ok(())
-    }
+/// Returns the current opening of a shard, if this node has owned it without a break.
+pub(super) fn served_in(shards: &Shards, number: u32, tenure: &Tenure) -> Result<Arc<Served>, BrokerError> {
+    let served = shards.served.borrow().get(&number).filter(|served| served.tenure.id == tenure.id).cloned();
+    served.ok_or(BrokerError::ShuttingDown)
 }
 
-impl Shards {
-    /// Returns the current opening of a shard, if this node has owned it without a break.
-    pub(super) fn served_in(&self, number: u32, tenure: &Tenure) -> Result<Arc<Served>, BrokerError> {
-        let served =
-            self.served.borrow().get(&number).filter(|served| served.tenure.id == tenure.id).cloned();
-        served.ok_or(BrokerError::ShuttingDown)
-    }
-
-    /// Ends the switches from and to a shard that this node has fenced, and sets its old copies aside. The leader must
-    /// have confirmed `meta` since the fence.
-    pub(in crate::routing) async fn end_switches(
-        &self,
-        shard: u32,
-        meta: &Metadata,
-        files: &ShardFiles,
-    ) -> Result<(), BrokerError> {
-        for topic in meta.all_topics().await? {
-            for one in topic.moves.iter().filter(|one| one.state == MoveState::Switching) {
-                if [topic.shard_of(one.partition), one.to].contains(&shard) {
-                    let attempt = Attempt { topic: TopicRef::of(&topic), number: one.attempt };
-                    attempt.end(meta, &format!("shard {shard} has changed its owner")).await?;
-                }
+/// Ends the switches from and to a shard that this node has fenced, and sets its old copies aside. The leader must
+/// have confirmed `meta` since the fence.
+pub(in crate::node) async fn end_switches(
+    shard: u32,
+    meta: &Metadata,
+    files: &ShardFiles,
+) -> Result<(), BrokerError> {
+    for topic in meta.all_topics().await? {
+        for one in topic.moves.iter().filter(|one| one.state == MoveState::Switching) {
+            if [topic.shard_of(one.partition), one.to].contains(&shard) {
+                let attempt = Attempt { topic: TopicRef::of(&topic), number: one.attempt };
+                attempt.end(meta, &format!("shard {shard} has changed its owner")).await?;
             }
         }
-        set_aside_old_copies(files, meta.all_topics().await?, shard).await;
-        Ok(())
     }
+    set_aside_old_copies(files, meta.all_topics().await?, shard).await;
+    Ok(())
 }
 
 /// A failure is only logged: no store opens an old copy, and the next start tries again.

@@ -9,14 +9,15 @@ use std::{
 };
 
 use narad_core::disk::{Disk, DiskExt, if_there};
-use narad_meta::{FIRST_LOCAL_SHARD, Topic, is_local_shard};
+use narad_meta::{FIRST_LOCAL_SHARD, is_local_shard};
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 
-use super::places::Known;
+use super::plan::empty_local_shards;
 use crate::{
     BrokerError,
-    routing::{OpenDisk, Shards},
+    node::{Node, OpenDisk},
+    routing::local::Known,
     shard::{OtherShards, Role},
     tasks::blocking,
 };
@@ -26,42 +27,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The pause after a round that has left something to do.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What a process keeps about local shards.
+/// The local shards on this node's disk.
 #[derive(Default)]
-pub(in crate::routing) struct LocalShards {
-    /// What the topics know of local shards, with the version of the metadata.
-    pub(super) known: tokio::sync::Mutex<Option<(u64, Arc<Known>)>>,
-    /// The membership in which this node has last caught up with the leader.
-    pub(super) confirmed: Mutex<Option<i64>>,
-    /// The shards on this node's disk. True for those that have files.
+pub(in crate::node) struct OwnShards {
+    /// True for those that have files.
     found: Mutex<BTreeMap<u32, bool>>,
-    troubles: Mutex<Vec<String>>,
     /// Held while a shard opens or closes.
     turn: tokio::sync::Mutex<()>,
-    is_stopped: watch::Sender<bool>,
-}
-
-impl LocalShards {
-    /// Returns why local shards of this node are not served.
-    pub(in crate::routing) fn troubles(&self) -> Vec<String> {
-        self.troubles.lock().clone()
-    }
-
-    /// Waits until no local shard opens any more.
-    pub(in crate::routing) async fn stopped(&self) {
-        _ = self.is_stopped.subscribe().wait_for(|&is_stopped| is_stopped).await;
-    }
-
-    /// Ends the tasks. No local shard opens after this returns.
-    pub(in crate::routing) async fn stop(&self) {
-        self.is_stopped.send_replace(true);
-        drop(self.turn.lock().await);
-    }
-}
-
-/// Returns the local shards that have partitions.
-pub(in crate::routing) fn in_use(topics: &[Topic]) -> BTreeSet<u32> {
-    topics.iter().flat_map(Topic::local_partitions).map(|(_, shard)| shard).collect()
 }
 
 /// Returns the local shards in a data directory, and whether each has files.
@@ -77,22 +49,22 @@ fn find(disk: &dyn Disk, data_dir: &Path) -> io::Result<BTreeMap<u32, bool>> {
 }
 
 /// A single broker.
-impl Shards {
+impl Node {
     /// Opens those of `shards` that the data directory has, unless they were forgotten.
-    pub(in crate::routing) async fn open_local_shards(
+    pub(in crate::node) async fn open_local_shards(
         self: &Arc<Self>,
         shards: BTreeSet<u32>,
         open_disk: Option<OpenDisk<'_>>,
     ) -> Result<(), BrokerError> {
         for shard in shards {
-            let dir = self.dir_of(shard);
+            let dir = self.shards.dir_of(shard);
             let failed = |error| narad_core::Error::io("open", &dir, error);
             let disk = match open_disk {
                 Some(open_disk) => open_disk(shard, dir.clone()).await.map_err(failed)?,
-                None => Arc::clone(self.runtime.disk()),
+                None => Arc::clone(self.shards.runtime.disk()),
             };
             let is_here = if_there(disk.metadata(&dir)).map_err(failed)?.is_some();
-            if is_here && !self.known().await?.is_forgotten(shard) {
+            if is_here && !self.shards.known().await?.is_forgotten(shard) {
                 self.open_shard(shard, disk).await?;
             }
         }
@@ -101,18 +73,24 @@ impl Shards {
 }
 
 /// A node.
-impl Shards {
+impl Node {
     /// Announces the local shards on this node's disk. Creates one if there is none.
-    pub(in crate::routing) async fn find_local_shards(&self) -> Result<(), BrokerError> {
+    pub(in crate::node) async fn find_local_shards(&self) -> Result<(), BrokerError> {
         let found = self.on_disk(find).await?;
-        *self.local.found.lock() = found;
+        *self.own.found.lock() = found;
         self.announce(&Known::default()).await
     }
 
     /// Begins to serve the local shards of this node, and to empty those of others while it is the leader.
-    pub(in crate::routing) fn tend_local_shards(self: &Arc<Self>) {
-        self.after_each_change(|shards| async move { shards.serve_own().await });
-        self.after_each_change(|shards| async move { shards.empty_local_shards().await.map(|()| true) });
+    pub(in crate::node) fn tend_local_shards(self: &Arc<Self>) {
+        self.after_each_change(|node| async move { node.serve_own().await });
+        self.after_each_change(|node| async move { empty_local_shards(&node.shards).await.map(|()| true) });
+    }
+
+    /// Ends the tasks. No local shard opens after this returns.
+    pub(in crate::node) async fn stop_local_shards(&self) {
+        self.shards.local.is_stopped.send_replace(true);
+        drop(self.own.turn.lock().await);
     }
 
     /// Runs `round` now, after each change of the metadata or the view, and again unless it returns true.
@@ -120,14 +98,14 @@ impl Shards {
     where
         F: Future<Output = Result<bool, BrokerError>> + Send,
     {
-        let Some(mut view) = self.link.as_ref().map(|link| link.view.clone()) else { return };
-        let (shards, mut version) = (Arc::clone(self), self.meta_version.clone());
-        let mut is_stopped = self.local.is_stopped.subscribe();
+        let Some(mut view) = self.shards.link.as_ref().map(|link| link.view.clone()) else { return };
+        let (node, mut version) = (Arc::clone(self), self.shards.meta_version.clone());
+        let mut is_stopped = self.shards.local.is_stopped.subscribe();
         tokio::spawn(async move {
             while !*is_stopped.borrow_and_update() {
                 version.mark_unchanged();
                 view.mark_unchanged();
-                let running = Box::pin(round(Arc::clone(&shards)));
+                let running = Box::pin(round(Arc::clone(&node)));
                 let is_done = running.await.unwrap_or_else(|error| {
                     tracing::debug!(%error, "the work on local shards waits");
                     false
@@ -146,10 +124,10 @@ impl Shards {
     /// Opens the shards that are needed, and closes those that were forgotten. Returns true if nothing is amiss. An empty
     /// shard stays closed until a topic names it, so a cluster without local topics has no threads and files for them.
     async fn serve_own(self: &Arc<Self>) -> Result<bool, BrokerError> {
-        let (known, found) = (self.known().await?, self.local.found.lock().clone());
+        let (known, found) = (self.shards.known().await?, self.own.found.lock().clone());
         let mut troubles = Vec::new();
         for (shard, has_files) in found {
-            let dir = self.dir_of(shard);
+            let dir = self.shards.dir_of(shard);
             if known.is_forgotten(shard) {
                 if self.retire(shard).await {
                     troubles.push(format!(
@@ -167,7 +145,7 @@ impl Shards {
         }
         let announced = self.announce(&known).await;
         troubles.extend(announced.err().map(|error| format!("local partitions: {error}")));
-        let before = std::mem::replace(&mut *self.local.troubles.lock(), troubles.clone());
+        let before = std::mem::replace(&mut *self.shards.local.troubles.lock(), troubles.clone());
         for trouble in troubles.iter().filter(|trouble| !before.contains(trouble)) {
             tracing::error!(trouble, "a local shard is not served");
         }
@@ -175,45 +153,45 @@ impl Shards {
     }
 
     async fn open_own(self: &Arc<Self>, shard: u32) -> Result<(), BrokerError> {
-        if self.served.borrow().contains_key(&shard) {
+        if self.shards.served.borrow().contains_key(&shard) {
             return Ok(());
         }
         // The shard may have been forgotten, and its partitions may have moved, while this node was away.
-        Arc::clone(self).confirm_metadata().await?;
-        let turn = self.local.turn.lock().await;
-        if self.known().await?.is_forgotten(shard) || *self.local.is_stopped.borrow() {
+        Arc::clone(&self.shards).confirm_metadata().await?;
+        let turn = self.own.turn.lock().await;
+        if self.shards.known().await?.is_forgotten(shard) || *self.shards.local.is_stopped.borrow() {
             return Ok(());
         }
-        self.open_shard(shard, Arc::clone(self.runtime.disk())).await?;
+        self.open_shard(shard, Arc::clone(self.shards.runtime.disk())).await?;
         drop(turn);
         // After this, calls need no leader. If it fails, the first call asks again.
-        _ = self.check_not_forgotten(shard).await;
+        _ = self.shards.check_not_forgotten(shard).await;
         Ok(())
     }
 
     /// Closes a shard that was forgotten. Returns true while its directory is there.
     async fn retire(&self, shard: u32) -> bool {
-        let _turn = self.local.turn.lock().await;
+        let _turn = self.own.turn.lock().await;
         if let Err(error) = self.close_shard(shard, Duration::ZERO).await {
             tracing::warn!(shard, %error, "a local shard that was forgotten was not closed cleanly");
         }
         let is_there = self.on_disk(find).await.map_or(true, |found| found.contains_key(&shard));
-        self.local.found.lock().retain(|&other, _| is_there || other != shard);
+        self.own.found.lock().retain(|&other, _| is_there || other != shard);
         is_there
     }
 
     /// Tells the other nodes which shards this one has, except those that were forgotten. Creates one if none is left.
     async fn announce(&self, known: &Known) -> Result<(), BrokerError> {
-        let Some(link) = &self.link else { return Ok(()) };
-        let mut own: Vec<u32> = self.local.found.lock().keys().copied().collect();
+        let Some(link) = &self.shards.link else { return Ok(()) };
+        let mut own: Vec<u32> = self.own.found.lock().keys().copied().collect();
         own.retain(|&shard| !known.is_forgotten(shard));
         let mut created = Ok(());
         if own.is_empty() {
             let shard = rand::random_range(FIRST_LOCAL_SHARD..=u32::MAX);
-            let dir = self.dir_of(shard);
+            let dir = self.shards.dir_of(shard);
             created = self.on_disk(move |disk, _| disk.create_dir_all_durable(&dir).map(drop)).await;
             if created.is_ok() {
-                self.local.found.lock().insert(shard, false);
+                self.own.found.lock().insert(shard, false);
                 own.push(shard);
             }
         }
@@ -227,7 +205,7 @@ impl Shards {
         work: impl FnOnce(&dyn Disk, &Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, BrokerError> {
         let (disk, data_dir) =
-            (Arc::clone(self.runtime.disk()), self.common.settings.storage.data_dir.clone());
+            (Arc::clone(self.shards.runtime.disk()), self.shards.common.settings.storage.data_dir.clone());
         let failed = |data_dir: &Path, error| narad_core::Error::io("open", data_dir.join("shards"), error);
         Ok(blocking(move || work(&*disk, &data_dir).map_err(|error| failed(&data_dir, error))).await??)
     }

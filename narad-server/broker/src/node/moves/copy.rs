@@ -14,10 +14,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{
-        Shards,
-        call::{HAND_OVER, TopicRef},
-    },
+    routing::{HAND_OVER, Shards, TopicRef},
     shard::{Listed, ShardFiles},
 };
 

@@ -1,0 +1,146 @@
+//! The side of a node that its cluster drives: opens and closes shards, and answers the calls of other nodes.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use narad_core::disk::Disk;
+
+use super::{Node, moves, open::shards_in_use, status};
+use crate::{
+    BrokerError,
+    link::wire::{self, Header},
+    routing::{self, COPIES_WAIT, Call, CallBack, HAND_OVER, Served, Shards, calls},
+    shard::OtherShards,
+};
+
+/// How long a shard that is given away moves its backlog to the partitions. The next owner moves the rest.
+const BACKLOG: Duration = Duration::from_secs(1);
+
+/// Why a shard leaves a node.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leave {
+    /// Another node goes on with it at once.
+    HandOver,
+    /// Nobody goes on with it now.
+    Stop,
+    /// Another node has taken it over.
+    Lost,
+}
+
+/// The shards of a node.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct ShardHost(pub(crate) Arc<Node>);
+
+impl std::fmt::Debug for ShardHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("ShardHost").field(&self.0.shards.node_id()).finish()
+    }
+}
+
+impl ShardHost {
+    /// Returns the local directory of a shard.
+    pub fn dir_of(&self, shard: u32) -> PathBuf {
+        self.0.shards.dir_of(shard)
+    }
+
+    /// Serves a shard from `disk`, which must have fenced the last owner.
+    ///
+    /// # Errors
+    /// The leader is away, or the shard's files cannot be used. After `Invalid`, no retry helps.
+    pub async fn open(&self, shard: u32, disk: Arc<dyn Disk>) -> Result<(), BrokerError> {
+        if shard != 0 {
+            // The last owner may have stored messages of topics that the copy here does not know yet.
+            Arc::clone(&self.0.shards).confirm_metadata().await?;
+        }
+        self.0.open_shard(shard, disk).await
+    }
+
+    /// Stops serving a shard, and closes its files.
+    ///
+    /// # Errors
+    /// The final state could not be written. No acknowledged message is lost by that.
+    pub async fn close(&self, shard: u32, why: Leave) -> Result<(), BrokerError> {
+        if why == Leave::Lost {
+            return self.0.close_shard(shard, Duration::ZERO).await;
+        }
+        let served = self.0.shards.served.borrow().get(&shard).cloned();
+        if let Some(served) = served {
+            served.shard.stop_copies(COPIES_WAIT).await;
+        }
+        self.0.close_shard(shard, BACKLOG).await
+    }
+
+    /// Waits until this node has the metadata. Returns why it cannot serve some topics, if it cannot.
+    pub async fn joined(&self) -> Vec<BrokerError> {
+        self.0.shards.until_loaded().await;
+        let mut unserved = Vec::new();
+        let topics = self.0.shards.meta.all_topics().await.unwrap_or_default();
+        for topic in &topics {
+            let hosted = self.0.shards.home.topic(&topic.name).await.ok().flatten();
+            unserved.extend(hosted.and_then(|hosted| hosted.check_served().err()));
+        }
+        unserved.extend(self.0.shards.check_own_keys(&topics).await.err());
+        unserved
+    }
+
+    /// Begins to serve the local shards on this node's disk. No other member may have one of them.
+    pub fn serve_local_shards(&self) {
+        self.0.tend_local_shards();
+    }
+
+    /// Returns why the leader cannot call this node, if it says so.
+    pub async fn why_unreachable(&self) -> Option<String> {
+        self.0.shards.call(0, CallBack {}, HAND_OVER).await.ok().flatten()
+    }
+
+    /// Asks a random other member for its [`etcd_keys`](crate::cluster::Cluster::etcd_keys).
+    pub async fn etcd_keys_of_another(&self) -> Option<Bytes> {
+        status::etcd_keys_of_another(&self.0.shards).await
+    }
+
+    /// Returns how many shards the topics need, as far as this node knows them.
+    pub async fn shards_in_use(&self) -> u32 {
+        shards_in_use(&self.0.shards.meta).await
+    }
+
+    /// Returns each shard of the bucket that this node serves: its number, how many calls it has had here, and its partitions.
+    pub async fn loads(&self) -> Vec<(u32, u64, u64)> {
+        let Ok(topics) = self.0.shards.meta.all_topics().await else { return Vec::new() };
+        let load = |(&shard, served): (&u32, &Arc<Served>)| {
+            let partitions = topics.iter().map(|topic| topic.partitions_in(shard).count() as u64).sum();
+            (shard, served.tenure.call_count.load(Relaxed), partitions)
+        };
+        let served = self.0.shards.served.borrow().clone();
+        served.iter().filter(|(shard, _)| !narad_meta::is_local_shard(**shard)).map(load).collect()
+    }
+
+    /// Runs a call of another node, and returns the reply.
+    pub async fn answer(&self, request: Bytes) -> Bytes {
+        self.run_request(&request).await
+    }
+
+    fn run_request<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move {
+            let (header, arguments) = match wire::split_request(request) {
+                Ok(split) => split,
+                Err(error) => return wire::not_understood(error),
+            };
+            let shards = &self.0.shards;
+            let answer = routing::answer_named(shards, &header, arguments)
+                .or_else(|| answer_named(shards, &header, arguments));
+            match answer {
+                Some(answer) => answer.await,
+                None => wire::not_understood(wire::unreadable(format!("there is no call {}", header.call))),
+            }
+        })
+    }
+}
+
+calls!(moves::ListFiles, moves::ReadFile, moves::Freeze, status::Status, status::EtcdKeys);

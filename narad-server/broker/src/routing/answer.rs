@@ -1,0 +1,155 @@
+//! Answers the calls of other nodes, and lists those of this folder.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use narad_produce_log::spans;
+use tokio::time::sleep;
+use tracing::Instrument;
+
+use super::{
+    Shards,
+    call::{At, Call, CallBack, End},
+    changes, holds, keys, leases, local, metadata, queues, reads, reports,
+    served::Served,
+    settle, snapshots, writes,
+};
+use crate::{
+    BrokerError,
+    link::wire::{self, Header, Ping, Refusal, Reply},
+};
+
+/// How long a call waits for a shard that this node is opening.
+const OPENING: Duration = Duration::from_millis(500);
+
+impl Shards {
+    /// Runs a call of another node, and returns the reply.
+    pub(crate) async fn answer<C: Call>(self: &Arc<Self>, header: &Header, arguments: &[u8]) -> Bytes {
+        let Some(link) = &self.link else { return wire::not_understood(BrokerError::NoCluster) };
+        let run = async {
+            let served = self.served_soon(header.shard).await?;
+            if header.shard != Some(0) {
+                self.catch_up_with(header.version).await;
+            }
+            let call = match wire::read::<C>(arguments) {
+                Ok(call) => call,
+                Err(error) => return Some(Err(error.into())),
+            };
+            let _running = served.begin_call(call.needs_partitions())?;
+            let from = Some(header.from.as_str().into());
+            let at =
+                At { shards: Arc::clone(self), served: Arc::clone(&served), from, version: header.version };
+            Some(match at.moved_to(&call).await {
+                Some(shard) => Err(Refusal::Moved(shard)),
+                None if header.deadline.is_some_and(|time| link.clocks.has_passed(time)) => {
+                    Err(Refusal::Late)
+                }
+                None => at.run(call).await.map_err(|error| at.unless_behind(error).into()),
+            })
+        };
+        let span = header
+            .traceparent
+            .as_ref()
+            .map_or_else(tracing::Span::none, |parent| spans::call_of_node(C::NAME, &header.from, parent));
+        let outcome = run.instrument(span).await;
+        let owner = header
+            .shard
+            .filter(|_| outcome.is_none())
+            .and_then(|shard| Some(Arc::clone(&link.view.borrow().owner(shard)?.id)));
+        wire::reply(&Reply { version: self.version(), time: link.clocks.now(), outcome, owner })
+    }
+
+    /// Returns the shard that a call is for. Waits briefly if this node is opening it.
+    async fn served_soon(&self, shard: Option<u32>) -> Option<Arc<Served>> {
+        let Some(shard) = shard else { return Some(Arc::clone(&self.at_home)) };
+        let (mut served, mut view) = (self.served.subscribe(), self.link.as_ref()?.view.clone());
+        let mut is_stopped = self.local.is_stopped.subscribe();
+        tokio::select! {
+            biased;
+            served = served.wait_for(|served| served.contains_key(&shard)) => served.ok()?.get(&shard).cloned(),
+            _ = view.wait_for(|view| view.owner(shard).is_none_or(|owner| *owner.id != *self.node_id())) => None,
+            // If the process ended under the call, its caller could not know that nothing was done.
+            _ = is_stopped.wait_for(|&is_stopped| is_stopped) => None,
+            () = sleep(OPENING) => None,
+        }
+    }
+}
+
+/// Implements [`Routed`](super::Routed) for each call, and defines `answer_named`.
+macro_rules! calls {
+    ($($call:ty),*) => {
+        $(impl $crate::routing::Routed for $call {
+            fn boxed(
+                self,
+                shards: &Arc<Shards>,
+                shard: u32,
+                patience: Duration,
+            ) -> BoxFuture<'_, Result<Self::Answer, BrokerError>> {
+                Box::pin(shards.call_unboxed(shard, self, patience))
+            }
+        })*
+
+        /// Answers the call that `header` names. Returns `None` if this list does not have it.
+        pub(crate) fn answer_named<'a>(
+            shards: &'a Arc<Shards>,
+            header: &'a Header,
+            arguments: &'a [u8],
+        ) -> Option<BoxFuture<'a, Bytes>> {
+            match &*header.call {
+                $(<$call>::NAME => Some(Box::pin(shards.answer::<$call>(header, arguments))),)*
+                _ => None,
+            }
+        }
+    };
+}
+pub(crate) use calls;
+
+calls!(
+    End,
+    Ping,
+    CallBack,
+    writes::Store,
+    writes::Append,
+    writes::IsStored,
+    writes::WantRoom,
+    leases::Lease,
+    leases::Pick,
+    settle::SettleAll,
+    settle::Reject,
+    queues::StoreOnce,
+    queues::IsRepeat,
+    queues::AmendAll,
+    queues::Purge,
+    queues::Count,
+    queues::MoveDead,
+    queues::PrepareReceive,
+    reads::Read,
+    reads::ReadMany,
+    reads::FindTime,
+    reads::Arrive,
+    reads::EndOf,
+    reads::Starts,
+    changes::CatchUp,
+    changes::CheckPlugins,
+    changes::CheckKeys,
+    changes::Prepare,
+    changes::AcceptLoss,
+    changes::RemoveFiles,
+    holds::Hold,
+    holds::StillHolds,
+    keys::EncodeProbe,
+    keys::DecodeProbes,
+    local::Version,
+    metadata::Fetch,
+    metadata::Change,
+    metadata::Confirm,
+    reports::Stats,
+    reports::LastUse,
+    reports::Lags,
+    reports::StoredBytes,
+    reports::Totals,
+    snapshots::BeginPart,
+    snapshots::IsHeld,
+    snapshots::AwaitPart
+);
