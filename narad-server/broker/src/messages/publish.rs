@@ -1,7 +1,5 @@
 //! Produces messages for a front end that has headers of its own, or that must not store a message twice.
 
-use std::collections::BTreeMap;
-
 use narad_core::format::Headers;
 use narad_produce_log::Staged;
 use narad_queue::headers::OF_FRONT_END;
@@ -13,7 +11,7 @@ use super::{
     produce::write,
     quotas::{count_refusal, wait_for_original},
 };
-use crate::{BrokerError, shard::Once, topics::TopicEntry};
+use crate::{BrokerError, routing::by_partition, shard::Once, topics::TopicEntry};
 
 /// The most bytes of a payload and all headers together.
 const MAX_BYTES: usize = MAX_PAYLOAD_BYTES + MAX_HEADER_BYTES;
@@ -137,23 +135,19 @@ impl Messages {
         staged: Vec<Staged>,
         names: Vec<Option<Once>>,
     ) -> Result<Vec<Option<u128>>, BrokerError> {
-        let mut parts: BTreeMap<_, (Vec<usize>, Vec<Staged>)> = BTreeMap::new();
-        for (index, one) in staged.into_iter().enumerate() {
-            parts.entry(one.partition).or_default().extend([(index, one)]);
-        }
         let mut marks = Vec::with_capacity(names.len());
-        for (indexes, staged) in parts.into_values() {
-            let names = indexes.iter().map(|&index| names.get(index).copied().flatten()).collect();
+        let (parts, positions) = by_partition(staged.into_iter().zip(names), |(one, _)| one.partition);
+        for (_, part) in parts {
+            let (staged, names) = part.into_iter().unzip();
             match self.publish_part(entry, staged, names).await {
-                Ok(of_part) => marks.extend(indexes.into_iter().zip(of_part)),
+                Ok(of_part) => marks.extend(of_part),
                 Err(error) if marks.is_empty() => return Err(error),
                 Err(error) => {
                     return Err(BrokerError::InDoubt(format!("only a part of the batch is stored: {error}")));
                 }
             }
         }
-        marks.sort_unstable();
-        Ok(marks.into_iter().map(|(_, mark)| mark).collect())
+        Ok(positions.restore(marks))
     }
 
     /// Stores messages for one partition.

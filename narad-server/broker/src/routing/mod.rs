@@ -23,6 +23,7 @@ mod served;
 mod settle;
 mod shards;
 mod snapshots;
+mod split;
 mod writes;
 
 pub(crate) use self::{
@@ -34,5 +35,6 @@ pub(crate) use self::{
     reports::{Counts, TopicTotals},
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
+    split::by_partition,
     writes::Origin,
 };

@@ -1,6 +1,6 @@
 //! Takes the calls of queue protocols to their shards: messages that are stored once, amends, purges and counts.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
@@ -9,7 +9,7 @@ use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Origin, Shards,
+    Origin, Shards, by_partition,
     call::{At, Call, HAND_OVER, TopicRef},
     leases::Queue,
     writes::admit,
@@ -66,21 +66,16 @@ impl Shards {
         proof: Proof,
     ) -> BoxFuture<'a, Result<Vec<Amended>, BrokerError>> {
         Box::pin(async move {
-            let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
-            for (index, &(receipt, how)) in changes.iter().enumerate() {
-                parts
-                    .entry(hosted.check_partition(receipt.partition)?)
-                    .or_default()
-                    .extend([(index, (receipt, how))]);
+            for (receipt, _) in changes {
+                hosted.check_partition(receipt.partition)?;
             }
+            let (parts, positions) = by_partition(changes.iter().copied(), |(receipt, _)| receipt.partition);
             let mut outcomes = Vec::with_capacity(changes.len());
-            for (partition, (indexes, changes)) in parts {
-                let shard = hosted.topic.shard_of(partition);
+            for (partition, changes) in parts {
                 let call = AmendAll { queue: Queue::of(hosted, group), changes, proof };
-                outcomes.extend(indexes.into_iter().zip(self.call(shard, call, HAND_OVER).await?));
+                outcomes.extend(self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await?);
             }
-            outcomes.sort_unstable_by_key(|&(index, _)| index);
-            Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+            Ok(positions.restore(outcomes))
         })
     }
 

@@ -1,11 +1,7 @@
 //! Settles and rejects leases at their shards. With several shards, a call has the leases of one partition, so that it
 //! can follow a move.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter::zip,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, iter::zip, sync::Arc};
 
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::identity::PartitionId;
@@ -13,7 +9,7 @@ use narad_queue::leases::{Receipt, Settle};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Shards,
+    Shards, by_partition,
     call::{At, Call, HAND_OVER, Routed, TopicRef},
     leases::Queue,
 };
@@ -78,17 +74,16 @@ impl Shards {
         how: Settle,
     ) -> BoxFuture<'a, Outcomes> {
         Box::pin(async move {
-            let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<Receipt>)> = BTreeMap::new();
-            for (index, &receipt) in receipts.iter().enumerate() {
-                parts.entry(receipt.partition).or_default().extend([(index, receipt)]);
-            }
-            let calls = parts.into_values().map(|(indexes, receipts)| async move {
-                let call = SettleAll { queue: Queue::of(hosted, group), receipts, how };
-                zip(self.call_for_leases(hosted, call, indexes.len()).await, indexes)
+            let (parts, positions) = by_partition(receipts.iter().copied(), |receipt| receipt.partition);
+            let calls = parts.into_iter().map(|(_, receipts)| {
+                let count = receipts.len();
+                self.call_for_leases(
+                    hosted,
+                    SettleAll { queue: Queue::of(hosted, group), receipts, how },
+                    count,
+                )
             });
-            let mut outcomes: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
-            outcomes.sort_unstable_by_key(|&(_, index)| index);
-            outcomes.into_iter().map(|(outcome, _)| outcome).collect()
+            positions.restore(join_all(calls).await.into_iter().flatten())
         })
     }
 
