@@ -189,7 +189,7 @@ impl Broker {
     /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted, and
     /// leases can still be settled. Those that are open at the [`close`](Self::close) go on after the next start.
     pub fn stop_consumes(&self) {
-        self.0.shards.home.stop_consumes();
+        self.0.node.stop_consumes();
     }
 
     /// Closes the broker: first consumes, then the copies to children and dead-letter topics, then the produce log, then

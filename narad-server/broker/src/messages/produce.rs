@@ -15,7 +15,7 @@ use tracing::Instrument;
 use super::{Message, MessageList, Messages, Payer, quotas::wait_for_original};
 use crate::{
     BrokerError,
-    routing::Origin,
+    routing::{KeyState, Origin},
     shard::{FirstRun, IdempotencyKey},
     tasks::{run_to_completion, within},
     topics::TopicEntry,
@@ -38,11 +38,7 @@ impl Messages {
         let (staged, turn) = self.stage(&entry, messages, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         self.admit(&entry, &staged, payer).await.inspect_err(refused)?;
-        if !self.shards.is_direct(&entry.hosted) {
-            return self.write_to_shards(&entry, staged, None, Origin::Producer).await.inspect_err(refused);
-        }
-        let first_runs = first_run.map_or_else(Vec::new, |first_run| vec![*first_run]);
-        write(&entry, staged, |staged| self.shards.home.store(&entry.hosted, staged, first_runs), |()| true)
+        write(&entry, staged, |staged| self.shards.produce(&entry.hosted, staged, first_run), |()| true)
             .await
             .inspect_err(refused)
     }
@@ -59,11 +55,10 @@ impl Messages {
         Box::pin(async move {
             let work = async {
                 let entry = self.topics.get(topic).await?;
-                if !self.shards.is_direct(&entry.hosted) {
-                    return self.produce_parts_once(&entry, messages, payer, key).await;
-                }
-                let Some(first_run) = self.shards.home.first_run(&entry.hosted, key).await? else {
-                    return Ok(());
+                let first_run = match self.shards.claim_key(&entry.hosted, key).await? {
+                    KeyState::Stored => return Ok(()),
+                    KeyState::Claimed(first_run) => first_run,
+                    KeyState::PerShard => return self.produce_parts_once(&entry, messages, payer, key).await,
                 };
                 let (this, payer) = (Arc::clone(self), payer.clone());
                 run_to_completion(async move {
@@ -72,7 +67,7 @@ impl Messages {
                 .await
             };
             // It can wait for a bucket twice: before it stores the messages, and after.
-            within(self.shards.home.patience().map(|patience| patience * 2), work).await?
+            within(self.shards.patience().map(|patience| patience * 2), work).await?
         })
     }
 
@@ -106,17 +101,15 @@ impl Messages {
         self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
     }
 
-    fn write_to_shards<'a>(
-        &'a self,
-        entry: &'a TopicEntry,
+    async fn write_to_shards(
+        &self,
+        entry: &TopicEntry,
         staged: Vec<Staged>,
-        key: Option<&'a IdempotencyKey>,
+        key: Option<&IdempotencyKey>,
         origin: Origin,
-    ) -> BoxFuture<'a, Result<(), BrokerError>> {
-        Box::pin(async move {
-            let store = |staged| self.shards.store(&entry.hosted, staged, key, origin);
-            write(entry, staged, store, |&is_new| is_new).await.map(drop)
-        })
+    ) -> Result<(), BrokerError> {
+        let store = |staged| self.shards.store(&entry.hosted, staged, key, origin);
+        write(entry, staged, store, |&is_new| is_new).await.map(drop)
     }
 
     /// Like [`produce`](Self::produce) for one partition, but waits until the messages are in it. Returns their offsets.
@@ -169,14 +162,12 @@ impl Messages {
         staged: &[Staged],
         payer: &Payer,
     ) -> Result<(), BrokerError> {
-        // Other shards make these two checks when the messages arrive.
-        let home = &self.shards.home;
-        let present = home.check_present(&entry.hosted, staged).await;
+        let present = self.shards.check_present(&entry.hosted, staged).await;
         present.inspect_err(|_| entry.life.reject("unserved", staged.len() as u64))?;
         if let Some((index, refusal)) = self.topics.schemas.refusal(entry, staged).await? {
             return Err(refusal.at(index));
         }
-        home.check_room_to_wait(&entry.hosted, staged)?;
+        self.shards.check_room_to_wait(&entry.hosted, staged)?;
         self.count_against_quotas(entry, staged, payer).await
     }
 

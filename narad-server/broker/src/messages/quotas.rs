@@ -93,7 +93,7 @@ impl Messages {
             }
             if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
                 let measure = async {
-                    let mut topics = self.shards.home.topics();
+                    let mut topics = self.shards.topics();
                     topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
                     self.shards.stored_bytes(topics).await
                 };

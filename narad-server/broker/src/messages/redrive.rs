@@ -238,7 +238,7 @@ impl Messages {
             redrive.missing.insert(name.to_owned());
             return None;
         };
-        let has_group = group.is_empty() || self.shards.home.group(&topic.hosted, group).is_some();
+        let has_group = group.is_empty() || self.shards.group(&topic.hosted, group).is_some();
         let is_possible = has_group && redrive.caller.may(Action::Produce, name);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
     }

@@ -130,8 +130,7 @@ impl Messages {
         let is_for_any_partition = match refusal {
             BrokerError::Quota(Exceeded::Waiting { .. }) => false,
             BrokerError::Quota(_) | BrokerError::Message { .. } => true,
-            // Another shard may have its own disk.
-            BrokerError::DiskFull | BrokerError::ReplicaAway => self.shards.is_direct(&entry.hosted),
+            BrokerError::DiskFull | BrokerError::ReplicaAway => self.shards.has_one_disk(&entry.hosted),
             _ => false,
         };
         if let Some(turn) = turn.filter(|_| is_for_any_partition) {
@@ -165,7 +164,7 @@ impl Messages {
         }
         if let Some(at_ms) = deliver_at {
             let due = match *deliver {
-                Some(DeliverTime::After(pause)) => Some(self.shards.home.due_after(pause)),
+                Some(DeliverTime::After(pause)) => Some(self.shards.due_after(pause)),
                 _ => None,
             };
             *headers = headers::with_delivery(headers, at_ms, due);

@@ -148,11 +148,16 @@ impl Node {
         })
     }
 
+    /// Answers the consumes that wait in this process, and refuses new ones.
+    pub(crate) fn stop_consumes(&self) {
+        self.shards.home.stop_consumes();
+    }
+
     /// Closes all shards. The metadata come last, because the others need them to the end.
     pub(crate) fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), BrokerError>> {
         Box::pin(async move {
             let begun = Instant::now();
-            self.shards.home.stop_consumes();
+            self.stop_consumes();
             join_all(self.shards.here().iter().map(|shard| shard.stop_copies(deadline / 2))).await;
             let deadline = deadline.saturating_sub(begun.elapsed());
             if self.shards.is_alone {

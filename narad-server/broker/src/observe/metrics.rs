@@ -66,7 +66,7 @@ impl Observer {
             for entry in &entries {
                 let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
                 let (groups, count) =
-                    (self.shards.home.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
+                    (self.shards.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
                 group_series::add(entry, groups, partitions, count, out);
             }
             if let Some((calls, metadata_age)) = self.shards.node_figures() {

@@ -10,6 +10,7 @@ mod changes;
 mod coordinators;
 mod gather;
 mod holds;
+mod home;
 mod keys;
 mod leases;
 pub(crate) mod local;
@@ -36,5 +37,5 @@ pub(crate) use self::{
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
     split::by_partition,
-    writes::Origin,
+    writes::{KeyState, Origin},
 };

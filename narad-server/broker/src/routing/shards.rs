@@ -24,6 +24,7 @@ use crate::{
 /// All shards of a broker.
 pub(crate) struct Shards {
     /// Looks topics up and stages messages. It is shard 0 of a single broker, and has no partitions on a node.
+    /// The layers above `node` use `home.rs` instead.
     pub(crate) home: Arc<Shard>,
     pub(crate) meta: Metadata,
     pub(crate) meta_version: watch::Receiver<u64>,
@@ -125,7 +126,7 @@ impl Shards {
     }
 
     /// Returns true if `home` has the whole topic, and no other shard has to know what happens to it.
-    pub(crate) fn is_direct(&self, hosted: &Hosted) -> bool {
+    pub(super) fn is_direct(&self, hosted: &Hosted) -> bool {
         self.is_alone && hosted.topic.places.is_empty()
     }
 

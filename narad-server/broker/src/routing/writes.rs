@@ -21,7 +21,7 @@ use super::{
 use crate::{
     BrokerError,
     link::wire::Ping,
-    shard::{Hosted, IdempotencyKey, Parcel},
+    shard::{FirstRun, Hosted, IdempotencyKey, Parcel},
     tasks::run_to_completion,
 };
 
@@ -37,30 +37,72 @@ pub(crate) enum Origin {
     Topic,
 }
 
+/// What is known of an idempotency key before its messages are staged.
+pub(crate) enum KeyState {
+    /// The messages of its request are stored already.
+    Stored,
+    /// It is new, and the caller has claimed it for [`Shards::produce`].
+    Claimed(Box<FirstRun>),
+    /// Each shard knows the key only for its own part. Pass it to [`Shards::store`].
+    PerShard,
+}
+
 impl Shards {
+    /// Stores a producer's messages, and the key of `first_run` with them. See [`store`](Self::store).
+    pub(crate) async fn produce(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+        first_run: Option<Box<FirstRun>>,
+    ) -> Result<(), BrokerError> {
+        if !self.is_direct(hosted) {
+            return self.store(hosted, staged, None, Origin::Producer).await.map(drop);
+        }
+        self.home.store(hosted, staged, first_run.map_or_else(Vec::new, |first_run| vec![*first_run])).await
+    }
+
+    /// Claims an idempotency key, if one shard has the whole topic. See [`crate::shard::Shard::first_run`].
+    pub(crate) async fn claim_key(
+        &self,
+        hosted: &Hosted,
+        key: &IdempotencyKey,
+    ) -> Result<KeyState, BrokerError> {
+        if !self.is_direct(hosted) {
+            return Ok(KeyState::PerShard);
+        }
+        Ok(self.home.first_run(hosted, key).await?.map_or(KeyState::Stored, KeyState::Claimed))
+    }
+
+    /// Returns true if a disk or a bucket that refuses one partition of the topic refuses all of them.
+    pub(crate) fn has_one_disk(&self, hosted: &Hosted) -> bool {
+        self.is_direct(hosted)
+    }
+
     /// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once. Returns
     /// false if all were stored before.
     ///
     /// # Errors
     /// `InDoubt` and `Unconfirmed` if some may be stored. After any other error, none is.
-    pub(crate) async fn store(
-        self: &Arc<Self>,
-        hosted: &Hosted,
+    pub(crate) fn store<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
         staged: Vec<Staged>,
-        key: Option<&IdempotencyKey>,
+        key: Option<&'a IdempotencyKey>,
         origin: Origin,
-    ) -> Result<bool, BrokerError> {
-        let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
-        let may_share = self.is_node() && key.is_none() && origin == Origin::Producer;
-        let target = may_share.then(|| Target::of(&hosted.topic, &staged, may_move)).flatten();
-        let mut parcels = self.home.pack(staged);
-        if let Some(target) = target {
-            match self.gather(&hosted.topic, target, parcels).await {
-                Outcome::Shared(stored) => return stored.map(|()| true),
-                Outcome::Alone(returned) => parcels = returned,
+    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
+        Box::pin(async move {
+            let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
+            let may_share = self.is_node() && key.is_none() && origin == Origin::Producer;
+            let target = may_share.then(|| Target::of(&hosted.topic, &staged, may_move)).flatten();
+            let mut parcels = self.home.pack(staged);
+            if let Some(target) = target {
+                match self.gather(&hosted.topic, target, parcels).await {
+                    Outcome::Shared(stored) => return stored.map(|()| true),
+                    Outcome::Alone(returned) => parcels = returned,
+                }
             }
-        }
-        self.store_parcels(&hosted.topic, parcels, key, origin, may_move).await
+            self.store_parcels(&hosted.topic, parcels, key, origin, may_move).await
+        })
     }
 
     pub(super) fn store_parcels<'a>(

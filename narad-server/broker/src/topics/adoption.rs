@@ -39,7 +39,7 @@ impl Topics {
                 // Its topic may just have been deleted. That delete would then end the adopted one too.
                 topics.deletes.ended(&topics.adoptable(name.clone()).await?.topic).await;
                 let directory = topics.adoptable(name).await?;
-                let record = topics.shards.home.restored_record(&directory).await?;
+                let record = topics.shards.restored_record(&directory).await?;
                 let settings = match &record {
                     Some(record) => record.complete(settings),
                     None => settings,
@@ -70,7 +70,7 @@ impl Topics {
         if self.shards.is_node() {
             return Err(BrokerError::ClusterRefuses("only a single broker adopts directories".to_owned()));
         }
-        self.shards.home.directories().await
+        self.shards.directories().await
     }
 
     /// Returns the directory called `name`, if it belongs to no topic and the name of its topic is free.
@@ -106,8 +106,7 @@ impl Topics {
         topic: Topic,
         record: Option<TopicRecord>,
     ) -> Result<Topic, BrokerError> {
-        let _held = self.shards.home.hold_retention(topic.id);
-        self.shards.home.adopt(directory, &topic).await?;
+        let _held = self.shards.adopt(directory, &topic).await?;
         let schema = record.as_ref().and_then(|record| record.schema.clone());
         // A group keeps its id, and does not expire right away, however long it was idle.
         let last_active_ms = self.runtime.clock().unix_ms();
@@ -119,7 +118,7 @@ impl Topics {
         let topic = self.meta.create_topic_with_groups(topic, schema, groups).await?;
         let entry = self.same(&topic).await?;
         self.shards.catch_up(&entry.hosted).await?;
-        self.shards.home.finish_adoption(&entry.hosted, record.is_some()).await?;
+        self.shards.finish_adoption(&entry.hosted, record.is_some()).await?;
         tracing::info!(topic = %topic.name, id = %topic.id, directory = %directory.entry, "adopted a directory");
         Ok(topic)
     }

@@ -95,7 +95,7 @@ impl Topics {
         if codec != topic.settings.codec.as_ref()
             || change.settings.partitions.is_some()
                 && self.shards.is_node()
-                && self.shards.home.encode_probe(codec.cloned()).await?.is_some()
+                && self.shards.encrypts(codec).await?
         {
             self.shards.check_keys(codec, Some(topic)).await?;
         }

@@ -99,7 +99,7 @@ impl Topics {
     /// `TopicName` when no topic can have that name, `NoTopic` when none has it.
     pub(crate) async fn get(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         if let Some(entry) = self.entries.get(name)
-            && self.shards.home.is_current(&entry.hosted)
+            && self.shards.is_current(&entry.hosted)
         {
             return Ok(Arc::clone(&entry));
         }
@@ -117,7 +117,7 @@ impl Topics {
 
     /// Returns every known topic, sorted by name: those found at the start and those used since.
     pub(crate) fn all(&self) -> Vec<Arc<TopicEntry>> {
-        self.shards.home.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
+        self.shards.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
     }
 
     /// Drops the counters and the compiled schema of a deleted topic.
@@ -142,11 +142,7 @@ impl Topics {
     fn ask_shard<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<TopicEntry>, BrokerError>> {
         Box::pin(async move {
             let before = self.entries.get(name).map(|entry| Arc::clone(&entry.topic));
-            if let Some(hosted) = self.shards.home.topic(name).await? {
-                if self.shards.is_node() {
-                    // Another node may have changed its groups.
-                    self.shards.home.keep_up(&hosted).await?;
-                }
+            if let Some(hosted) = self.shards.topic(name).await? {
                 return Ok(self.entry_of(hosted));
             }
             before.inspect(|deleted| self.forget(deleted));
