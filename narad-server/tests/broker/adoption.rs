@@ -1,10 +1,10 @@
-//! An interrupted adoption leaves the whole topic, or none.
+//! An adoption gives the whole topic, with its groups and leases. An interrupted one leaves that, or nothing.
 
 use narad_core::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{BrokerError, Consume, GivenSettings, GroupStart};
 use serde_json::json;
 
-use crate::simulated::{Simulated, hold, message, text, while_held};
+use crate::simulated::{SECOND, Simulated, hold, message, text, while_held};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_topic_is_never_without_its_groups() {
@@ -55,4 +55,22 @@ async fn the_directory_of_a_topic_that_is_being_deleted_is_not_adopted() {
 
     deleted.unwrap();
     assert!(matches!(adopted, Err(BrokerError::NoDirectory(_))), "{adopted:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_31_the_leases_of_an_adopted_topic_run_out_before_a_consumer_comes() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({"visibility_timeout_ms": 30_000})).await;
+    narad.put("t", message("leased")).await;
+    assert_eq!(narad.take("t", "").await.len(), 1);
+    let (stopped, _) = narad.stop().await;
+    let narad = Simulated::start().await;
+    for path in stopped.paths().into_iter().filter(|path| path.starts_with("/data/topics/t")) {
+        narad.disk.plant(&path, stopped.contents(&path).unwrap());
+    }
+
+    narad.session.adopt_topic("t", GivenSettings::default()).await.unwrap();
+    narad.clock.advance(31 * SECOND);
+
+    assert_eq!(narad.drain("t", "").await, ["leased"]);
 }

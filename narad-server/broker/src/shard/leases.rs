@@ -201,8 +201,14 @@ async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerErro
     }
 }
 
-/// Takes up all leases of a topic that were open when the shard was closed, so that their time runs.
-pub(super) async fn resume_all(shard: &Shard, hosted: &Hosted) {
+/// Goes on with what a topic's files say of its consumers. Call it whenever the shard may have begun to serve the topic.
+pub(super) async fn take_up(shard: &Shard, hosted: &Hosted) {
+    resume_all(shard, hosted).await;
+    watch_dead_letters(shard, hosted).await;
+}
+
+/// Resumes the leases that were open when the topic's files were last closed, so that their time runs.
+async fn resume_all(shard: &Shard, hosted: &Hosted) {
     let Ok(queue) = hosted.queue() else { return };
     // This reads all partitions in one turn of a worker. Those that fail are tried again below.
     _ = load_positions(shard, hosted).await;
@@ -241,7 +247,7 @@ pub(super) async fn load_positions(shard: &Shard, hosted: &Hosted) -> Result<(),
 }
 
 /// Loads the state of the topic's groups, so that dead letters move and retention goes on even without consumers.
-pub(super) async fn watch_dead_letters(shard: &Shard, hosted: &Hosted) {
+async fn watch_dead_letters(shard: &Shard, hosted: &Hosted) {
     let groups = shard.groups.of(hosted.topic.id);
     let Some(queue) = hosted.queue().ok().filter(|queue| queue.has_dead_letter || !groups.is_empty()) else {
         return;

@@ -113,6 +113,7 @@ impl Shard {
                 tracing::debug!(%error, "the record of a restored topic stays in its directory");
             }
         }
+        leases::take_up(self, hosted).await;
         let (shard, hosted) = (Arc::downgrade(self), Arc::clone(hosted));
         tokio::spawn(async move {
             if let Some(shard) = shard.upgrade() {

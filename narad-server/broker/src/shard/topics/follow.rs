@@ -164,7 +164,7 @@ async fn settings_and_groups(shard: &Shard, before: &Hosted) -> Result<Option<Ar
         leases::load_positions(shard, &now).await?;
     }
     if may_need_positions {
-        leases::watch_dead_letters(shard, &now).await;
+        leases::take_up(shard, &now).await;
     }
     Ok(Some(now))
 }
