@@ -19,14 +19,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{Session, front_end::Held, security::Access};
+use narad_broker::security::Access;
 use tower_service::Service;
 
 use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
-    gate::{admit, body, counting::Counted, head, query},
+    gate::{Admitted, counting::Counted, prepare},
     handlers::{messages, settle},
-    requests::params::{NamePath, Query},
+    requests::params::NamePath,
     shortcut::Shortcut,
 };
 
@@ -43,15 +43,6 @@ pub struct Routes {
     router: Router,
     /// True if the routes of single messages are among them.
     carry_messages: bool,
-}
-
-/// A request that passed the checks: its parameters, the session of its caller, and its whole body.
-struct Admitted {
-    query: Query,
-    session: Session,
-    body: Bytes,
-    /// The memory of the body. It is held until the request is answered.
-    held: Held,
 }
 
 /// The routes of single messages.
@@ -172,31 +163,6 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
         Ok(next.run(request.map(|_| Body::from(body))).await)
     };
     counted.run(pin!(answer)).await
-}
-
-/// Checks the request and its caller, and reads the body. The error is the answer that refuses the request.
-///
-/// A [`Shortcut`] does not call this, so add any new check there too.
-async fn prepare<B>(
-    app: &App,
-    access: Access,
-    path: Option<&str>,
-    peer: Peer,
-    request: &mut Request<B>,
-) -> Result<Admitted, Response>
-where
-    B: hyper::body::Body<Data = Bytes> + Unpin,
-{
-    head::check(app, request).map_err(ApiError::into_response)?;
-    let caller = admit::check(app, access, path, request).await?;
-    let session = app.broker().session(caller).at(peer.0);
-    // Even an empty body can arrive late, in chunks.
-    let may_change = access == Access::Users && !request.body().is_end_stream();
-    let (body, held) = body::collect(app, path, &session, request).await.map_err(ApiError::into_response)?;
-    let session = if may_change { admit::renew(app, session).await? } else { session };
-    let query = Query::parse(request.uri().query().unwrap_or_default());
-    query::check(path, request.method(), &query).map_err(ApiError::into_response)?;
-    Ok(Admitted { query, session, body, held })
 }
 
 impl Service<Request> for Routes {

@@ -2,7 +2,10 @@
 
 pub(crate) mod admit;
 pub(crate) mod body;
+mod checks;
 pub(crate) mod counting;
 pub(crate) mod guard;
 pub(crate) mod head;
 pub(crate) mod query;
+
+pub(crate) use checks::{Admitted, prepare};
