@@ -95,7 +95,7 @@ impl Routes {
         let counted = Counted::new(&self.app, path, &request);
         let answer = pin!(async {
             let Admitted { query, session, body, held: _held } =
-                prepare(&self.app, self.access, path, peer, &mut request).await?;
+                prepare(&self.app, self.access, path, peer, &mut request, None).await?;
             // Dropping the request tells the connection to watch for a client that leaves.
             Ok(match route {
                 Single::Produce => {
@@ -158,7 +158,7 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
     let counted = Counted::new(&app, path, &request);
     let answer = async {
         let Admitted { session, body, held: _held, .. } =
-            prepare(&app, access, path, peer, &mut request).await?;
+            prepare(&app, access, path, peer, &mut request, None).await?;
         request.extensions_mut().insert(session);
         Ok(next.run(request.map(|_| Body::from(body))).await)
     };

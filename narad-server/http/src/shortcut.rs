@@ -1,12 +1,12 @@
 //! Answers the produces of a connection that repeat their path and headers, without parsing those again.
 //!
-//! Nothing that can change is kept. Login, rights, topic and quotas are checked for each message, and each is counted
-//! and traced as usual.
+//! Nothing that can change is kept. Each message passes the same gate as any request, and is counted and traced as
+//! usual.
 
 use std::{fmt, pin::pin};
 
 use axum::{
-    http::{Method, Request, StatusCode},
+    http::{Request, StatusCode},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -15,12 +15,12 @@ use narad_broker::{Headers, security::Access};
 
 use crate::{
     ApiError, App, PRODUCE, Peer,
-    gate::{admit, counting::Counted, guard, query},
+    gate::{Admitted, Repeat, counting::Counted, prepare},
     handlers::messages,
     requests::{headers, idempotency::IDEMPOTENCY_KEY, params::Query},
 };
 
-/// The path and headers of a produce, checked and decoded.
+/// The path and headers of a produce, decoded.
 pub struct Shortcut {
     app: App,
     access: Access,
@@ -32,9 +32,8 @@ pub struct Shortcut {
 }
 
 impl Shortcut {
-    /// Returns `None` if the headers are refused, or have an idempotency key.
+    /// Returns `None` if the message's headers are refused, or the request has an idempotency key.
     pub(crate) fn new(app: &App, access: Access, topic: String, head: Request<()>) -> Option<Self> {
-        guard::check(&head, Some(PRODUCE), access == Access::Loopback).ok()?;
         if head.headers().contains_key(IDEMPOTENCY_KEY) {
             return None;
         }
@@ -42,15 +41,14 @@ impl Shortcut {
         Some(Self { app: app.clone(), access, head: head.map(|()| Empty::new()), topic, headers, trace })
     }
 
-    /// Produces `body`, which must be too small to count against the memory for bodies. It has arrived before the
-    /// login, so the caller needs no [`admit::renew`].
+    /// Produces `body`, which must be too small to count against the memory for bodies.
     pub(crate) async fn answer(&mut self, peer: Peer, query: Query, body: Bytes) -> Response {
         let counted = Counted::new(&self.app, Some(PRODUCE), &self.head);
         let answer = pin!(async {
-            let caller = admit::log_in(&self.app, self.access, Some(PRODUCE), &mut self.head).await?;
-            let session = self.app.broker().session(caller).at(peer.0);
+            let repeat = Some(Repeat { query, body });
+            let Admitted { query, session, body, held: _held } =
+                prepare(&self.app, self.access, Some(PRODUCE), peer, &mut self.head, repeat).await?;
             let produced = async {
-                query::check(Some(PRODUCE), &Method::POST, &query)?;
                 let producer = session.producer(&self.topic)?;
                 producer
                     .produce(messages::message(&query, self.headers.clone(), self.trace.clone(), body)?)

@@ -1,5 +1,4 @@
-//! Decides who may send a request. Refuses browsers that another site uses and, with security on, callers without a
-//! valid password or API token.
+//! Finds the caller of a request. With security on, refuses callers without a valid password or API token.
 //!
 //! This happens before the body is read, so that the bodies of refused requests take no memory.
 
@@ -19,7 +18,7 @@ use narad_broker::{
 };
 use narad_core::units::secret::Secret;
 
-use super::{body, guard};
+use super::body;
 use crate::{ApiError, App, METRICS, OPENAPI, handlers::console};
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"narad\"");
@@ -44,20 +43,7 @@ enum Credentials {
 }
 
 /// Returns the caller of the request, or the answer that refuses it.
-pub(crate) async fn check<B: Body<Data = Bytes> + Unpin>(
-    app: &App,
-    access: Access,
-    route: Option<&str>,
-    request: &mut Request<B>,
-) -> Result<Caller, Response> {
-    match guard::check(request, route, access == Access::Loopback) {
-        Ok(()) => log_in(app, access, route, request).await,
-        Err(error) => Err(Box::pin(body::refuse(app, request, error)).await.into_response()),
-    }
-}
-
-/// Like [`check`], for a request that has passed the [`guard`].
-pub(crate) async fn log_in<B: Body<Data = Bytes> + Unpin>(
+pub(super) async fn log_in<B: Body<Data = Bytes> + Unpin>(
     app: &App,
     access: Access,
     route: Option<&str>,
@@ -94,7 +80,7 @@ fn challenge(has_token: bool, headers: &HeaderMap) -> HeaderValue {
 
 /// Returns the session with the caller's current rights. They may have changed while the body arrived, which a client
 /// can draw out.
-pub(crate) async fn renew(app: &App, session: Session) -> Result<Session, Response> {
+pub(super) async fn renew(app: &App, session: Session) -> Result<Session, Response> {
     match app.broker().renew(session.caller()).await {
         Ok(Some(caller)) => Ok(session.with_caller(caller)),
         Ok(None) => {

@@ -38,7 +38,7 @@ fn limit(route: Option<&str>) -> usize {
 }
 
 /// Returns the bytes of the body, with the memory that it holds. Keep that until the request is answered.
-pub(crate) async fn collect<B: Body<Data = Bytes> + Unpin>(
+pub(super) async fn collect<B: Body<Data = Bytes> + Unpin>(
     app: &App,
     route: Option<&str>,
     session: &Session,

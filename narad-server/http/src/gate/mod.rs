@@ -5,7 +5,7 @@ pub(crate) mod body;
 mod checks;
 pub(crate) mod counting;
 pub(crate) mod guard;
-pub(crate) mod head;
-pub(crate) mod query;
+mod head;
+mod query;
 
-pub(crate) use checks::{Admitted, prepare};
+pub(crate) use checks::{Admitted, Repeat, prepare};
