@@ -51,7 +51,3 @@ struct Tutorial;
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 struct Readme;
-
-#[cfg(doctest)]
-#[doc = include_str!("../produce_log/README.md")]
-struct ProduceLogReadme;

@@ -44,3 +44,7 @@ pub use options::ProduceLogOptions;
 pub use staged::Staged;
 #[doc(hidden)]
 pub use thread_lender::ThreadLender;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -6,3 +6,7 @@
 pub mod fanout;
 pub mod headers;
 pub mod leases;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
