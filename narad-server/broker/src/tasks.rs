@@ -2,7 +2,7 @@
 
 use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use narad_core::identity::PartitionId;
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span};
@@ -25,7 +25,7 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
 ) -> Result<T, BrokerError> {
     // In a box, tokio's task is compiled for each result, not for each caller.
-    let work: BoxFuture<'static, _> = Box::pin(work);
+    let work = work.boxed();
     // The log lines of `work`, and what it does in the engine, belong to the caller's trace.
     tokio::spawn(work.in_current_span()).await.map_err(|_| BrokerError::Stopped)?
 }

@@ -96,21 +96,18 @@ impl Node {
         disk: Arc<dyn Disk>,
     ) -> BoxFuture<'_, Result<(), BrokerError>> {
         Box::pin(async move {
-            let metadata = (number != 0).then(|| self.shards.meta.store());
-            let files = ShardFiles { disk: Arc::clone(&disk), root: self.shards.dir_of(number) };
-            if self.shards.is_node() && number != 0 {
-                moves::end_switches(number, &self.shards.meta, &files).await?;
+            let shards = &self.shards;
+            let metadata = (number != 0).then(|| shards.meta.store());
+            let files = ShardFiles { disk: Arc::clone(&disk), root: shards.dir_of(number) };
+            if shards.is_node() && number != 0 {
+                moves::end_switches(number, &shards.meta, &files).await?;
             }
-            let shard = Shard::open(
-                self.shards.runtime.with_disk(disk),
-                &self.shards.common,
-                Role::Numbered(number),
-                metadata,
-            )
-            .await?;
+            let shard =
+                Shard::open(shards.runtime.with_disk(disk), &shards.common, Role::Numbered(number), metadata)
+                    .await?;
             let ready = async {
                 refuse_local_topics(&shard).await?;
-                if self.shards.is_node() && number == 0 {
+                if shards.is_node() && number == 0 {
                     // The metastore has only just opened. No switch can finish before the shard is served.
                     moves::end_switches(number, shard.metadata(), &files).await?;
                 }
@@ -120,11 +117,11 @@ impl Node {
                 shard.abandon().await;
                 return Err(error);
             }
-            self.shards.start_shard(&shard);
+            shards.start_shard(&shard);
             let served = Served::new(shard);
-            self.shards.served.send_modify(|all| drop(all.insert(number, Arc::clone(&served))));
-            if self.shards.is_node() {
-                moves::take_moves(&self.shards, number, &served);
+            shards.served.send_modify(|all| drop(all.insert(number, Arc::clone(&served))));
+            if shards.is_node() {
+                moves::take_moves(shards, number, &served);
             }
             Ok(())
         })
@@ -156,24 +153,25 @@ impl Node {
     /// Closes all shards. The metadata come last, because the others need them to the end.
     pub(crate) fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), BrokerError>> {
         Box::pin(async move {
+            let shards = &self.shards;
             let begun = Instant::now();
             self.stop_consumes();
-            join_all(self.shards.here().iter().map(|shard| shard.stop_copies(deadline / 2))).await;
+            join_all(shards.here().iter().map(|shard| shard.stop_copies(deadline / 2))).await;
             let deadline = deadline.saturating_sub(begun.elapsed());
-            if self.shards.is_alone {
-                self.shards.at_home.tenure.tables.close().await;
-                return self.shards.home.close(deadline).await;
+            if shards.is_alone {
+                shards.at_home.tenure.tables.close().await;
+                return shards.home.close(deadline).await;
             }
             self.stop_local_shards().await;
             let numbers: Vec<u32> =
-                self.shards.served.borrow().keys().copied().filter(|&number| number != 0).collect();
+                shards.served.borrow().keys().copied().filter(|&number| number != 0).collect();
             let mut outcomes =
                 join_all(numbers.into_iter().map(|number| self.close_shard(number, deadline / 2))).await;
             outcomes.push(self.close_shard(0, deadline / 2).await);
-            if self.shards.link.is_some() {
-                self.shards.at_home.end_calls().await;
-                outcomes.push(self.shards.home.close(Duration::ZERO).await);
-                self.shards.meta.close().await;
+            if shards.is_node() {
+                shards.at_home.end_calls().await;
+                outcomes.push(shards.home.close(Duration::ZERO).await);
+                shards.meta.close().await;
             }
             outcomes.into_iter().collect()
         })

@@ -7,7 +7,10 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
 use narad_meta::{
     Group, MetaError, MetaStore, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
@@ -138,17 +141,18 @@ impl Shards {
         self: &Arc<Self>,
         work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
     ) -> Result<T, BrokerError> {
+        let work = work.boxed();
         if self.is_alone {
             return self.meta.change(work).await;
         }
-        let (shards, work) = (Arc::clone(self), Box::pin(work));
+        let shards = Arc::clone(self);
         let change = async move {
             let _held = shards.hold_at_leader(Lock::NoBackup).await?;
             let outcome = work.await;
             shards.spread_change().await;
             outcome
         };
-        self.meta.change(Box::pin(change)).await
+        self.meta.change(change.boxed()).await
     }
 
     /// Waits briefly until the other nodes have the metadata of this one.

@@ -44,22 +44,24 @@ pub(crate) trait Counts: Send + Sync {
 /// Reports on topics.
 impl Shards {
     /// See [`crate::shard::Shard::stats`]. A partition whose shard is away is reported as unavailable.
-    pub(crate) async fn stats(
-        self: &Arc<Self>,
-        hosted: &Hosted,
+    pub(crate) fn stats<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
         only: Option<PartitionId>,
-        group: Option<&str>,
-    ) -> Result<Vec<PartitionReport>, BrokerError> {
-        if self.is_direct(hosted) {
-            return self.home.stats(hosted, only, group).await;
-        }
-        let only = only.map(|partition| hosted.check_partition(partition)).transpose()?;
-        let reports = self.stats_across(&hosted.topic, only, group).await?;
-        // A partition that has moved meanwhile may be reported twice, or not at all.
-        match self.after_move(&hosted.topic).await {
-            Some(now) => self.stats_across(&now, only, group).await,
-            None => Ok(reports),
-        }
+        group: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<PartitionReport>, BrokerError>> {
+        Box::pin(async move {
+            if self.is_direct(hosted) {
+                return self.home.stats(hosted, only, group).await;
+            }
+            let only = only.map(|partition| hosted.check_partition(partition)).transpose()?;
+            let reports = self.stats_across(&hosted.topic, only, group).await?;
+            // A partition that has moved meanwhile may be reported twice, or not at all.
+            match self.after_move(&hosted.topic).await {
+                Some(now) => self.stats_across(&now, only, group).await,
+                None => Ok(reports),
+            }
+        })
     }
 
     async fn stats_across(
