@@ -2,7 +2,7 @@
 //!
 //! With one shard, produce, consume and ack go straight to it. Other requests are split into [calls](call::Call), which
 //! run here or travel to the shard's owner (`call.rs`, `answer.rs`). Each file below has the calls for one
-//! subject, next to the code that splits a request and joins the answers.
+//! subject, next to the code that splits a request and joins the answers. `home.rs` has what needs no call.
 
 mod answer;
 mod call;

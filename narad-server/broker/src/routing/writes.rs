@@ -271,19 +271,18 @@ impl Shards {
         self.append_parcels(child, copies, Origin::Topic).await.map(drop)
     }
 
-    fn append_parcels<'a>(
-        self: &'a Arc<Self>,
-        topic: &'a Topic,
+    fn append_parcels(
+        self: &Arc<Self>,
+        topic: &Topic,
         parcels: Vec<Parcel>,
         origin: Origin,
-    ) -> BoxFuture<'a, Result<Offset, BrokerError>> {
-        Box::pin(async move {
-            let shard = parcels.first().map_or(0, |first| topic.shard_of(first.partition));
-            self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER).await
-        })
+    ) -> BoxFuture<'_, Result<Offset, BrokerError>> {
+        let shard = parcels.first().map_or(0, |first| topic.shard_of(first.partition));
+        self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER)
     }
 
-    /// See [`crate::shard::Shard::want_room`]. Other shards hear only when that begins or ends, and if the caller `repeats` it.
+    /// See [`crate::shard::Shard::want_room`]. Other shards hear only when that begins or ends, and if the caller
+    /// `repeats` it.
     pub(crate) fn want_room(self: &Arc<Self>, hosted: &Hosted, bytes: Option<u64>, repeats: bool) {
         let is_news = self.home.want_room(hosted, bytes).is_some() != bytes.is_some();
         if (is_news || repeats) && !self.is_direct(hosted) {
