@@ -1,7 +1,10 @@
 //! Keeps the lease of a node alive. Its keys in etcd end with the lease, so an answered keep-alive proves that they were
 //! there when it was sent.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 use narad_core::metrics::{Histogram, WAIT_BOUNDS};
 use tokio::{
@@ -11,18 +14,14 @@ use tokio::{
 
 use crate::Coordinator;
 
-/// A point in time whose age includes the time that the machine slept. The monotonic clock leaves that out.
+/// Reads the wall time of the runtime's clock, in Unix milliseconds.
+pub(crate) type WallClock = dyn Fn() -> i64 + Send + Sync;
+
+/// A point in time whose [age](Lease::age) includes the time that the machine slept. The monotonic clock leaves that out.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stamp(Instant, SystemTime);
-
-impl Stamp {
-    pub(crate) fn now() -> Self {
-        Self(Instant::now(), SystemTime::now())
-    }
-
-    pub(crate) fn age(self) -> Duration {
-        self.0.elapsed().max(self.1.elapsed().unwrap_or_default())
-    }
+pub(crate) struct Stamp {
+    instant: Instant,
+    unix_ms: i64,
 }
 
 /// What a node knows of its lease.
@@ -38,6 +37,8 @@ pub(crate) struct Status {
 
 pub(crate) struct Lease {
     time: Duration,
+    /// Weak, because the clock belongs to the broker, and the broker holds this lease.
+    clock: OnceLock<Weak<WallClock>>,
     /// Its watchers hear only of a new lease.
     pub(crate) status: watch::Sender<Status>,
     pub(crate) round_trips: Histogram,
@@ -45,7 +46,32 @@ pub(crate) struct Lease {
 
 impl Lease {
     pub(crate) fn new(time: Duration) -> Self {
-        Self { time, status: watch::Sender::default(), round_trips: Histogram::new(WAIT_BOUNDS) }
+        Self {
+            time,
+            clock: OnceLock::new(),
+            status: watch::Sender::default(),
+            round_trips: Histogram::new(WAIT_BOUNDS),
+        }
+    }
+
+    /// Sets the clock of all stamps. Call it before the first stamp is taken.
+    pub(crate) fn use_clock(&self, clock: &Arc<WallClock>) {
+        _ = self.clock.set(Arc::downgrade(clock));
+    }
+
+    fn unix_ms(&self) -> Option<i64> {
+        Some(self.clock.get()?.upgrade()?())
+    }
+
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp { instant: Instant::now(), unix_ms: self.unix_ms().unwrap_or(0) }
+    }
+
+    /// Returns the time since `stamp`, by the clock that has moved more. Without a clock, every stamp is too old.
+    pub(crate) fn age(&self, stamp: Stamp) -> Duration {
+        let Some(now_ms) = self.unix_ms() else { return Duration::MAX };
+        let wall_ms = u64::try_from(now_ms.saturating_sub(stamp.unix_ms)).unwrap_or(0);
+        stamp.instant.elapsed().max(Duration::from_millis(wall_ms))
     }
 
     /// Returns the pause between two keep-alives.
@@ -71,7 +97,7 @@ impl Lease {
     pub(crate) fn is_steady(&self) -> bool {
         let status = self.status.borrow();
         status.steady_since.is_some_and(|since| since.elapsed() >= self.time)
-            && status.answered.is_some_and(|(_, sent)| sent.age() < self.beat() * 2)
+            && status.answered.is_some_and(|(_, sent)| self.age(sent) < self.beat() * 2)
     }
 
     /// Returns for how long etcd has not answered, and why.
@@ -82,15 +108,16 @@ impl Lease {
     /// Keeps a lease alive for ever. Takes a new one if it has ended.
     pub(crate) async fn keep(&self, coordinator: &dyn Coordinator) {
         loop {
-            let (sent, before) = (Stamp::now(), self.last_answer());
+            let (sent, before) = (self.stamp(), self.last_answer());
             let outcome = self.renew(coordinator, before.map(|(lease, _)| lease)).await;
             let pause = if outcome.is_ok() { self.beat() } else { self.beat() / 5 };
             self.status.send_if_modified(|status| match outcome {
                 Ok(lease) => {
-                    self.round_trips.observe(sent.0.elapsed());
+                    self.round_trips.observe(sent.instant.elapsed());
                     let is_same = before.is_some_and(|(known, _)| known == lease);
                     // This process may have been paused.
-                    let is_steady = is_same && before.is_some_and(|(_, sent)| sent.age() < self.proof_time());
+                    let is_steady =
+                        is_same && before.is_some_and(|(_, sent)| self.age(sent) < self.proof_time());
                     let steady_since = status.steady_since.filter(|_| is_steady).unwrap_or_else(Instant::now);
                     if status.trouble.is_some() {
                         tracing::info!("etcd answers again");
@@ -106,12 +133,12 @@ impl Lease {
                     if status.trouble.is_none() {
                         tracing::warn!(error = why, "etcd does not answer; takeovers and hand-overs wait");
                     }
-                    let since = status.trouble.take().map_or(sent.0, |(since, _)| since);
+                    let since = status.trouble.take().map_or(sent.instant, |(since, _)| since);
                     (status.steady_since, status.trouble) = (None, Some((since, why)));
                     false
                 }
             });
-            sleep_until(sent.0 + pause).await;
+            sleep_until(sent.instant + pause).await;
         }
     }
 
@@ -126,12 +153,42 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
     use super::*;
+
+    const TIME: Duration = Duration::from_secs(5);
+
+    /// Returns a lease whose wall time is `unix_ms`, and the clock, which the caller must keep.
+    fn lease_at(unix_ms: &'static AtomicI64) -> (Lease, Arc<WallClock>) {
+        let clock: Arc<WallClock> = Arc::new(|| unix_ms.load(Relaxed));
+        let lease = Lease::new(TIME);
+        lease.use_clock(&clock);
+        (lease, clock)
+    }
 
     #[test]
     fn cl_11_a_proof_ages_while_the_machine_sleeps_and_while_the_wall_clock_is_set_back() {
-        let (Stamp(instant, wall), time) = (Stamp::now(), Duration::from_secs(5));
-        assert!(Stamp(instant, wall - time).age() >= time);
-        assert!(Stamp(instant - time, wall + time).age() >= time);
+        static UNIX_MS: AtomicI64 = AtomicI64::new(10_000);
+        let (lease, _clock) = lease_at(&UNIX_MS);
+        let stamp = lease.stamp();
+
+        UNIX_MS.store(15_000, Relaxed);
+        assert!(lease.age(stamp) >= TIME);
+
+        UNIX_MS.store(5_000, Relaxed);
+        assert!(lease.age(stamp) < Duration::MAX);
+        assert!(lease.age(Stamp { instant: stamp.instant - TIME, ..stamp }) >= TIME);
+    }
+
+    #[test]
+    fn cl_11_no_proof_counts_after_the_node_has_ended() {
+        static UNIX_MS: AtomicI64 = AtomicI64::new(10_000);
+        let (lease, clock) = lease_at(&UNIX_MS);
+        let stamp = lease.stamp();
+
+        drop(clock);
+
+        assert_eq!(lease.age(stamp), Duration::MAX);
     }
 }

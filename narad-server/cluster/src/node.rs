@@ -17,7 +17,9 @@ use tokio::{
 };
 
 use crate::{
-    Error, NetworkError, Options, Services, bucket_id, local,
+    Error, NetworkError, Options, Services, bucket_id,
+    lease::WallClock,
+    local,
     shared::Shared,
     state::{MAX_SHARDS, PROTOCOL, Phase, State},
     supervise::Supervisor,
@@ -36,6 +38,8 @@ pub struct Node {
     supervisor: JoinSet<()>,
     /// Keep the lease alive, answer other nodes, and ask them while etcd is away.
     _tasks: JoinSet<()>,
+    /// The lease has only a weak reference to it.
+    _clock: Arc<WallClock>,
 }
 
 impl std::fmt::Debug for Node {
@@ -67,6 +71,9 @@ impl Node {
         refuse_other_cluster(&shared).await?;
         bucket_id::check(&shared, &mut on_wait).await?;
         let (broker, host) = open(Arc::<Shared>::clone(&shared)).await?;
+        let timed = broker.clone();
+        let clock: Arc<WallClock> = Arc::new(move || timed.unix_ms());
+        shared.lease.use_clock(&clock);
         let counted = Arc::downgrade(&shared);
         broker.add_series(move |out| drop(counted.upgrade().inspect(|shared| shared.add_series(out))));
 
@@ -78,7 +85,7 @@ impl Node {
         let (following, asking) = (Arc::clone(&shared), host.clone());
         tasks.spawn(async move { following.follow_others(asking).await });
         supervisor.spawn(Supervisor::new(Arc::clone(&shared), host.clone()).run());
-        let mut node = Self { shared, supervisor, _tasks: tasks };
+        let mut node = Self { shared, supervisor, _tasks: tasks, _clock: clock };
         match node.get_ready(&host, on_wait).await {
             Ok(()) => Ok((node, broker)),
             Err(error) => {

@@ -215,8 +215,12 @@ impl Ownership {
         let (shared, due) = (&self.shared, self.shared.lease.proof_time() / 2);
         let mut proved: Option<Stamp> = None;
         loop {
-            if proved.into_iter().chain(shared.proved_by_lease(self.shard)).all(|stamp| stamp.age() >= due) {
-                proved = Some(Stamp::now());
+            if proved
+                .into_iter()
+                .chain(shared.proved_by_lease(self.shard))
+                .all(|stamp| shared.lease.age(stamp) >= due)
+            {
+                proved = Some(shared.lease.stamp());
                 if disk.prove_ownership().await.is_err() {
                     return;
                 }

@@ -196,7 +196,10 @@ impl Shared {
     pub(crate) async fn follow_others(&self, host: ShardHost) {
         loop {
             sleep(self.lease.beat() / 2).await;
-            if self.lease.last_answer().is_some_and(|(_, sent)| sent.age() >= self.lease.proof_time())
+            if self
+                .lease
+                .last_answer()
+                .is_some_and(|(_, sent)| self.lease.age(sent) >= self.lease.proof_time())
                 && let Some(keys) = host.etcd_keys_of_another().await
                 && let Ok(state) = serde_json::from_slice::<State>(&keys).map(Arc::new)
                 && self.check_bucket(&state).is_ok()
@@ -280,7 +283,7 @@ impl Cluster for Shared {
     }
 
     fn has_proof(&self, shard: u32) -> bool {
-        let is_fresh = |stamp: Stamp| stamp.age() < self.lease.proof_time();
+        let is_fresh = |stamp: Stamp| self.lease.age(stamp) < self.lease.proof_time();
         // No node takes a local shard over.
         is_local_shard(shard)
             || self.proved_by_lease(shard).is_some_and(is_fresh)
@@ -304,7 +307,7 @@ impl Cluster for Shared {
     fn membership(&self) -> Option<i64> {
         let (lease, sent) = self.lease.last_answer()?;
         let is_member = self.state.borrow().members.get(self.name()).is_some_and(|own| own.lease == lease);
-        (is_member && sent.age() < self.lease.proof_time()).then_some(lease)
+        (is_member && self.lease.age(sent) < self.lease.proof_time()).then_some(lease)
     }
 
     fn advertise(&self, front_end: &str, addr: &str) {

@@ -99,7 +99,6 @@ async fn follow_real_time() {
     const TICK: Duration = Duration::from_millis(1);
     let mut before = Instant::now();
     while tokio::task::spawn_blocking(|| std::thread::sleep(TICK)).await.is_ok() {
-        // A node's proof of ownership ages in real time, so its keep-alives must not lag on a busy machine.
         let passed = std::mem::replace(&mut before, Instant::now()).elapsed();
         tokio::time::advance(passed.min(50 * TICK)).await;
     }

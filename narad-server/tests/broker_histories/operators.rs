@@ -240,6 +240,10 @@ impl History {
             }
         }
         self.machine.clock.set_unix_ms(self.machine.now_ms() + HOUR_MS);
+        if let Some(cluster) = &self.machine.cluster {
+            // To a node, this step looks like a sleep of its machine. It needs a new proof of ownership.
+            cluster.settle().await;
+        }
         for topic in [timer, echo] {
             session.delete_topic(&topic).await.unwrap();
         }
