@@ -8,7 +8,7 @@ use serde_json::{Value, from_value, json};
 use tokio::time::sleep;
 
 use crate::{
-    sim_cluster::SimCluster,
+    sim_cluster::{SimCluster, simulate},
     support::{calm, create, epochs, partition_at, produce, shard_at, start, until},
 };
 
@@ -21,43 +21,47 @@ async fn report(cluster: &SimCluster, shard: u32) -> Value {
     found.map_or(Value::Null, |entry| serde_json::from_str(&entry.value).unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_15_a_shard_with_many_partitions_gets_a_node_for_itself_and_then_all_rest() {
-    let mut cluster = calm();
-    (cluster.options.shards, cluster.options.rest) = (4, REST);
-    cluster.start(&["a"]).await;
-    cluster.start(&["b"]).await;
-    cluster.settle().await;
+#[test]
+fn cl_15_a_shard_with_many_partitions_gets_a_node_for_itself_and_then_all_rest() {
+    simulate(async {
+        let mut cluster = calm();
+        (cluster.options.shards, cluster.options.rest) = (4, REST);
+        cluster.start(&["a"]).await;
+        cluster.start(&["b"]).await;
+        cluster.settle().await;
 
-    let settings = from_value(json!({"partitions": 64})).unwrap();
-    let new = NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() };
-    let large = cluster.session("a").create_topic_in_one_shard(new).await.unwrap().shards()[0] as usize;
+        let settings = from_value(json!({"partitions": 64})).unwrap();
+        let new = NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() };
+        let large = cluster.session("a").create_topic_in_one_shard(new).await.unwrap().shards()[0] as usize;
 
-    until("the large shard is alone", async || {
-        let owners = cluster.owners();
-        owners.iter().filter(|&&owner| owner == owners[large]).count() == 1
-            && cluster.unrest(false).await.is_none()
-    })
-    .await;
-    let before = epochs(&cluster).await;
-    sleep(REST * 2).await;
-    assert_eq!(epochs(&cluster).await, before);
+        until("the large shard is alone", async || {
+            let owners = cluster.owners();
+            owners.iter().filter(|&&owner| owner == owners[large]).count() == 1
+                && cluster.unrest(false).await.is_none()
+        })
+        .await;
+        let before = epochs(&cluster).await;
+        sleep(REST * 2).await;
+        assert_eq!(epochs(&cluster).await, before);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_15_a_node_reports_the_load_of_its_shard_and_its_end() {
-    let mut cluster = calm();
-    cluster.options.rest = REST;
-    let cluster = start(cluster).await;
-    let (session, shard) = (cluster.session("b"), shard_at(&cluster, "b"));
-    let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
-    let load = async || report(&cluster, shard).await["load"].as_u64().unwrap_or(0);
+#[test]
+fn cl_15_a_node_reports_the_load_of_its_shard_and_its_end() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.options.rest = REST;
+        let cluster = start(cluster).await;
+        let (session, shard) = (cluster.session("b"), shard_at(&cluster, "b"));
+        let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "b"));
+        let load = async || report(&cluster, shard).await["load"].as_u64().unwrap_or(0);
 
-    until("the shard counts as busy", async || {
-        produce(&session, "x".repeat(200 << 10), partition).await.unwrap();
-        load().await > 250
-    })
-    .await;
+        until("the shard counts as busy", async || {
+            produce(&session, "x".repeat(200 << 10), partition).await.unwrap();
+            load().await > 250
+        })
+        .await;
 
-    until("the shard counts as idle", async || load().await <= 250).await;
+        until("the shard counts as idle", async || load().await <= 250).await;
+    });
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    sim_cluster::{PATIENCE, Point, SimCluster},
+    sim_cluster::{PATIENCE, Point, SimCluster, simulate},
     support::{calm, contents, create, partition_at, produce, request, series, start, stored, until},
 };
 
@@ -54,64 +54,74 @@ async fn ack(cluster: &SimCluster, query: &str, handles: &[impl Serialize]) -> V
     results.iter().map(|result| result["status"].clone()).collect()
 }
 
-#[tokio::test]
-async fn a_partition_whose_call_hangs_holds_no_other_back() {
-    let (cluster, [first, second]) = leased(["b", "c"]).await;
-    let (hangs, answered) =
-        (cluster.snares.set(Point::Before("settle")), cluster.snares.set(Point::After("settle")));
-    let overtake = async {
-        let _hangs = hangs.await;
-        drop(answered.await);
-    };
-    let handles = ["no handle", &first, "0:99:1", &second, "nor this"];
+#[test]
+fn a_partition_whose_call_hangs_holds_no_other_back() {
+    simulate(async {
+        let (cluster, [first, second]) = leased(["b", "c"]).await;
+        let (hangs, answered) =
+            (cluster.snares.set(Point::Before("settle")), cluster.snares.set(Point::After("settle")));
+        let overtake = async {
+            let _hangs = hangs.await;
+            drop(answered.await);
+        };
+        let handles = ["no handle", &first, "0:99:1", &second, "nor this"];
 
-    let (statuses, ()) = tokio::join!(ack(&cluster, "", &handles), overtake);
+        let (statuses, ()) = tokio::join!(ack(&cluster, "", &handles), overtake);
 
-    assert_eq!(statuses, [400, 204, 410, 204, 400]);
+        assert_eq!(statuses, [400, 204, 410, 204, 400]);
+    });
 }
 
-#[tokio::test]
-async fn the_handles_of_a_partition_share_a_call_and_of_a_repeated_one_the_first_counts() {
-    let (cluster, [first, second, third]) = leased(["b", "c", "b"]).await;
+#[test]
+fn the_handles_of_a_partition_share_a_call_and_of_a_repeated_one_the_first_counts() {
+    simulate(async {
+        let (cluster, [first, second, third]) = leased(["b", "c", "b"]).await;
 
-    let statuses = ack(&cluster, "", &[&first, &second, &first, "4:0:1", "5:0:1", "5:1:1", &third]).await;
+        let statuses = ack(&cluster, "", &[&first, &second, &first, "4:0:1", "5:0:1", "5:1:1", &third]).await;
 
-    assert_eq!(statuses, [204, 204, 410, 410, 410, 410, 204]);
-    assert!(has_made(&cluster, 2, "settle").await);
+        assert_eq!(statuses, [204, 204, 410, 410, 410, 410, 204]);
+        assert!(has_made(&cluster, 2, "settle").await);
+    });
 }
 
-#[tokio::test]
-async fn a_node_that_is_away_fails_only_its_handles() {
-    let (cluster, handles) = leased(["c", "b", "c"]).await;
-    cluster.nodes["c"].to_nodes.set_cut(true);
+#[test]
+fn a_node_that_is_away_fails_only_its_handles() {
+    simulate(async {
+        let (cluster, handles) = leased(["c", "b", "c"]).await;
+        cluster.nodes["c"].to_nodes.set_cut(true);
 
-    assert_eq!(ack(&cluster, "", &handles).await, [503, 204, 503]);
+        assert_eq!(ack(&cluster, "", &handles).await, [503, 204, 503]);
+    });
 }
 
-#[tokio::test]
-async fn ms_32_rejects_share_calls_and_keep_their_order() {
-    let (cluster, mut handles) = leased(["b", "c", "b", "b", "b", "b"]).await;
-    handles.reverse();
+#[test]
+fn ms_32_rejects_share_calls_and_keep_their_order() {
+    simulate(async {
+        let (cluster, mut handles) = leased(["b", "c", "b", "b", "b", "b"]).await;
+        handles.reverse();
 
-    assert_eq!(ack(&cluster, "reject=true", &handles).await, [204; 6]);
+        assert_eq!(ack(&cluster, "reject=true", &handles).await, [204; 6]);
 
-    assert!(has_made(&cluster, 3, "reject").await);
-    assert_eq!(dead(&cluster).await.concat().len(), 6);
-    assert!(dead(&cluster).await.iter().all(|payloads| payloads.iter().rev().is_sorted()));
+        assert!(has_made(&cluster, 3, "reject").await);
+        assert_eq!(dead(&cluster).await.concat().len(), 6);
+        assert!(dead(&cluster).await.iter().all(|payloads| payloads.iter().rev().is_sorted()));
+    });
 }
 
-#[tokio::test]
-async fn ms_32_rejects_are_copied_once_although_a_shard_of_the_dead_letter_topic_is_away() {
-    let (cluster, handles) = leased(["b"; 3]).await;
-    cluster.nodes["c"].to_nodes.set_cut(true);
+#[test]
+fn ms_32_rejects_are_copied_once_although_a_shard_of_the_dead_letter_topic_is_away() {
+    simulate(async {
+        let (cluster, handles) = leased(["b"; 3]).await;
+        cluster.nodes["c"].to_nodes.set_cut(true);
 
-    let mut statuses = ack(&cluster, "reject=true", &handles).await;
+        let mut statuses = ack(&cluster, "reject=true", &handles).await;
 
-    statuses.sort_by_key(Value::as_u64);
-    assert_eq!(statuses, [204, 204, 503]);
-    cluster.nodes["c"].to_nodes.set_cut(false);
-    until("the last one has moved", async || dead(&cluster).await.concat().len() >= 3).await;
-    let mut all = dead(&cluster).await.concat();
-    all.sort();
-    assert_eq!(all, ["0", "1", "2"]);
+        statuses.sort_by_key(Value::as_u64);
+        assert_eq!(statuses, [204, 204, 503]);
+        cluster.nodes["c"].to_nodes.set_cut(false);
+        until("the last one has moved", async || dead(&cluster).await.concat().len() >= 3).await;
+        let mut all = dead(&cluster).await.concat();
+        all.sort();
+        assert_eq!(all, ["0", "1", "2"]);
+    });
 }

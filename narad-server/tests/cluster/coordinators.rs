@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    sim_cluster::{PATIENCE, SimCluster, backup_dir},
+    sim_cluster::{PATIENCE, SimCluster, backup_dir, simulate},
     support::{NODES, calm, create, move_to, partition_at, start, start_with_long_proofs, until},
 };
 
@@ -66,188 +66,211 @@ async fn single(disk: &SimDisk) -> (Broker, Session) {
     (broker.clone(), broker.session(Caller::anybody()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_a_table_follows_its_shard_and_the_old_coordinator_hears_of_it() {
-    let mut cluster = start(calm()).await;
-    let (name, first) = name_at(&cluster, "b").await;
-    first.update_table(None, set("at", "b")).await.unwrap();
-    let refusal = cluster.session("c").coordinate(&name).await.unwrap_err();
-    assert!(matches!(&refusal, BrokerError::NotOwner { owner: Some(owner) } if **owner == *"b"), "{refusal}");
-    // A move pauses the shard, which stays.
-    let partition = partition_at(&cluster, &create(&cluster.session("a"), "t", json!({})).await, "b");
-    move_to(&cluster, "t", partition, "c").await;
-    first.update_table(None, set("after the move", 1)).await.unwrap();
-    assert!(timeout(Duration::ZERO, first.left()).await.is_err());
+#[test]
+fn cl_32_a_table_follows_its_shard_and_the_old_coordinator_hears_of_it() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let (name, first) = name_at(&cluster, "b").await;
+        first.update_table(None, set("at", "b")).await.unwrap();
+        let refusal = cluster.session("c").coordinate(&name).await.unwrap_err();
+        assert!(
+            matches!(&refusal, BrokerError::NotOwner { owner: Some(owner) } if **owner == *"b"),
+            "{refusal}"
+        );
+        // A move pauses the shard, which stays.
+        let partition = partition_at(&cluster, &create(&cluster.session("a"), "t", json!({})).await, "b");
+        move_to(&cluster, "t", partition, "c").await;
+        first.update_table(None, set("after the move", 1)).await.unwrap();
+        assert!(timeout(Duration::ZERO, first.left()).await.is_err());
 
-    cluster.stop("b").await;
+        cluster.stop("b").await;
 
-    timeout(PATIENCE, first.left()).await.unwrap();
-    assert_eq!(first.table(None).await.unwrap_err().kind(), ErrorKind::Unavailable);
-    let next = coordinator_after(&cluster, &name, "b").await;
-    assert_eq!(value(&next, &name, "at").await.unwrap(), "b");
-    assert_eq!(value(&next, &name, "after the move").await.unwrap(), "1");
-    assert_eq!(next.coordinated_names().await.unwrap(), [name]);
+        timeout(PATIENCE, first.left()).await.unwrap();
+        assert_eq!(first.table(None).await.unwrap_err().kind(), ErrorKind::Unavailable);
+        let next = coordinator_after(&cluster, &name, "b").await;
+        assert_eq!(value(&next, &name, "at").await.unwrap(), "b");
+        assert_eq!(value(&next, &name, "after the move").await.unwrap(), "1");
+        assert_eq!(next.coordinated_names().await.unwrap(), [name]);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_a_replaced_coordinator_acknowledges_no_change_and_the_next_has_all_others() {
-    let cluster = start_with_long_proofs().await;
-    let (name, old) = name_at(&cluster, "b").await;
-    old.update_table(None, set("offset", 1)).await.unwrap();
-    old.update_table(None, set("offset", 2)).await.unwrap();
+#[test]
+fn cl_32_a_replaced_coordinator_acknowledges_no_change_and_the_next_has_all_others() {
+    simulate(async {
+        let cluster = start_with_long_proofs().await;
+        let (name, old) = name_at(&cluster, "b").await;
+        old.update_table(None, set("offset", 1)).await.unwrap();
+        old.update_table(None, set("offset", 2)).await.unwrap();
 
-    cluster.nodes["b"].to_etcd.set_cut(true);
-    cluster.etcd.expire("b");
-    let next = coordinator_after(&cluster, &name, "b").await;
+        cluster.nodes["b"].to_etcd.set_cut(true);
+        cluster.etcd.expire("b");
+        let next = coordinator_after(&cluster, &name, "b").await;
 
-    assert!(old.update_table(None, set("offset", 3)).await.is_err());
-    assert_eq!(value(&next, &name, "offset").await.unwrap(), "2");
-    timeout(PATIENCE, old.left()).await.unwrap();
+        assert!(old.update_table(None, set("offset", 3)).await.is_err());
+        assert_eq!(value(&next, &name, "offset").await.unwrap(), "2");
+        timeout(PATIENCE, old.left()).await.unwrap();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_cl_27_names_keep_their_tables_with_more_shards_and_in_a_backup() {
-    let mut cluster = start(calm()).await;
-    let mut names = Vec::new();
-    for node in NODES {
-        let (name, coordinator) = name_at(&cluster, node).await;
-        coordinator.update_table(None, set("at", node)).await.unwrap();
-        names.push((name, node));
-    }
-    cluster.options.shards = 4;
-    cluster.start(&["d"]).await;
-    until("there are four shards", async || cluster.owners().len() == 4).await;
-    cluster.settle().await;
-    let session = cluster.session("d");
-    for (name, node) in &names {
-        let owner = coordinator_after(&cluster, name, "no node").await;
-        assert_eq!(value(&owner, name, "at").await.unwrap(), *node);
-        // The new node has not looked the name up before.
-        let agree =
-            async || session.coordinator_of(name).await.unwrap() == owner.coordinator_of(name).await.unwrap();
-        until("the nodes name the same coordinator", agree).await;
-    }
-
-    session.begin_backup("sim://backup").await.unwrap();
-    let state = || session.backups().unwrap().remove(0).state;
-    until("the backup ends", async || !matches!(state(), BackupState::Running)).await;
-    let (backup, disk) = (backup_dir(&cluster.backups, "sim://backup"), SimDisk::new(seed()));
-    let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
-    disk.create_dir_all_durable(Path::new("/data")).unwrap();
-    restore(&backup, &manifest, |_| true, &disk, Path::new("/data")).unwrap();
-
-    // No topic tells this broker that there are several shards.
-    let (_broker, restored) = single(&disk).await;
-    for (name, node) in &names {
-        assert_eq!(value(&restored, name, "at").await.unwrap(), *node);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_a_table_needs_the_grant_to_consume_its_topic_and_ends_with_it() {
-    let (broker, admin) = single(&SimDisk::new(seed())).await;
-    let topic = create(&admin, "t", json!({})).await;
-    create(&admin, "secret", json!({})).await;
-    let grants = vec![Grant { action: Action::Consume, patterns: vec!["t".to_owned()] }];
-    let (name, password, limits) = ("ann".to_owned(), Secret::from("password"), Default::default());
-    let user = admin.create_user(NewUser { name, password, grants, limits }).await.unwrap();
-    let ann = broker.session(Caller::user(Arc::new(user)));
-    let (of_admin, of_ann) = (admin.coordinate("g").await.unwrap(), ann.coordinate("g").await.unwrap());
-    of_admin.update_table(Some("secret"), set("0", 7)).await.unwrap();
-    assert!(ann.coordinated_names().await.unwrap().is_empty());
-
-    of_ann.update_table(Some("t"), set("0", 5)).await.unwrap();
-
-    for refusal in [
-        of_ann.table(Some("secret")).await.unwrap_err(),
-        of_ann.update_table(Some("secret"), set("0", 0)).await.unwrap_err(),
-        of_ann.update_table(None, set("0", 0)).await.unwrap_err(),
-        ann.owners("secret").await.unwrap_err(),
-    ] {
-        assert_eq!(refusal.kind(), ErrorKind::Forbidden);
-    }
-    assert_eq!(of_ann.topics().await.unwrap(), ["t"]);
-    assert_eq!(of_admin.topics().await.unwrap(), ["secret", "t"]);
-    admin.delete_topic(&topic).await.unwrap();
-    create(&admin, "t", json!({})).await;
-    assert!(of_ann.table(Some("t")).await.unwrap().is_empty());
-    assert_eq!(of_admin.topics().await.unwrap(), ["secret"]);
-    assert_eq!(admin.coordinate("").await.unwrap_err().kind(), ErrorKind::Invalid);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_a_table_survives_a_power_loss_after_each_kind_of_write() {
-    let disk = SimDisk::new(seed());
-    // The first change of a run writes the whole file, later ones add to it, and the one after a failure begins anew.
-    for (changes, fails) in [(1, None), (3, None), (3, Some(CallKind::Write)), (2, Some(CallKind::SyncData))]
-    {
-        let (_crashed, session) = single(&disk).await;
-        let coordinator = session.coordinate("g").await.unwrap();
-        for number in 0..changes {
-            if let Some(kind) = fails.filter(|_| number == 1) {
-                disk.inject(Fault::fail(kind, Failure::Io).named("tables"));
-                coordinator.update_table(None, set("refused", 1)).await.unwrap_err();
-                disk.clear_faults();
-            }
-            coordinator.update_table(None, set("last", format!("{fails:?} {number}"))).await.unwrap();
+#[test]
+fn cl_32_cl_27_names_keep_their_tables_with_more_shards_and_in_a_backup() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let mut names = Vec::new();
+        for node in NODES {
+            let (name, coordinator) = name_at(&cluster, node).await;
+            coordinator.update_table(None, set("at", node)).await.unwrap();
+            names.push((name, node));
+        }
+        cluster.options.shards = 4;
+        cluster.start(&["d"]).await;
+        until("there are four shards", async || cluster.owners().len() == 4).await;
+        cluster.settle().await;
+        let session = cluster.session("d");
+        for (name, node) in &names {
+            let owner = coordinator_after(&cluster, name, "no node").await;
+            assert_eq!(value(&owner, name, "at").await.unwrap(), *node);
+            // The new node has not looked the name up before.
+            let agree = async || {
+                session.coordinator_of(name).await.unwrap() == owner.coordinator_of(name).await.unwrap()
+            };
+            until("the nodes name the same coordinator", agree).await;
         }
 
-        disk.power_loss();
+        session.begin_backup("sim://backup").await.unwrap();
+        let state = || session.backups().unwrap().remove(0).state;
+        until("the backup ends", async || !matches!(state(), BackupState::Running)).await;
+        let (backup, disk) = (backup_dir(&cluster.backups, "sim://backup"), SimDisk::new(seed()));
+        let manifest = Manifest::read(&*backup.disk, &backup.dir).unwrap();
+        disk.create_dir_all_durable(Path::new("/data")).unwrap();
+        restore(&backup, &manifest, |_| true, &disk, Path::new("/data")).unwrap();
 
-        let (broker, session) = single(&disk).await;
-        assert_eq!(value(&session, "g", "last").await.unwrap(), format!("{fails:?} {}", changes - 1));
-        assert_eq!(value(&session, "g", "refused").await, None);
-        broker.close(PATIENCE).await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_a_torn_last_change_is_left_out_and_other_damage_is_an_error() {
-    let disk = SimDisk::new(seed());
-    let (broker, session) = single(&disk).await;
-    let coordinator = session.coordinate("g").await.unwrap();
-    for number in 0..3 {
-        coordinator.update_table(None, set("n", number)).await.unwrap();
-    }
-    broker.close(PATIENCE).await.unwrap();
-    timeout(PATIENCE, coordinator.left()).await.unwrap();
-
-    disk.alter(FILE, |bytes| bytes.truncate(bytes.len() - 3));
-    let (broker, session) = single(&disk).await;
-    assert_eq!(value(&session, "g", "n").await.unwrap(), "1");
-    broker.close(PATIENCE).await.unwrap();
-
-    disk.alter(FILE, |bytes| bytes[60] ^= 1);
-    let (_broker, session) = single(&disk).await;
-    let (coordinator, before) = (session.coordinate("g").await.unwrap(), disk.contents(FILE));
-    assert!(coordinator.table(None).await.unwrap_err().to_string().contains("damaged"));
-    coordinator.update_table(None, set("n", 9)).await.unwrap_err();
-    assert_eq!(disk.contents(FILE), before);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_32_changes_share_a_sync_keep_their_conditions_and_leave_the_file_small() {
-    let (disk, gate) = (SimDisk::new(seed()), Gate::new());
-    let (_broker, session) = single(&disk).await;
-    let coordinator = session.coordinate("g").await.unwrap();
-    coordinator.update_table(None, set("first", 1)).await.unwrap();
-    disk.inject(Fault::hold(CallKind::SyncData, &gate).named("tables"));
-
-    let claim = |number| coordinator.update_table(None, set("won", number).only_if("won", None).clone());
-    let adds = (0..50).map(|number| coordinator.update_table(None, set(&format!("k{number}"), 1)));
-    let (claims, added, ()) = tokio::join!(join_all((0..10).map(claim)), join_all(adds), async {
-        until("a commit waits for its sync", async || gate.arrived() > 0).await;
-        assert_eq!(coordinator.table(None).await.unwrap().len(), 1, "a change shows before it is durable");
-        sleep(Duration::from_millis(200)).await;
-        gate.open();
+        // No topic tells this broker that there are several shards.
+        let (_broker, restored) = single(&disk).await;
+        for (name, node) in &names {
+            assert_eq!(value(&restored, name, "at").await.unwrap(), *node);
+        }
     });
+}
 
-    assert_eq!(claims.iter().filter(|claim| claim.is_ok()).count(), 1);
-    assert!(added.iter().all(Result::is_ok) && disk.count_on(CallKind::SyncData, "tables") < 25);
-    for _ in 0..40 {
-        coordinator.update_table(None, set("large", "x".repeat(60_000))).await.unwrap();
-    }
-    assert!(disk.contents(FILE).unwrap().len() < 3 << 19);
-    let too_large = coordinator.update_table(None, set("more", "x".repeat(6000))).await;
-    assert!(matches!(too_large, Err(BrokerError::Table(_))));
+#[test]
+fn cl_32_a_table_needs_the_grant_to_consume_its_topic_and_ends_with_it() {
+    simulate(async {
+        let (broker, admin) = single(&SimDisk::new(seed())).await;
+        let topic = create(&admin, "t", json!({})).await;
+        create(&admin, "secret", json!({})).await;
+        let grants = vec![Grant { action: Action::Consume, patterns: vec!["t".to_owned()] }];
+        let (name, password, limits) = ("ann".to_owned(), Secret::from("password"), Default::default());
+        let user = admin.create_user(NewUser { name, password, grants, limits }).await.unwrap();
+        let ann = broker.session(Caller::user(Arc::new(user)));
+        let (of_admin, of_ann) = (admin.coordinate("g").await.unwrap(), ann.coordinate("g").await.unwrap());
+        of_admin.update_table(Some("secret"), set("0", 7)).await.unwrap();
+        assert!(ann.coordinated_names().await.unwrap().is_empty());
+
+        of_ann.update_table(Some("t"), set("0", 5)).await.unwrap();
+
+        for refusal in [
+            of_ann.table(Some("secret")).await.unwrap_err(),
+            of_ann.update_table(Some("secret"), set("0", 0)).await.unwrap_err(),
+            of_ann.update_table(None, set("0", 0)).await.unwrap_err(),
+            ann.owners("secret").await.unwrap_err(),
+        ] {
+            assert_eq!(refusal.kind(), ErrorKind::Forbidden);
+        }
+        assert_eq!(of_ann.topics().await.unwrap(), ["t"]);
+        assert_eq!(of_admin.topics().await.unwrap(), ["secret", "t"]);
+        admin.delete_topic(&topic).await.unwrap();
+        create(&admin, "t", json!({})).await;
+        assert!(of_ann.table(Some("t")).await.unwrap().is_empty());
+        assert_eq!(of_admin.topics().await.unwrap(), ["secret"]);
+        assert_eq!(admin.coordinate("").await.unwrap_err().kind(), ErrorKind::Invalid);
+    });
+}
+
+#[test]
+fn cl_32_a_table_survives_a_power_loss_after_each_kind_of_write() {
+    simulate(async {
+        let disk = SimDisk::new(seed());
+        // The first change of a run writes the whole file, later ones add to it, and the one after a failure begins anew.
+        for (changes, fails) in
+            [(1, None), (3, None), (3, Some(CallKind::Write)), (2, Some(CallKind::SyncData))]
+        {
+            let (_crashed, session) = single(&disk).await;
+            let coordinator = session.coordinate("g").await.unwrap();
+            for number in 0..changes {
+                if let Some(kind) = fails.filter(|_| number == 1) {
+                    disk.inject(Fault::fail(kind, Failure::Io).named("tables"));
+                    coordinator.update_table(None, set("refused", 1)).await.unwrap_err();
+                    disk.clear_faults();
+                }
+                coordinator.update_table(None, set("last", format!("{fails:?} {number}"))).await.unwrap();
+            }
+
+            disk.power_loss();
+
+            let (broker, session) = single(&disk).await;
+            assert_eq!(value(&session, "g", "last").await.unwrap(), format!("{fails:?} {}", changes - 1));
+            assert_eq!(value(&session, "g", "refused").await, None);
+            broker.close(PATIENCE).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn cl_32_a_torn_last_change_is_left_out_and_other_damage_is_an_error() {
+    simulate(async {
+        let disk = SimDisk::new(seed());
+        let (broker, session) = single(&disk).await;
+        let coordinator = session.coordinate("g").await.unwrap();
+        for number in 0..3 {
+            coordinator.update_table(None, set("n", number)).await.unwrap();
+        }
+        broker.close(PATIENCE).await.unwrap();
+        timeout(PATIENCE, coordinator.left()).await.unwrap();
+
+        disk.alter(FILE, |bytes| bytes.truncate(bytes.len() - 3));
+        let (broker, session) = single(&disk).await;
+        assert_eq!(value(&session, "g", "n").await.unwrap(), "1");
+        broker.close(PATIENCE).await.unwrap();
+
+        disk.alter(FILE, |bytes| bytes[60] ^= 1);
+        let (_broker, session) = single(&disk).await;
+        let (coordinator, before) = (session.coordinate("g").await.unwrap(), disk.contents(FILE));
+        assert!(coordinator.table(None).await.unwrap_err().to_string().contains("damaged"));
+        coordinator.update_table(None, set("n", 9)).await.unwrap_err();
+        assert_eq!(disk.contents(FILE), before);
+    });
+}
+
+#[test]
+fn cl_32_changes_share_a_sync_keep_their_conditions_and_leave_the_file_small() {
+    simulate(async {
+        let (disk, gate) = (SimDisk::new(seed()), Gate::new());
+        let (_broker, session) = single(&disk).await;
+        let coordinator = session.coordinate("g").await.unwrap();
+        coordinator.update_table(None, set("first", 1)).await.unwrap();
+        disk.inject(Fault::hold(CallKind::SyncData, &gate).named("tables"));
+
+        let claim = |number| coordinator.update_table(None, set("won", number).only_if("won", None).clone());
+        let adds = (0..50).map(|number| coordinator.update_table(None, set(&format!("k{number}"), 1)));
+        let (claims, added, ()) = tokio::join!(join_all((0..10).map(claim)), join_all(adds), async {
+            until("a commit waits for its sync", async || gate.arrived() > 0).await;
+            assert_eq!(
+                coordinator.table(None).await.unwrap().len(),
+                1,
+                "a change shows before it is durable"
+            );
+            sleep(Duration::from_millis(200)).await;
+            gate.open();
+        });
+
+        assert_eq!(claims.iter().filter(|claim| claim.is_ok()).count(), 1);
+        assert!(added.iter().all(Result::is_ok) && disk.count_on(CallKind::SyncData, "tables") < 25);
+        for _ in 0..40 {
+            coordinator.update_table(None, set("large", "x".repeat(60_000))).await.unwrap();
+        }
+        assert!(disk.contents(FILE).unwrap().len() < 3 << 19);
+        let too_large = coordinator.update_table(None, set("more", "x".repeat(6000))).await;
+        assert!(matches!(too_large, Err(BrokerError::Table(_))));
+    });
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::{
-    sim_cluster::{Point, SimCluster},
+    sim_cluster::{Point, SimCluster, simulate},
     support::{calm, contents, create, message, partition_at, request, shard_at, start, until},
 };
 
@@ -53,22 +53,26 @@ async fn dead_letters_after(begin_to_leave: impl AsyncFnOnce(&SimCluster, Partit
     contents(&session, "dead", to).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_hand_over_repeats_no_dead_letter() {
-    let letters = dead_letters_after(async |cluster, _| {
-        cluster.session("a").order(Order::Drain("b".to_owned())).await.unwrap();
-    });
+#[test]
+fn a_hand_over_repeats_no_dead_letter() {
+    simulate(async {
+        let letters = dead_letters_after(async |cluster, _| {
+            cluster.session("a").order(Order::Drain("b".to_owned())).await.unwrap();
+        });
 
-    assert_eq!(letters.await, ["first", "second"]);
+        assert_eq!(letters.await, ["first", "second"]);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_move_repeats_no_dead_letter() {
-    let letters = dead_letters_after(async |cluster, partition| {
-        let pause = cluster.snares.set(Point::Before("move_freeze"));
-        cluster.session("a").move_partition("t", partition, shard_at(cluster, "c")).await.unwrap();
-        drop(pause.await);
-    });
+#[test]
+fn a_move_repeats_no_dead_letter() {
+    simulate(async {
+        let letters = dead_letters_after(async |cluster, partition| {
+            let pause = cluster.snares.set(Point::Before("move_freeze"));
+            cluster.session("a").move_partition("t", partition, shard_at(cluster, "c")).await.unwrap();
+            drop(pause.await);
+        });
 
-    assert_eq!(letters.await, ["first", "second"]);
+        assert_eq!(letters.await, ["first", "second"]);
+    });
 }

@@ -8,7 +8,7 @@ use narad_core::{
 use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
 use serde_json::{from_value, json};
 
-use crate::sim_cluster::SimCluster;
+use crate::sim_cluster::{SimCluster, simulate};
 use crate::support::{calm, create, empty, epochs, start, until};
 
 fn with_another_plugin() -> Registry {
@@ -19,160 +19,178 @@ fn with_another_plugin() -> Registry {
     registry
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_31_a_node_with_another_bucket_a_name_in_use_or_another_protocol_changes_nothing() {
-    let mut cluster = start(empty()).await;
-    cluster.etcd.keep_leases();
-    // The members write their reports at any time.
-    let keys = async |cluster: &SimCluster| {
-        let entries = cluster.etcd.list().await.unwrap().entries;
-        Vec::from_iter(entries.into_iter().filter(|entry| !entry.key.starts_with("report/")))
-    };
-    let before = keys(&cluster).await;
+#[test]
+fn cl_31_a_node_with_another_bucket_a_name_in_use_or_another_protocol_changes_nothing() {
+    simulate(async {
+        let mut cluster = start(empty()).await;
+        cluster.etcd.keep_leases();
+        // The members write their reports at any time.
+        let keys = async |cluster: &SimCluster| {
+            let entries = cluster.etcd.list().await.unwrap().entries;
+            Vec::from_iter(entries.into_iter().filter(|entry| !entry.key.starts_with("report/")))
+        };
+        let before = keys(&cluster).await;
 
-    assert!(
-        matches!(cluster.join("b", "elsewhere").await, Err(Error::NameInUse { addr, .. }) if addr == "http://b")
-    );
-    let url = std::mem::replace(&mut cluster.options.bucket_url, "sim://other".to_owned());
-    assert!(matches!(cluster.join("d", "d").await, Err(Error::OtherBucket { theirs, .. }) if theirs == url));
-    assert_eq!(keys(&cluster).await, before);
+        assert!(
+            matches!(cluster.join("b", "elsewhere").await, Err(Error::NameInUse { addr, .. }) if addr == "http://b")
+        );
+        let url = std::mem::replace(&mut cluster.options.bucket_url, "sim://other".to_owned());
+        assert!(
+            matches!(cluster.join("d", "d").await, Err(Error::OtherBucket { theirs, .. }) if theirs == url)
+        );
+        assert_eq!(keys(&cluster).await, before);
 
-    cluster.options.bucket_url = url;
-    let later = json!({"version": "9.0.0", "protocols": [7, 8], "phase": "leaving"}).to_string();
-    cluster.etcd.write(Vec::new(), vec![Write::Put("member/z".to_owned(), later, 0)]).await.unwrap();
-    assert!(
-        matches!(cluster.join("d", "d").await, Err(Error::OtherVersion { version, .. }) if version == "9.0.0")
-    );
+        cluster.options.bucket_url = url;
+        let later = json!({"version": "9.0.0", "protocols": [7, 8], "phase": "leaving"}).to_string();
+        cluster.etcd.write(Vec::new(), vec![Write::Put("member/z".to_owned(), later, 0)]).await.unwrap();
+        assert!(
+            matches!(cluster.join("d", "d").await, Err(Error::OtherVersion { version, .. }) if version == "9.0.0")
+        );
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_31_a_node_with_another_etcd_or_that_cannot_be_called_takes_no_shard() {
-    let mut cluster = empty();
-    cluster.etcd.keep_leases();
-    cluster.start(&["a"]).await;
-    cluster.settle().await;
-    let before = epochs(&cluster).await;
+#[test]
+fn cl_31_a_node_with_another_etcd_or_that_cannot_be_called_takes_no_shard() {
+    simulate(async {
+        let mut cluster = empty();
+        cluster.etcd.keep_leases();
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        let before = epochs(&cluster).await;
 
-    let etcd = std::mem::take(&mut cluster.etcd);
-    assert!(matches!(cluster.join("b", "b").await, Err(Error::OtherCluster { name, .. }) if name == "a"));
-    cluster.etcd = etcd;
-    cluster.advertises = |_| "a typo".to_owned();
-    let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
-    assert!(refusal.contains("cannot call this node: connection refused at a typo"), "{refusal}");
+        let etcd = std::mem::take(&mut cluster.etcd);
+        assert!(matches!(cluster.join("b", "b").await, Err(Error::OtherCluster { name, .. }) if name == "a"));
+        cluster.etcd = etcd;
+        cluster.advertises = |_| "a typo".to_owned();
+        let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+        assert!(refusal.contains("cannot call this node: connection refused at a typo"), "{refusal}");
 
-    assert_eq!(epochs(&cluster).await, before);
+        assert_eq!(epochs(&cluster).await, before);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
-    let mut cluster = calm();
-    let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
-    cluster.start(&["a"]).await;
-    cluster.plugins = stock;
-    cluster.start(&["b"]).await;
-    cluster.settle().await;
-    let new = |settings| NewTopic {
-        name: "t".to_owned(),
-        settings: from_value(settings).unwrap(),
-        ..NewTopic::default()
-    };
+#[test]
+fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
+    simulate(async {
+        let mut cluster = calm();
+        let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
+        cluster.start(&["a"]).await;
+        cluster.plugins = stock;
+        cluster.start(&["b"]).await;
+        cluster.settle().await;
+        let new = |settings| NewTopic {
+            name: "t".to_owned(),
+            settings: from_value(settings).unwrap(),
+            ..NewTopic::default()
+        };
 
-    let session = cluster.session("a");
-    let refusal = session.create_topic(new(json!({"retention": "mine"}))).await.unwrap_err().to_string();
-    assert!(refusal.contains("at node b") && refusal.contains("mine"), "{refusal}");
+        let session = cluster.session("a");
+        let refusal = session.create_topic(new(json!({"retention": "mine"}))).await.unwrap_err().to_string();
+        assert!(refusal.contains("at node b") && refusal.contains("mine"), "{refusal}");
 
-    cluster.stop("b").await;
-    cluster.settle().await;
-    create(&session, "t", json!({"retention": "mine"})).await;
-    let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
-    assert!(refusal.contains("topic t") && refusal.contains("mine"), "{refusal}");
-    cluster.settle().await;
-    assert_eq!(cluster.owners(), ["a"; 3]);
-    let refusal = session.order(Order::Drain("a".to_owned())).await.unwrap_err().to_string();
-    assert_eq!(refusal, "no other node can take the shards of a");
+        cluster.stop("b").await;
+        cluster.settle().await;
+        create(&session, "t", json!({"retention": "mine"})).await;
+        let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+        assert!(refusal.contains("topic t") && refusal.contains("mine"), "{refusal}");
+        cluster.settle().await;
+        assert_eq!(cluster.owners(), ["a"; 3]);
+        let refusal = session.order(Order::Drain("a".to_owned())).await.unwrap_err().to_string();
+        assert_eq!(refusal, "no other node can take the shards of a");
+    });
 }
 
 #[cfg(all(unix, feature = "codec-aead"))]
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_16_a_node_without_the_keys_of_a_topic_does_not_join() {
-    use std::io::Write as _;
+#[test]
+fn cl_16_a_node_without_the_keys_of_a_topic_does_not_join() {
+    simulate(async {
+        use std::io::Write as _;
 
-    let mut cluster = calm();
-    cluster.start(&["a"]).await;
-    cluster.settle().await;
-    let mut keys = tempfile::NamedTempFile::new().unwrap();
-    write!(keys, "1:{}=", "A".repeat(43)).unwrap();
-    let file = keys.path().to_str().unwrap().to_owned();
-    create(&cluster.session("a"), "t", json!({"codec": {"name": "aead", "keys": {"file": file}}})).await;
-    drop(keys);
+        let mut cluster = calm();
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        let mut keys = tempfile::NamedTempFile::new().unwrap();
+        write!(keys, "1:{}=", "A".repeat(43)).unwrap();
+        let file = keys.path().to_str().unwrap().to_owned();
+        create(&cluster.session("a"), "t", json!({"codec": {"name": "aead", "keys": {"file": file}}})).await;
+        drop(keys);
 
-    let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+        let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
 
-    assert!(refusal.contains("topic t") && refusal.contains(&file), "{refusal}");
-    assert_eq!(cluster.owners(), ["a"; 3]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_31_a_node_joins_a_later_version_that_also_speaks_its_protocol() {
-    let mut cluster = start(calm()).await;
-    let later = json!({"version": "9.0.0", "protocols": [1, 8], "phase": "leaving", "new field": 1});
-    cluster
-        .etcd
-        .write(Vec::new(), vec![Write::Put("member/z".to_owned(), later.to_string(), 0)])
-        .await
-        .unwrap();
-
-    cluster.start(&["d"]).await;
-
-    assert_eq!(&*cluster.nodes["d"].broker.cluster().unwrap().member("z").unwrap().version, "9.0.0");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_the_same_url_in_another_store_is_refused_and_writes_nothing() {
-    let (mut cluster, mut other) = (calm(), calm());
-    tokio::join!(cluster.start(&["a", "b"]), other.start(&["z"]));
-
-    cluster.bucket = other.bucket.clone();
-    assert!(matches!(cluster.join("c", "c").await, Err(Error::OtherStore { .. })));
-    cluster.bucket = empty().bucket;
-    let refusal = cluster.join("c", "c").await.err().unwrap().to_string();
-
-    assert!(refusal.contains("endpoint") && refusal.contains("a new cluster.name"), "{refusal}");
-    assert_eq!(cluster.bucket.written_bytes(), 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_23_a_node_in_another_store_is_refused_even_if_it_reaches_an_empty_etcd_first() {
-    let mut cluster = calm();
-    cluster.start(&["a"]).await;
-    cluster.settle().await;
-    cluster.nodes["a"].to_etcd.set_cut(true);
-    cluster.etcd.wipe();
-    (cluster.bucket, cluster.options.lease) = (empty().bucket, crate::sim_cluster::PATIENCE);
-
-    let (joined, ()) = tokio::join!(cluster.join("b", "b"), async {
-        until("b has written its keys", async || !cluster.etcd.list().await.unwrap().entries.is_empty())
-            .await;
-        cluster.nodes["a"].to_etcd.set_cut(false);
+        assert!(refusal.contains("topic t") && refusal.contains(&file), "{refusal}");
+        assert_eq!(cluster.owners(), ["a"; 3]);
     });
-
-    assert!(matches!(joined, Err(Error::OtherStore { .. })));
-    cluster.settle().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_a_node_that_is_let_in_raises_the_number_of_shards() {
-    let mut cluster = calm();
-    let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
-    cluster.start(&["a"]).await;
-    cluster.settle().await;
-    create(&cluster.session("a"), "t", json!({"retention": "mine"})).await;
+#[test]
+fn cl_31_a_node_joins_a_later_version_that_also_speaks_its_protocol() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let later = json!({"version": "9.0.0", "protocols": [1, 8], "phase": "leaving", "new field": 1});
+        cluster
+            .etcd
+            .write(Vec::new(), vec![Write::Put("member/z".to_owned(), later.to_string(), 0)])
+            .await
+            .unwrap();
 
-    (cluster.plugins, cluster.options.shards) = (stock, 12);
-    assert!(cluster.join("b", "b").await.is_err());
-    (cluster.plugins, cluster.options.shards) = (with_another_plugin, 4);
-    cluster.start(&["b"]).await;
+        cluster.start(&["d"]).await;
 
-    until("there are more shards", async || cluster.owners().len() > 3).await;
-    assert_eq!(cluster.owners().len(), 4);
+        assert_eq!(&*cluster.nodes["d"].broker.cluster().unwrap().member("z").unwrap().version, "9.0.0");
+    });
+}
+
+#[test]
+fn a_node_with_the_same_url_in_another_store_is_refused_and_writes_nothing() {
+    simulate(async {
+        let (mut cluster, mut other) = (calm(), calm());
+        tokio::join!(cluster.start(&["a", "b"]), other.start(&["z"]));
+
+        cluster.bucket = other.bucket.clone();
+        assert!(matches!(cluster.join("c", "c").await, Err(Error::OtherStore { .. })));
+        cluster.bucket = empty().bucket;
+        let refusal = cluster.join("c", "c").await.err().unwrap().to_string();
+
+        assert!(refusal.contains("endpoint") && refusal.contains("a new cluster.name"), "{refusal}");
+        assert_eq!(cluster.bucket.written_bytes(), 0);
+    });
+}
+
+#[test]
+fn cl_23_a_node_in_another_store_is_refused_even_if_it_reaches_an_empty_etcd_first() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        cluster.nodes["a"].to_etcd.set_cut(true);
+        cluster.etcd.wipe();
+        (cluster.bucket, cluster.options.lease) = (empty().bucket, crate::sim_cluster::PATIENCE);
+
+        let (joined, ()) = tokio::join!(cluster.join("b", "b"), async {
+            until("b has written its keys", async || !cluster.etcd.list().await.unwrap().entries.is_empty())
+                .await;
+            cluster.nodes["a"].to_etcd.set_cut(false);
+        });
+
+        assert!(matches!(joined, Err(Error::OtherStore { .. })));
+        cluster.settle().await;
+    });
+}
+
+#[test]
+fn only_a_node_that_is_let_in_raises_the_number_of_shards() {
+    simulate(async {
+        let mut cluster = calm();
+        let stock = std::mem::replace(&mut cluster.plugins, with_another_plugin);
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        create(&cluster.session("a"), "t", json!({"retention": "mine"})).await;
+
+        (cluster.plugins, cluster.options.shards) = (stock, 12);
+        assert!(cluster.join("b", "b").await.is_err());
+        (cluster.plugins, cluster.options.shards) = (with_another_plugin, 4);
+        cluster.start(&["b"]).await;
+
+        until("there are more shards", async || cluster.owners().len() > 3).await;
+        assert_eq!(cluster.owners().len(), 4);
+    });
 }

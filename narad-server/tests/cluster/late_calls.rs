@@ -8,7 +8,7 @@ use serde_json::{from_value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    sim_cluster::{PATIENCE, Point, SimCluster},
+    sim_cluster::{PATIENCE, Point, SimCluster, simulate},
     support::{calm, contents, create, message, partition_at, produce, receive, series, start, stored},
 };
 
@@ -26,97 +26,109 @@ async fn delivered_late<T: Debug>(
     cluster.network.call(&addr, bytes).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_failed_purge_drops_no_later_message() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let topic = create(&session, "t", json!({})).await;
-    let later = async {
-        for node in ["a", "c"] {
-            produce(&session, node, Some(partition_at(&cluster, &topic, node))).await?;
+#[test]
+fn a_failed_purge_drops_no_later_message() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let topic = create(&session, "t", json!({})).await;
+        let later = async {
+            for node in ["a", "c"] {
+                produce(&session, node, Some(partition_at(&cluster, &topic, node))).await?;
+            }
+            Ok(())
+        };
+
+        delivered_late(&cluster, "purge", session.consumer("t").unwrap().purge(), later).await;
+
+        receive(&session, ["a", "c"]).await;
+    });
+}
+
+#[test]
+fn a_failed_change_undoes_no_later_one() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let topic = create(&session, "t", json!({})).await;
+        let keep_for = |ms: u64| {
+            let settings = from_value(json!({"retention_ms": ms})).unwrap();
+            Box::pin(session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }))
+        };
+
+        delivered_late(&cluster, "change_metadata", keep_for(3_600_000), keep_for(0)).await;
+
+        // After a change of its own, a node has the leader's metadata.
+        create(&session, "other", json!({})).await;
+        assert_eq!(session.topic("t").await.unwrap().settings.retention_ms, 0);
+    });
+}
+
+#[test]
+fn a_failed_produce_does_not_land_behind_a_later_one() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({"ordered": true})).await, "c");
+        let [failed, later] = ["failed", "later"].map(|text| produce(&session, text, Some(partition)));
+
+        delivered_late(&cluster, "failed", failed, later).await;
+
+        assert_eq!(stored(&cluster).await, 1);
+        assert_eq!(contents(&session, "t", partition).await, ["later"]);
+    });
+}
+
+#[test]
+fn a_call_gets_through_a_slow_link_once() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
+        let attempts = [(); 5].map(|()| cluster.snares.set(Point::Before("large")));
+        let slow_link = async {
+            for attempt in attempts {
+                let _held = attempt.await;
+                sleep(Duration::from_millis(2100)).await;
+            }
+        };
+
+        tokio::select! {
+            produced = produce(&session, "large", Some(partition)) => produced.unwrap(),
+            () = slow_link => panic!("each attempt is too late"),
         }
-        Ok(())
-    };
 
-    delivered_late(&cluster, "purge", session.consumer("t").unwrap().purge(), later).await;
-
-    receive(&session, ["a", "c"]).await;
+        assert_eq!(stored(&cluster).await, 1);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_failed_change_undoes_no_later_one() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let topic = create(&session, "t", json!({})).await;
-    let keep_for = |ms: u64| {
-        let settings = from_value(json!({"retention_ms": ms})).unwrap();
-        Box::pin(session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }))
-    };
+#[test]
+fn a_lock_ends_although_the_call_that_ends_it_never_arrives() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        // A creation holds two locks.
+        let ends = [(); 2].map(|()| cluster.snares.set(Point::Before("end")));
+        create(&cluster.session("b"), "first", json!({})).await;
+        let _held = futures_util::future::join_all(ends).await;
 
-    delivered_late(&cluster, "change_metadata", keep_for(3_600_000), keep_for(0)).await;
-
-    // After a change of its own, a node has the leader's metadata.
-    create(&session, "other", json!({})).await;
-    assert_eq!(session.topic("t").await.unwrap().settings.retention_ms, 0);
+        assert_eq!(&*create(&cluster.session("a"), "second", json!({})).await.name, "second");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_failed_produce_does_not_land_behind_a_later_one() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let partition = partition_at(&cluster, &create(&session, "t", json!({"ordered": true})).await, "c");
-    let [failed, later] = ["failed", "later"].map(|text| produce(&session, text, Some(partition)));
+#[test]
+fn a_redrive_fails_if_a_lost_call_may_have_leased_its_messages() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
+        create(&session, "target", json!({})).await;
+        produce(&session, "waits", Some(partition)).await.unwrap();
 
-    delivered_late(&cluster, "failed", failed, later).await;
+        drop(cluster.snares.break_under("pick"));
+        let moved = session.consumer("t").unwrap().redrive(Some("target"), 10).await;
 
-    assert_eq!(stored(&cluster).await, 1);
-    assert_eq!(contents(&session, "t", partition).await, ["later"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_call_gets_through_a_slow_link_once() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
-    let attempts = [(); 5].map(|()| cluster.snares.set(Point::Before("large")));
-    let slow_link = async {
-        for attempt in attempts {
-            let _held = attempt.await;
-            sleep(Duration::from_millis(2100)).await;
-        }
-    };
-
-    tokio::select! {
-        produced = produce(&session, "large", Some(partition)) => produced.unwrap(),
-        () = slow_link => panic!("each attempt is too late"),
-    }
-
-    assert_eq!(stored(&cluster).await, 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lock_ends_although_the_call_that_ends_it_never_arrives() {
-    let cluster = start(calm()).await;
-    // A creation holds two locks.
-    let ends = [(); 2].map(|()| cluster.snares.set(Point::Before("end")));
-    create(&cluster.session("b"), "first", json!({})).await;
-    let _held = futures_util::future::join_all(ends).await;
-
-    assert_eq!(&*create(&cluster.session("a"), "second", json!({})).await.name, "second");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_redrive_fails_if_a_lost_call_may_have_leased_its_messages() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "c");
-    create(&session, "target", json!({})).await;
-    produce(&session, "waits", Some(partition)).await.unwrap();
-
-    drop(cluster.snares.break_under("pick"));
-    let moved = session.consumer("t").unwrap().redrive(Some("target"), 10).await;
-
-    assert!(matches!(moved, Err(BrokerError::InDoubt(_))), "{moved:?}");
+        assert!(matches!(moved, Err(BrokerError::InDoubt(_))), "{moved:?}");
+    });
 }
 
 /// Produces a message that fills more than half of a topic of 10,000 bytes.
@@ -126,42 +138,48 @@ async fn send_large(session: &Session, partition: PartitionId, key: &str) -> Res
     session.producer("t").unwrap().idempotent(key).produce(message).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_repeat_waits_for_the_original_that_has_filled_its_topic() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let partition = partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
-    let send = || send_large(&session, partition, "key");
-    let caught = cluster.snares.set(Point::Before("large"));
-    let repeat = async {
-        let original = caught.await;
-        tokio::spawn(async {
-            sleep(Duration::from_millis(100)).await;
-            drop(original);
-        });
-        send().await
-    };
+#[test]
+fn a_repeat_waits_for_the_original_that_has_filled_its_topic() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let partition =
+            partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
+        let send = || send_large(&session, partition, "key");
+        let caught = cluster.snares.set(Point::Before("large"));
+        let repeat = async {
+            let original = caught.await;
+            tokio::spawn(async {
+                sleep(Duration::from_millis(100)).await;
+                drop(original);
+            });
+            send().await
+        };
 
-    tokio::try_join!(send(), repeat).unwrap();
+        tokio::try_join!(send(), repeat).unwrap();
 
-    assert_eq!(stored(&cluster).await, 1);
-    assert!(!series(&cluster, "b").await.contains(r#"reason="topic_storage""#));
+        assert_eq!(stored(&cluster).await, 1);
+        assert!(!series(&cluster, "b").await.contains(r#"reason="topic_storage""#));
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_full_topic_refuses_while_the_request_that_has_filled_it_hangs() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let partition = partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
-    let caught = cluster.snares.set(Point::After("large"));
-    let other = async {
-        let _held = caught.await;
-        timeout(PATIENCE, send_large(&session, partition, "other")).await.unwrap()
-    };
+#[test]
+fn a_full_topic_refuses_while_the_request_that_has_filled_it_hangs() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let partition =
+            partition_at(&cluster, &create(&session, "t", json!({"max_bytes": 10_000})).await, "c");
+        let caught = cluster.snares.set(Point::After("large"));
+        let other = async {
+            let _held = caught.await;
+            timeout(PATIENCE, send_large(&session, partition, "other")).await.unwrap()
+        };
 
-    tokio::select! {
-        biased;
-        first = send_large(&session, partition, "first") => panic!("it ended before the refusal: {first:?}"),
-        refused = other => assert!(matches!(refused, Err(BrokerError::Quota(_))), "{refused:?}"),
-    }
+        tokio::select! {
+            biased;
+            first = send_large(&session, partition, "first") => panic!("it ended before the refusal: {first:?}"),
+            refused = other => assert!(matches!(refused, Err(BrokerError::Quota(_))), "{refused:?}"),
+        }
+    });
 }

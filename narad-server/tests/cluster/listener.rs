@@ -1,4 +1,6 @@
 //! The listener for other nodes, over real sockets on loopback.
+//!
+//! These tests simulate no network and wait for no lease, so they run on real time.
 
 use std::{path::Path, sync::Arc, time::Duration};
 

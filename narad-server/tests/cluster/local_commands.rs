@@ -1,4 +1,6 @@
 //! The routes and the commands for local partitions.
+//!
+//! These tests run on real time, because simulated time cannot tell that the process of a command still works.
 
 use narad_core::testkit::{CallKind, Failure, Fault};
 use narad_server::{

@@ -1,5 +1,7 @@
 //! The rules of a cluster, on three nodes with a simulated bucket, etcd and network. `broker_histories` mixes them with
 //! all other features, and `.ci/cluster` tries them on real processes.
+//!
+//! The tests run on simulated time: see `sim_cluster/time.rs`. A file whose tests do not says why.
 #![cfg(feature = "cluster")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
@@ -31,4 +33,5 @@ mod retention;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
+mod simulated_time;
 mod support;

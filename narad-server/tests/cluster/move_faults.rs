@@ -8,13 +8,12 @@ use narad_server::broker::{
     Consume, Consumer, Delivery, GroupStart, IdempotencyKey, PartitionId, Session, Settle,
 };
 use serde_json::json;
-use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{
         PATIENCE, Point,
         Point::{After, Before},
-        SimCluster,
+        SimCluster, simulate, sleep_really,
     },
     support::{
         calm, contents, create, message, partition_at, payload, produce, request, shard_at, start,
@@ -70,7 +69,7 @@ impl Scene {
             until("the ack is taken", async || consumer.settle(receipt, Settle::Ack).await.is_ok()).await;
         }
         produce(&session, "waits", Some(partition)).await.unwrap();
-        sleep(ACKS_ARE_DURABLE).await;
+        sleep_really(ACKS_ARE_DURABLE).await;
         Self { to: shard_at(&cluster, to), cluster, partition, accepted: vec!["acked", "waits"] }
     }
 
@@ -134,143 +133,169 @@ async fn kill_at_each(points: &[Point], (from, to): (&str, &str), victim: &'stat
     join_all(points.iter().map(case)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_the_source_may_die_at_each_step() {
-    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "b").await;
+#[test]
+fn cl_19_the_source_may_die_at_each_step() {
+    simulate(async {
+        kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "b").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_the_target_may_die_at_each_step() {
-    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "c").await;
+#[test]
+fn cl_19_the_target_may_die_at_each_step() {
+    simulate(async {
+        kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "c").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_the_leader_may_die_at_each_step() {
-    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "a").await;
+#[test]
+fn cl_19_the_leader_may_die_at_each_step() {
+    simulate(async {
+        kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("b", "c"), "a").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_leader_that_is_the_source_may_die_at_each_step() {
-    kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("a", "c"), "a").await;
+#[test]
+fn cl_19_a_leader_that_is_the_source_may_die_at_each_step() {
+    simulate(async {
+        kill_at_each(&[AT_THE_SOURCE, AT_THE_LEADER].concat(), ("a", "c"), "a").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_leader_that_is_the_target_may_die_at_each_step() {
-    kill_at_each(&AT_THE_SOURCE, ("b", "a"), "a").await;
+#[test]
+fn cl_19_a_leader_that_is_the_target_may_die_at_each_step() {
+    simulate(async {
+        kill_at_each(&AT_THE_SOURCE, ("b", "a"), "a").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_either_shard_may_be_handed_over_in_the_switch() {
-    let case = async |node: &'static str| {
+#[test]
+fn cl_19_either_shard_may_be_handed_over_in_the_switch() {
+    simulate(async {
+        let case = async |node: &'static str| {
+            let mut scene = Scene::new("b", "c").await;
+            let held = scene.move_until(Before("Finish")).await;
+            scene.cluster.stop(node).await;
+            scene.produce("during").await;
+            drop(held);
+            scene.check(&format!("{node} stops")).await;
+        };
+        join_all(["b", "c"].map(case)).await;
+    });
+}
+
+#[test]
+fn cl_19_a_source_that_gives_up_serves_again_only_after_the_leader_has_ended_the_switch() {
+    simulate(async {
         let mut scene = Scene::new("b", "c").await;
-        let held = scene.move_until(Before("Finish")).await;
-        scene.cluster.stop(node).await;
+        let late = scene.move_until(Before("Finish")).await;
+
         scene.produce("during").await;
-        drop(held);
-        scene.check(&format!("{node} stops")).await;
-    };
-    join_all(["b", "c"].map(case)).await;
+        drop(late);
+
+        scene.check("the last step comes late").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_source_that_gives_up_serves_again_only_after_the_leader_has_ended_the_switch() {
-    let mut scene = Scene::new("b", "c").await;
-    let late = scene.move_until(Before("Finish")).await;
+#[test]
+fn cl_19_a_target_that_is_taken_over_and_lives_on_changes_no_place() {
+    simulate(async {
+        let mut scene = Scene::new("b", "c").await;
+        let late = scene.move_until(Before("Finish")).await;
+        scene.cluster.nodes["c"].to_etcd.set_cut(true);
+        scene.cluster.etcd.expire("c");
 
-    scene.produce("during").await;
-    drop(late);
+        scene.produce("during").await;
+        drop(late);
+        scene.cluster.nodes["c"].to_etcd.set_cut(false);
 
-    scene.check("the last step comes late").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_target_that_is_taken_over_and_lives_on_changes_no_place() {
-    let mut scene = Scene::new("b", "c").await;
-    let late = scene.move_until(Before("Finish")).await;
-    scene.cluster.nodes["c"].to_etcd.set_cut(true);
-    scene.cluster.etcd.expire("c");
-
-    scene.produce("during").await;
-    drop(late);
-    scene.cluster.nodes["c"].to_etcd.set_cut(false);
-
-    scene.check("the old target goes on").await;
+        scene.check("the old target goes on").await;
+    });
 }
 
 /// Fails without the `seal` of the source.
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_source_that_was_taken_over_before_the_switch_gives_no_partition_away() {
-    let mut scene = Scene::on(start_with_long_proofs().await, "b", "c").await;
-    let copied = scene.move_until(Before("NoChanges")).await;
-    // Neither the source nor the target hears of the takeover.
-    for node in ["b", "c"] {
-        scene.cluster.nodes[node].to_etcd.set_cut(true);
-    }
-    scene.cluster.etcd.expire("b");
-    until("a has taken the source over", async || !scene.cluster.owners().contains(&"b")).await;
-    scene.produce("during").await;
+#[test]
+fn cl_19_a_source_that_was_taken_over_before_the_switch_gives_no_partition_away() {
+    simulate(async {
+        let mut scene = Scene::on(start_with_long_proofs().await, "b", "c").await;
+        let copied = scene.move_until(Before("NoChanges")).await;
+        // Neither the source nor the target hears of the takeover.
+        for node in ["b", "c"] {
+            scene.cluster.nodes[node].to_etcd.set_cut(true);
+        }
+        scene.cluster.etcd.expire("b");
+        until("a has taken the source over", async || !scene.cluster.owners().contains(&"b")).await;
+        scene.produce("during").await;
 
-    let frozen = scene.cluster.snares.set(After("move_freeze"));
-    drop(copied);
-    drop(frozen.await);
+        let frozen = scene.cluster.snares.set(After("move_freeze"));
+        drop(copied);
+        drop(frozen.await);
 
-    let session = scene.session();
-    until("the attempt ends", async || session.moves().await.unwrap().iter().all(|one| one.error.is_some()))
+        let session = scene.session();
+        until("the attempt ends", async || {
+            session.moves().await.unwrap().iter().all(|one| one.error.is_some())
+        })
         .await;
-    assert_ne!(session.topic("t").await.unwrap().shard_of(scene.partition), scene.to);
-    scene.kill("b");
-    scene.cluster.nodes["c"].to_etcd.set_cut(false);
-    scene.check("the old source answers").await;
+        assert_ne!(session.topic("t").await.unwrap().shard_of(scene.partition), scene.to);
+        scene.kill("b");
+        scene.cluster.nodes["c"].to_etcd.set_cut(false);
+        scene.check("the old source answers").await;
+    });
 }
 
 /// Fails without the `seal` of the target.
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_the_bucket_has_the_partition_in_its_new_shard_before_the_place_changes() {
-    let mut cluster = calm();
-    cluster.start(&["a"]).await;
-    cluster.start(&["b"]).await;
-    // The bucket gets the changes of the target late, unless it waits for them.
-    cluster.options.bucket.write_interval = Duration::from_millis(500);
-    cluster.start(&["c"]).await;
-    cluster.settle().await;
-    let mut scene = Scene::on(cluster, "b", "c").await;
+#[test]
+fn cl_19_the_bucket_has_the_partition_in_its_new_shard_before_the_place_changes() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.start(&["a"]).await;
+        cluster.start(&["b"]).await;
+        // The bucket gets the changes of the target late, unless it waits for them.
+        cluster.options.bucket.write_interval = Duration::from_millis(500);
+        cluster.start(&["c"]).await;
+        cluster.settle().await;
+        let mut scene = Scene::on(cluster, "b", "c").await;
 
-    let finished = scene.move_until(After("Finish")).await;
-    scene.kill("c");
-    drop(finished);
+        let finished = scene.move_until(After("Finish")).await;
+        scene.kill("c");
+        drop(finished);
 
-    scene.check("the target dies at once").await;
+        scene.check("the target dies at once").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_new_leader_ends_the_switch_of_shard_0_before_it_serves() {
-    let mut scene = Scene::new("a", "c").await;
-    // The target installs the files, and sends its last step only after the takeover.
-    let (install, dir) = (Gate::new(), format!("p{:05}", scene.partition.0));
-    scene.cluster.disks["c"].inject(Fault::hold(CallKind::Rename, &install).named(dir));
-    scene.session().move_partition("t", scene.partition, scene.to).await.unwrap();
-    until("the target installs its copy", async || install.arrived() > 0).await;
+#[test]
+fn cl_19_a_new_leader_ends_the_switch_of_shard_0_before_it_serves() {
+    simulate(async {
+        let mut scene = Scene::new("a", "c").await;
+        // The target installs the files, and sends its last step only after the takeover.
+        let (install, dir) = (Gate::new(), format!("p{:05}", scene.partition.0));
+        scene.cluster.disks["c"].inject(Fault::hold(CallKind::Rename, &install).named(dir));
+        scene.session().move_partition("t", scene.partition, scene.to).await.unwrap();
+        until("the target installs its copy", async || install.arrived() > 0).await;
 
-    scene.kill("a");
-    scene.produce("during").await;
+        scene.kill("a");
+        scene.produce("during").await;
 
-    // The node's copy of the metadata may be behind the leader.
-    let is_ended = async || scene.session().moves().await.unwrap()[0].error.is_some();
-    until("the node knows that the attempt has ended", is_ended).await;
-    let blocked = scene.session().moves().await.unwrap().remove(0);
-    install.open();
-    assert_eq!(blocked.error.as_deref(), Some("shard 0 has changed its owner"));
-    scene.check("the last step goes to the next leader").await;
+        // The node's copy of the metadata may be behind the leader.
+        let is_ended = async || scene.session().moves().await.unwrap()[0].error.is_some();
+        until("the node knows that the attempt has ended", is_ended).await;
+        let blocked = scene.session().moves().await.unwrap().remove(0);
+        install.open();
+        assert_eq!(blocked.error.as_deref(), Some("shard 0 has changed its owner"));
+        scene.check("the last step goes to the next leader").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_target_that_restarts_at_once_in_the_switch_blocks_no_change() {
-    let mut scene = Scene::new("b", "c").await;
-    let _held = scene.move_until(Before("Finish")).await;
+#[test]
+fn cl_19_a_target_that_restarts_at_once_in_the_switch_blocks_no_change() {
+    simulate(async {
+        let mut scene = Scene::new("b", "c").await;
+        let _held = scene.move_until(Before("Finish")).await;
 
-    scene.cluster.kill("c");
-    scene.cluster.start(&["c"]).await;
+        scene.cluster.kill("c");
+        scene.cluster.start(&["c"]).await;
 
-    create(&scene.session(), "later", json!({})).await;
-    scene.check("the target restarts").await;
+        create(&scene.session(), "later", json!({})).await;
+        scene.check("the target restarts").await;
+    });
 }

@@ -6,7 +6,7 @@ use narad_server::broker::{NewTopic, PartitionId, Session, Topic};
 use serde_json::{from_value, json};
 
 use crate::{
-    sim_cluster::{Point, SimCluster},
+    sim_cluster::{Point, SimCluster, simulate},
     support::{calm, move_to, produce, request, start, stored, until},
 };
 
@@ -34,26 +34,30 @@ async fn beside_a_move<F: Future>(cluster: &SimCluster, call: &'static str, requ
     tokio::join!(request, moved).0
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_count_and_a_purge_follow_the_partition() {
-    let (cluster, session, _) = one_message_at_c().await;
-    let consumer = session.consumer("t").unwrap();
+#[test]
+fn a_count_and_a_purge_follow_the_partition() {
+    simulate(async {
+        let (cluster, session, _) = one_message_at_c().await;
+        let consumer = session.consumer("t").unwrap();
 
-    let count = beside_a_move(&cluster, "backlog", session.backlog("t", None)).await.unwrap();
-    move_to(&cluster, "t", PartitionId(0), "c").await;
-    beside_a_move(&cluster, "purge", consumer.purge()).await.unwrap();
+        let count = beside_a_move(&cluster, "backlog", session.backlog("t", None)).await.unwrap();
+        move_to(&cluster, "t", PartitionId(0), "c").await;
+        beside_a_move(&cluster, "purge", consumer.purge()).await.unwrap();
 
-    assert_eq!(count.visible, 1);
-    assert_eq!(consumer.consume(request(Duration::ZERO)).await.unwrap().len(), 0);
+        assert_eq!(count.visible, 1);
+        assert_eq!(consumer.consume(request(Duration::ZERO)).await.unwrap().len(), 0);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_delete_removes_the_files_from_the_new_shard() {
-    let (cluster, session, topic) = one_message_at_c().await;
+#[test]
+fn a_delete_removes_the_files_from_the_new_shard() {
+    simulate(async {
+        let (cluster, session, topic) = one_message_at_c().await;
 
-    beside_a_move(&cluster, "NoBackup", session.delete_topic(&topic)).await.unwrap();
+        beside_a_move(&cluster, "NoBackup", session.delete_topic(&topic)).await.unwrap();
 
-    let has_files =
-        || cluster.disks["a"].paths().iter().any(|path| path.to_string_lossy().contains("topics/t/"));
-    until("the files are gone", async || !has_files()).await;
+        let has_files =
+            || cluster.disks["a"].paths().iter().any(|path| path.to_string_lossy().contains("topics/t/"));
+        until("the files are gone", async || !has_files()).await;
+    });
 }

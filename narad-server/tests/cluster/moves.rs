@@ -14,7 +14,7 @@ use serde_json::{from_value, json};
 use tokio::time::sleep;
 
 use crate::{
-    sim_cluster::{PATIENCE, Point, SimCluster},
+    sim_cluster::{PATIENCE, Point, SimCluster, simulate, sleep_really},
     support::{
         calm, contents, create, message, move_to, partition_at, payload, produce, receive, request, series,
         shard_at, start, stored, until, until_moved,
@@ -33,311 +33,335 @@ async fn create_with_one_partition(session: &Session) -> Topic {
     session.create_topic_in_one_shard(new).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_moves_under_load_refuse_nothing_keep_leases_and_repeat_nothing_for_groups_and_children() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let topic = create(&session, "t", json!({"visibility_timeout_ms": 600_000})).await;
-    let child = create(&session, "child", json!({})).await;
-    session.attach(&topic, &child, 0).await.unwrap();
-    let consumers = || {
-        [session.consumer("t").unwrap(), session.consumer("t").unwrap().in_group("g", GroupStart::Earliest)]
-    };
-    let (moving, mut held) = (partition_at(&cluster, &topic, "a"), Vec::new());
-    produce(&session, "held", Some(moving)).await.unwrap();
-    for consumer in consumers() {
-        held.extend(consumer.consume(request(PATIENCE)).await.unwrap());
-    }
+#[test]
+fn cl_19_moves_under_load_refuse_nothing_keep_leases_and_repeat_nothing_for_groups_and_children() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let topic = create(&session, "t", json!({"visibility_timeout_ms": 600_000})).await;
+        let child = create(&session, "child", json!({})).await;
+        session.attach(&topic, &child, 0).await.unwrap();
+        let consumers = || {
+            [
+                session.consumer("t").unwrap(),
+                session.consumer("t").unwrap().in_group("g", GroupStart::Earliest),
+            ]
+        };
+        let (moving, mut held) = (partition_at(&cluster, &topic, "a"), Vec::new());
+        produce(&session, "held", Some(moving)).await.unwrap();
+        for consumer in consumers() {
+            held.extend(consumer.consume(request(PATIENCE)).await.unwrap());
+        }
 
-    let (is_over, sent) = (AtomicBool::new(false), AtomicU32::new(0));
-    let load = async {
-        while !is_over.load(Relaxed) {
-            let number = sent.fetch_add(1, Relaxed);
-            produce(&cluster.session("c"), number, Some(PartitionId(number % 3))).await.unwrap();
-            for consumer in consumers() {
-                let deliveries = consumer.consume(request(PATIENCE)).await.unwrap();
-                assert_eq!(Vec::from_iter(deliveries.iter().map(payload)), [number.to_string()]);
-                consumer.settle(deliveries[0].receipt, Settle::Ack).await.unwrap();
+        let (is_over, sent) = (AtomicBool::new(false), AtomicU32::new(0));
+        let load = async {
+            while !is_over.load(Relaxed) {
+                let number = sent.fetch_add(1, Relaxed);
+                produce(&cluster.session("c"), number, Some(PartitionId(number % 3))).await.unwrap();
+                for consumer in consumers() {
+                    let deliveries = consumer.consume(request(PATIENCE)).await.unwrap();
+                    assert_eq!(Vec::from_iter(deliveries.iter().map(payload)), [number.to_string()]);
+                    consumer.settle(deliveries[0].receipt, Settle::Ack).await.unwrap();
+                }
             }
+        };
+        let moves = async {
+            // From the leader, between two other nodes, and back to the leader.
+            for node in ["b", "c", "a", "c"] {
+                move_to(&cluster, "t", moving, node).await;
+            }
+            move_to(&cluster, "child", partition_at(&cluster, &child, "b"), "c").await;
+            is_over.store(true, Relaxed);
+        };
+        tokio::join!(load, moves);
+
+        for (consumer, delivery) in consumers().iter().zip(held) {
+            consumer.settle(delivery.receipt, Settle::Ack).await.unwrap();
         }
-    };
-    let moves = async {
-        // From the leader, between two other nodes, and back to the leader.
-        for node in ["b", "c", "a", "c"] {
-            move_to(&cluster, "t", moving, node).await;
+        let mut all = Vec::from_iter(
+            (0..sent.into_inner()).map(|number| number.to_string()).chain(["held".to_owned()]),
+        );
+        assert_eq!(stored(&cluster).await, all.len() as u64);
+        let copies = async || {
+            let mut found = Vec::new();
+            for partition in (0..3).map(PartitionId) {
+                found.extend(contents(&session, "child", partition).await);
+            }
+            found
+        };
+        until("the child has all", async || copies().await.len() >= all.len()).await;
+        let mut copies = copies().await;
+        copies.sort();
+        all.sort();
+        assert_eq!(copies, all);
+        let is_tidy = async || !has_path(&cluster, "a", "topics/t") && !has_path(&cluster, "a", "moves/");
+        until("the old copy is gone", is_tidy).await;
+    });
+}
+
+#[test]
+fn cl_19_many_segments_and_the_dictionary_of_a_codec_arrive() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);
+        let cluster = start(cluster).await;
+        let session = cluster.session("a");
+        let settings = json!({"codec": "zstd-dict", "max_bytes": 48 << 20, "retention": {"name": "size", "max": "1GiB"}});
+        let topic = create(&session, "t", settings).await;
+        let (partition, sent) = (partition_at(&cluster, &topic, "b"), std::sync::Mutex::new(Vec::new()));
+        let send = async |texts: Vec<String>| {
+            let batch = texts.iter().map(|text| message(text, Some(partition))).collect();
+            session.producer("t").unwrap().produce_batch(batch).await.unwrap();
+            sent.lock().unwrap().extend(texts);
+        };
+        let order = |_| json!({"order": rand::random::<u32>(), "state": "paid", "currency": "EUR", "note": "ring twice"});
+        until("b has a dictionary", async || {
+            for _ in 0..20 {
+                send((0..2).map(order).map(|order| order.to_string()).collect()).await;
+            }
+            has_path(&cluster, "b", "zstd-dict/current")
+        })
+        .await;
+        let noise = || (0..20_000).map(|_| format!("{:x}", rand::random::<u64>())).collect::<String>();
+        let segments = || {
+            let is_segment = |path: &str| path.contains("topics/t/") && path.ends_with(".log");
+            cluster.disks["b"].paths().iter().filter(|path| is_segment(&path.to_string_lossy())).count()
+        };
+        while segments() < 3 {
+            send(vec![noise()]).await;
         }
-        move_to(&cluster, "child", partition_at(&cluster, &child, "b"), "c").await;
-        is_over.store(true, Relaxed);
-    };
-    tokio::join!(load, moves);
 
-    for (consumer, delivery) in consumers().iter().zip(held) {
-        consumer.settle(delivery.receipt, Settle::Ack).await.unwrap();
-    }
-    let mut all =
-        Vec::from_iter((0..sent.into_inner()).map(|number| number.to_string()).chain(["held".to_owned()]));
-    assert_eq!(stored(&cluster).await, all.len() as u64);
-    let copies = async || {
-        let mut found = Vec::new();
-        for partition in (0..3).map(PartitionId) {
-            found.extend(contents(&session, "child", partition).await);
+        let consumer = session.consumer("t").unwrap();
+        let request = ReadRun { partition, from: Offset::ZERO, max: 1, max_bytes: 1, wait: Duration::ZERO };
+        let first_ms = consumer.read_run(request).await.unwrap().records[0].committed_at_ms;
+        let found = consumer.offset_at(partition, first_ms + 1).await.unwrap();
+
+        // The segment that was the newest at the first pass is sealed before the last one.
+        let switching = cluster.snares.set(Point::Before("move_freeze"));
+        session.move_partition("t", partition, shard_at(&cluster, "c")).await.unwrap();
+        let switching = switching.await;
+        while segments() < 4 {
+            send(vec![noise()]).await;
         }
-        found
-    };
-    until("the child has all", async || copies().await.len() >= all.len()).await;
-    let mut copies = copies().await;
-    copies.sort();
-    all.sort();
-    assert_eq!(copies, all);
-    let is_tidy = async || !has_path(&cluster, "a", "topics/t") && !has_path(&cluster, "a", "moves/");
-    until("the old copy is gone", is_tidy).await;
+        drop(switching);
+        until_moved(&cluster, "t", partition, shard_at(&cluster, "c")).await;
+
+        assert!(contents(&session, "t", partition).await == sent.into_inner().unwrap());
+        assert_eq!(consumer.offset_at(partition, first_ms + 1).await.unwrap(), found);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_many_segments_and_the_dictionary_of_a_codec_arrive() {
-    let mut cluster = calm();
-    cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);
-    let cluster = start(cluster).await;
-    let session = cluster.session("a");
-    let settings =
-        json!({"codec": "zstd-dict", "max_bytes": 48 << 20, "retention": {"name": "size", "max": "1GiB"}});
-    let topic = create(&session, "t", settings).await;
-    let (partition, sent) = (partition_at(&cluster, &topic, "b"), std::sync::Mutex::new(Vec::new()));
-    let send = async |texts: Vec<String>| {
-        let batch = texts.iter().map(|text| message(text, Some(partition))).collect();
-        session.producer("t").unwrap().produce_batch(batch).await.unwrap();
-        sent.lock().unwrap().extend(texts);
-    };
-    let order =
-        |_| json!({"order": rand::random::<u32>(), "state": "paid", "currency": "EUR", "note": "ring twice"});
-    until("b has a dictionary", async || {
-        for _ in 0..20 {
-            send((0..2).map(order).map(|order| order.to_string()).collect()).await;
+#[test]
+fn cl_19_requests_for_the_old_shard_follow_the_partition() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let topic = create(&session, "t", json!({"visibility_timeout_ms": 600_000})).await;
+        let (partition, consumer) = (partition_at(&cluster, &topic, "b"), session.consumer("t").unwrap());
+        produce(&session, "acked", Some(partition)).await.unwrap();
+        let receipt = consumer.consume(request(PATIENCE)).await.unwrap()[0].receipt;
+
+        let (store, settle) =
+            (cluster.snares.set(Point::Before("parcels")), cluster.snares.set(Point::Before("receipts")));
+        let overtake = async {
+            let _held = tokio::join!(store, settle);
+            move_to(&cluster, "t", partition, "c").await;
+        };
+        let (stored, acked, ()) = tokio::join!(
+            produce(&session, "late", Some(partition)),
+            consumer.settle(receipt, Settle::Ack),
+            overtake
+        );
+
+        stored.and(acked).unwrap();
+        assert_eq!(receive(&session, ["late"]).await, ["late"]);
+        assert_eq!(contents(&session, "t", partition).await, ["acked", "late"]);
+    });
+}
+
+#[test]
+fn cl_19_cl_06_a_repeat_after_a_move_stores_the_part_that_was_missing() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let topic = create(&session, "t", json!({})).await;
+        let (missing, present) = (partition_at(&cluster, &topic, "b"), partition_at(&cluster, &topic, "c"));
+        let send = async || {
+            let batch = vec![message("missing", Some(missing)), message("present", Some(present))];
+            let key = IdempotencyKey::new("key", []).unwrap();
+            session.producer("t").unwrap().idempotent(key).produce_batch(batch).await
+        };
+        let (lost, arrived) =
+            (cluster.snares.set(Point::Before("missing")), cluster.snares.set(Point::After("present")));
+        tokio::select! {
+            sent = send() => panic!("a part is held, and the batch is {sent:?}"),
+            _ = async { tokio::join!(lost, arrived) } => {}
         }
-        has_path(&cluster, "b", "zstd-dict/current")
-    })
-    .await;
-    let noise = || (0..20_000).map(|_| format!("{:x}", rand::random::<u64>())).collect::<String>();
-    let segments = || {
-        let is_segment = |path: &str| path.contains("topics/t/") && path.ends_with(".log");
-        cluster.disks["b"].paths().iter().filter(|path| is_segment(&path.to_string_lossy())).count()
-    };
-    while segments() < 3 {
-        send(vec![noise()]).await;
-    }
 
-    let consumer = session.consumer("t").unwrap();
-    let request = ReadRun { partition, from: Offset::ZERO, max: 1, max_bytes: 1, wait: Duration::ZERO };
-    let first_ms = consumer.read_run(request).await.unwrap().records[0].committed_at_ms;
-    let found = consumer.offset_at(partition, first_ms + 1).await.unwrap();
+        move_to(&cluster, "t", missing, "c").await;
+        send().await.unwrap();
+        send().await.unwrap();
 
-    // The segment that was the newest at the first pass is sealed before the last one.
-    let switching = cluster.snares.set(Point::Before("move_freeze"));
-    session.move_partition("t", partition, shard_at(&cluster, "c")).await.unwrap();
-    let switching = switching.await;
-    while segments() < 4 {
-        send(vec![noise()]).await;
-    }
-    drop(switching);
-    until_moved(&cluster, "t", partition, shard_at(&cluster, "c")).await;
-
-    assert!(contents(&session, "t", partition).await == sent.into_inner().unwrap());
-    assert_eq!(consumer.offset_at(partition, first_ms + 1).await.unwrap(), found);
+        stored(&cluster).await;
+        assert_eq!(contents(&session, "t", missing).await, ["missing"]);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_requests_for_the_old_shard_follow_the_partition() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("a");
-    let topic = create(&session, "t", json!({"visibility_timeout_ms": 600_000})).await;
-    let (partition, consumer) = (partition_at(&cluster, &topic, "b"), session.consumer("t").unwrap());
-    produce(&session, "acked", Some(partition)).await.unwrap();
-    let receipt = consumer.consume(request(PATIENCE)).await.unwrap()[0].receipt;
-
-    let (store, settle) =
-        (cluster.snares.set(Point::Before("parcels")), cluster.snares.set(Point::Before("receipts")));
-    let overtake = async {
-        let _held = tokio::join!(store, settle);
-        move_to(&cluster, "t", partition, "c").await;
-    };
-    let (stored, acked, ()) = tokio::join!(
-        produce(&session, "late", Some(partition)),
-        consumer.settle(receipt, Settle::Ack),
-        overtake
-    );
-
-    stored.and(acked).unwrap();
-    assert_eq!(receive(&session, ["late"]).await, ["late"]);
-    assert_eq!(contents(&session, "t", partition).await, ["acked", "late"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_cl_06_a_repeat_after_a_move_stores_the_part_that_was_missing() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("a");
-    let topic = create(&session, "t", json!({})).await;
-    let (missing, present) = (partition_at(&cluster, &topic, "b"), partition_at(&cluster, &topic, "c"));
-    let send = async || {
-        let batch = vec![message("missing", Some(missing)), message("present", Some(present))];
-        let key = IdempotencyKey::new("key", []).unwrap();
-        session.producer("t").unwrap().idempotent(key).produce_batch(batch).await
-    };
-    let (lost, arrived) =
-        (cluster.snares.set(Point::Before("missing")), cluster.snares.set(Point::After("present")));
-    tokio::select! {
-        sent = send() => panic!("a part is held, and the batch is {sent:?}"),
-        _ = async { tokio::join!(lost, arrived) } => {}
-    }
-
-    move_to(&cluster, "t", missing, "c").await;
-    send().await.unwrap();
-    send().await.unwrap();
-
-    stored(&cluster).await;
-    assert_eq!(contents(&session, "t", missing).await, ["missing"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("a");
-    let topic = create(&session, "t", json!({})).await;
-    let (partition, to) = (partition_at(&cluster, &topic, "b"), shard_at(&cluster, "c"));
-    let freeze = cluster.snares.set(Point::Before("move_freeze"));
-    session.move_partition("t", partition, to).await.unwrap();
-    let freeze = freeze.await;
-
-    // The first message of a partition waits in the produce log until the leader has heard of it.
-    let (first_commit, retry) =
-        (cluster.snares.set(Point::Before("Remember")), cluster.snares.set(Point::Before("Begin")));
-    let batch = vec![message("first", Some(partition)), message("second", Some(partition))];
-    let producer = session.producer("t").unwrap();
-    let (sent, _first_commit) = tokio::join!(producer.produce_batch(batch), first_commit);
-    sent.unwrap();
-    drop(freeze);
-
-    let retry = retry.await;
-    let blocked = session.moves().await.unwrap().remove(0);
-    assert!(blocked.state == MoveState::Blocked && blocked.error.unwrap().contains("messages wait"));
-    assert!(series(&cluster, "a").await.contains("narad_cluster_moves{state=\"blocked\"} 1"));
-    drop(retry);
-    until_moved(&cluster, "t", partition, to).await;
-    assert_eq!(contents(&session, "t", partition).await, ["first", "second"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_partition_that_ends_in_zeros_is_whole_in_the_bucket() {
-    let mut cluster = start(calm()).await;
-    let session = cluster.session("a");
-    let partition = partition_at(&cluster, &create(&session, "t", json!({"codec": "none"})).await, "b");
-    // Files travel in chunks of 1 MiB. The second one has only zeros.
-    let sent = ["x".repeat(700 << 10), "\0".repeat(700 << 10)];
-    for text in &sent {
-        produce(&session, text, Some(partition)).await.unwrap();
-    }
-    stored(&cluster).await;
-    move_to(&cluster, "t", partition, "c").await;
-
-    cluster.kill("c");
-    cluster.etcd.expire("c");
-    cluster.settle().await;
-
-    assert!(contents(&session, "t", partition).await == sent);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_the_new_shard_keeps_messages_for_a_default_group_that_it_has_not_met() {
-    let mut cluster = calm();
-    cluster.adjust = |store| store.sweep_interval = Duration::from_millis(50);
-    let cluster = start(cluster).await;
-    let session = cluster.session("b");
-    let settings = from_value(json!({"partitions": 2, "retention": "consumed"})).unwrap();
-    let new = NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() };
-    assert_eq!(session.create_topic_in_one_shard(new).await.unwrap().shards(), [0]);
-    let (used, unused) = (Some(PartitionId(0)), PartitionId(1));
-    produce(&session, "first", used).await.unwrap();
-    let consumer = session.consumer("t").unwrap();
-    let first = consumer.consume(Consume { partition: used, ..request(PATIENCE) }).await.unwrap();
-    consumer.settle(first[0].receipt, Settle::Ack).await.unwrap();
-
-    move_to(&cluster, "t", unused, "c").await;
-    produce(&session, "second", Some(unused)).await.unwrap();
-    let named = session.consumer("t").unwrap().in_group("g", GroupStart::Earliest);
-    let second = named.consume(Consume { partition: Some(unused), ..request(PATIENCE) }).await.unwrap();
-    named.settle(second[0].receipt, Settle::Ack).await.unwrap();
-    // Far more time than a sweep needs to delete what it may.
-    sleep(Duration::from_secs(3)).await;
-
-    assert_eq!(contents(&session, "t", unused).await, ["second"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_cancel_or_a_delete_of_the_topic_ends_a_move_and_leaves_no_files() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    let topic = create_with_one_partition(&session).await;
-    let (partition, to) = (PartitionId(0), shard_at(&cluster, "c"));
-    produce(&session, "old", None).await.unwrap();
-    let begin = async || {
-        let copied = cluster.snares.set(Point::Before("NoChanges"));
+#[test]
+fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let topic = create(&session, "t", json!({})).await;
+        let (partition, to) = (partition_at(&cluster, &topic, "b"), shard_at(&cluster, "c"));
+        let freeze = cluster.snares.set(Point::Before("move_freeze"));
         session.move_partition("t", partition, to).await.unwrap();
-        let copied = copied.await;
-        assert!(has_path(&cluster, "c", "moves/new-"));
-        copied
-    };
-    let is_tidy = async || session.moves().await.unwrap().is_empty() && !has_path(&cluster, "c", "moves/");
+        let freeze = freeze.await;
 
-    let copied = begin().await;
-    session.move_partition("t", partition, 0).await.unwrap();
-    drop(copied);
-    until("the cancelled copy is gone", is_tidy).await;
-    assert_eq!(session.topic("t").await.unwrap().shards(), [0]);
-    assert_eq!(contents(&session, "t", partition).await, ["old"]);
-
-    let copied = begin().await;
-    session.delete_topic(&topic).await.unwrap();
-    create(&session, "t", json!({})).await;
-    drop(copied);
-    until("the copy of the deleted topic is gone", is_tidy).await;
-    assert_eq!(stored(&cluster).await, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_move_that_cannot_be_made_is_refused() {
-    let cluster = start(calm()).await;
-    let session = cluster.session("b");
-    create_with_one_partition(&session).await;
-    let order =
-        async |topic, partition, shard| session.move_partition(topic, PartitionId(partition), shard).await;
-
-    assert!(matches!(order("other", 0, 1).await, Err(BrokerError::NoTopic(_))));
-    assert!(matches!(order("t", 1, 1).await, Err(BrokerError::Invalid { name: "partition", .. })));
-    assert!(matches!(order("t", 0, 3).await, Err(BrokerError::NotInCluster(_))));
-    assert_eq!(session.spread(Some("other")).await.unwrap_err().kind(), ErrorKind::NotFound);
-    assert_eq!(session.moves().await.unwrap(), []);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cl_19_a_lease_that_begins_while_its_shard_pauses_stays_valid() {
-    let cluster = start(calm()).await;
-    let (session, gate) = (cluster.session("a"), Gate::new());
-    let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-    produce(&session, "read slowly", Some(partition)).await.unwrap();
-    assert_eq!(stored(&cluster).await, 1);
-    let (freeze, to) = (cluster.snares.set(Point::Before("move_freeze")), shard_at(&cluster, "c"));
-    session.move_partition("t", partition, to).await.unwrap();
-    let freeze = freeze.await;
-    cluster.disks["b"].inject(Fault::hold(CallKind::Read, &gate).named("*.log").at(1));
-    let consumer = session.consumer("t").unwrap();
-    let pause = async {
-        until("the consume reads", async || gate.arrived() == 1).await;
+        // The first message of a partition waits in the produce log until the leader has heard of it.
+        let (first_commit, retry) =
+            (cluster.snares.set(Point::Before("Remember")), cluster.snares.set(Point::Before("Begin")));
+        let batch = vec![message("first", Some(partition)), message("second", Some(partition))];
+        let producer = session.producer("t").unwrap();
+        let (sent, _first_commit) = tokio::join!(producer.produce_batch(batch), first_commit);
+        sent.unwrap();
         drop(freeze);
-        sleep(Duration::from_millis(500)).await;
-        gate.open();
-    };
 
-    let (leased, ()) = tokio::join!(consumer.consume(request(PATIENCE)), pause);
-    until_moved(&cluster, "t", partition, to).await;
+        let retry = retry.await;
+        let blocked = session.moves().await.unwrap().remove(0);
+        assert!(blocked.state == MoveState::Blocked && blocked.error.unwrap().contains("messages wait"));
+        assert!(series(&cluster, "a").await.contains("narad_cluster_moves{state=\"blocked\"} 1"));
+        drop(retry);
+        until_moved(&cluster, "t", partition, to).await;
+        assert_eq!(contents(&session, "t", partition).await, ["first", "second"]);
+    });
+}
 
-    consumer.settle(leased.unwrap()[0].receipt, Settle::Ack).await.unwrap();
+#[test]
+fn cl_19_a_partition_that_ends_in_zeros_is_whole_in_the_bucket() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({"codec": "none"})).await, "b");
+        // Files travel in chunks of 1 MiB. The second one has only zeros.
+        let sent = ["x".repeat(700 << 10), "\0".repeat(700 << 10)];
+        for text in &sent {
+            produce(&session, text, Some(partition)).await.unwrap();
+        }
+        stored(&cluster).await;
+        move_to(&cluster, "t", partition, "c").await;
+
+        cluster.kill("c");
+        cluster.etcd.expire("c");
+        cluster.settle().await;
+
+        assert!(contents(&session, "t", partition).await == sent);
+    });
+}
+
+#[test]
+fn cl_19_the_new_shard_keeps_messages_for_a_default_group_that_it_has_not_met() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.adjust = |store| store.sweep_interval = Duration::from_millis(50);
+        let cluster = start(cluster).await;
+        let session = cluster.session("b");
+        let settings = from_value(json!({"partitions": 2, "retention": "consumed"})).unwrap();
+        let new = NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() };
+        assert_eq!(session.create_topic_in_one_shard(new).await.unwrap().shards(), [0]);
+        let (used, unused) = (Some(PartitionId(0)), PartitionId(1));
+        produce(&session, "first", used).await.unwrap();
+        let consumer = session.consumer("t").unwrap();
+        let first = consumer.consume(Consume { partition: used, ..request(PATIENCE) }).await.unwrap();
+        consumer.settle(first[0].receipt, Settle::Ack).await.unwrap();
+
+        move_to(&cluster, "t", unused, "c").await;
+        produce(&session, "second", Some(unused)).await.unwrap();
+        let named = session.consumer("t").unwrap().in_group("g", GroupStart::Earliest);
+        let second = named.consume(Consume { partition: Some(unused), ..request(PATIENCE) }).await.unwrap();
+        named.settle(second[0].receipt, Settle::Ack).await.unwrap();
+        // Far more time than a sweep needs to delete what it may.
+        sleep_really(Duration::from_secs(3)).await;
+
+        assert_eq!(contents(&session, "t", unused).await, ["second"]);
+    });
+}
+
+#[test]
+fn cl_19_a_cancel_or_a_delete_of_the_topic_ends_a_move_and_leaves_no_files() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let topic = create_with_one_partition(&session).await;
+        let (partition, to) = (PartitionId(0), shard_at(&cluster, "c"));
+        produce(&session, "old", None).await.unwrap();
+        let begin = async || {
+            let copied = cluster.snares.set(Point::Before("NoChanges"));
+            session.move_partition("t", partition, to).await.unwrap();
+            let copied = copied.await;
+            assert!(has_path(&cluster, "c", "moves/new-"));
+            copied
+        };
+        let is_tidy =
+            async || session.moves().await.unwrap().is_empty() && !has_path(&cluster, "c", "moves/");
+
+        let copied = begin().await;
+        session.move_partition("t", partition, 0).await.unwrap();
+        drop(copied);
+        until("the cancelled copy is gone", is_tidy).await;
+        assert_eq!(session.topic("t").await.unwrap().shards(), [0]);
+        assert_eq!(contents(&session, "t", partition).await, ["old"]);
+
+        let copied = begin().await;
+        session.delete_topic(&topic).await.unwrap();
+        create(&session, "t", json!({})).await;
+        drop(copied);
+        until("the copy of the deleted topic is gone", is_tidy).await;
+        assert_eq!(stored(&cluster).await, 0);
+    });
+}
+
+#[test]
+fn cl_19_a_move_that_cannot_be_made_is_refused() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        create_with_one_partition(&session).await;
+        let order = async |topic, partition, shard| {
+            session.move_partition(topic, PartitionId(partition), shard).await
+        };
+
+        assert!(matches!(order("other", 0, 1).await, Err(BrokerError::NoTopic(_))));
+        assert!(matches!(order("t", 1, 1).await, Err(BrokerError::Invalid { name: "partition", .. })));
+        assert!(matches!(order("t", 0, 3).await, Err(BrokerError::NotInCluster(_))));
+        assert_eq!(session.spread(Some("other")).await.unwrap_err().kind(), ErrorKind::NotFound);
+        assert_eq!(session.moves().await.unwrap(), []);
+    });
+}
+
+#[test]
+fn cl_19_a_lease_that_begins_while_its_shard_pauses_stays_valid() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let (session, gate) = (cluster.session("a"), Gate::new());
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+        produce(&session, "read slowly", Some(partition)).await.unwrap();
+        assert_eq!(stored(&cluster).await, 1);
+        let (freeze, to) = (cluster.snares.set(Point::Before("move_freeze")), shard_at(&cluster, "c"));
+        session.move_partition("t", partition, to).await.unwrap();
+        let freeze = freeze.await;
+        cluster.disks["b"].inject(Fault::hold(CallKind::Read, &gate).named("*.log").at(1));
+        let consumer = session.consumer("t").unwrap();
+        let pause = async {
+            until("the consume reads", async || gate.arrived() == 1).await;
+            drop(freeze);
+            sleep(Duration::from_millis(500)).await;
+            gate.open();
+        };
+
+        let (leased, ()) = tokio::join!(consumer.consume(request(PATIENCE)), pause);
+        until_moved(&cluster, "t", partition, to).await;
+
+        consumer.settle(leased.unwrap()[0].receipt, Settle::Ack).await.unwrap();
+    });
 }

@@ -2,13 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
 use narad_bucket::testkit::{Faults, SimBucket};
 use narad_core::{
-    clock::SystemClock,
     metrics::{series::Families, text},
     testkit::seed,
 };
@@ -22,7 +20,7 @@ use narad_server::{
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::sim_cluster::{PATIENCE, SimCluster};
+use crate::sim_cluster::{PATIENCE, SimCluster, clock};
 
 pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
 pub(crate) const LEASE: Duration = Duration::from_millis(1500);
@@ -33,7 +31,7 @@ pub(crate) fn empty() -> SimCluster {
     let mut config = load(&overrides, []).unwrap().0;
     config.storage.prepare_segments = false;
     let bucket = SimBucket::new(seed(), Faults::default());
-    let mut cluster = SimCluster::new(seed(), Arc::new(SystemClock::new()), bucket, config);
+    let mut cluster = SimCluster::new(seed(), clock(), bucket, config);
     cluster.options.lease = LEASE;
     cluster
 }

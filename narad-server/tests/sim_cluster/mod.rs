@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test program uses a part")]
 
 mod snare;
+mod time;
 
 use std::{
     collections::BTreeMap,
@@ -30,9 +31,12 @@ use narad_server::{
 use object_store::ObjectStore;
 use tokio::time::sleep;
 
-#[allow(unused_imports, reason = "each test program uses a part")]
-pub(crate) use self::snare::Point;
 use self::snare::{Snared, Snares};
+#[allow(unused_imports, reason = "each test program uses a part")]
+pub(crate) use self::{
+    snare::Point,
+    time::{clock, simulate, sleep_really},
+};
 
 pub(crate) const PREFIX: &str = "narad";
 /// Longer than anything takes unless it is stuck.
@@ -125,8 +129,10 @@ impl SimCluster {
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
         let mut settings = BrokerSettings::from(&config);
         settings.max_waiting_messages = self.max_waiting_messages;
+        let runtime = Runtime::new(runtime);
+        time::drive_timers(&runtime);
         let open = async |cluster| {
-            Broker::open_node(Runtime::new(runtime), (self.plugins)(), settings, self.adjust, cluster).await
+            Broker::open_node(runtime, (self.plugins)(), settings, self.adjust, cluster).await
         };
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await?;
         let backups = self.backups.clone();
