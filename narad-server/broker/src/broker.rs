@@ -2,7 +2,6 @@
 
 use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
 use narad_core::{
     metrics::series::{Families, Source},
     plugin::Registry,
@@ -31,7 +30,7 @@ use crate::{
 pub struct Broker(
     pub(crate) Arc<Parts>,
     /// Limits the consumes of each caller at one front end, if that has too few connections for the broker's limit.
-    Option<Arc<InFlightLimit>>,
+    pub(crate) Option<Arc<InFlightLimit>>,
 );
 
 impl std::fmt::Debug for Broker {
@@ -132,16 +131,6 @@ impl Broker {
         self.0.shards.advertise(front_end, addr);
     }
 
-    /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three
-    /// quarters of them, unless consumes in flight have no limit.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn for_connections(&self, connections: u32) -> Self {
-        let share = (connections - connections.div_ceil(4)).max(1);
-        let is_stricter = share < self.0.shards.common.settings.max_consumes_in_flight;
-        Self(Arc::clone(&self.0), is_stricter.then(|| Arc::new(InFlightLimit::new(share))))
-    }
-
     /// Returns a session for `caller`.
     pub fn session(&self, caller: Caller) -> Session {
         Session::new(Arc::clone(&self.0), caller, self.1.clone())
@@ -167,23 +156,6 @@ impl Broker {
         let runtime = self.0.runtime.clone();
         // There is nothing to do if this fails.
         let _ = blocking(move || runtime.spare_descriptors()).await;
-    }
-
-    /// Reads the keys of encrypted topics again. If new keys cannot be used, that is logged, and the old ones stay.
-    #[doc(hidden)]
-    pub fn reload_keys(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            for shard in self.0.shards.here() {
-                shard.reload_keys().await;
-            }
-        })
-    }
-
-    /// Makes [`readiness`](Self::readiness) fail from now on, so that load balancers send no more clients. The broker
-    /// goes on serving.
-    #[doc(hidden)]
-    pub fn announce_stop(&self) {
-        self.0.observer.announce_stop();
     }
 
     /// Answers waiting consumes at once, without messages, and refuses new ones. Produces are still accepted, and

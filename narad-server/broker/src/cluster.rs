@@ -68,7 +68,7 @@ pub struct View {
     pub local_shards: BTreeMap<u32, LocalShard>,
     /// The epoch of each shard, while its owner serves it.
     pub epochs: Vec<Option<u64>>,
-    /// True if all members read the parked messages of a produce log. Those of 6e924cd7 do not.
+    /// True if all members read the parked messages of a produce log. Those of 6e924cd7 do not. Not promised.
     #[doc(hidden)]
     pub know_parked_messages: bool,
 }

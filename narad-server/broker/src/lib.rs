@@ -27,6 +27,8 @@ pub mod cluster;
 mod compat;
 mod error;
 pub mod front_end;
+#[doc(hidden)]
+pub mod internal;
 mod link;
 mod memory;
 mod messages;

@@ -43,8 +43,6 @@ pub use cluster::ClusterCommand;
 pub use command::{Command, adopt, broker_with_topic, run, run_cluster, run_server};
 pub use error::{CliError, Outcome};
 pub use log::OpenBucket;
-#[doc(hidden)]
-pub use output::complaint;
 pub use output::{Format, Output, complain, human_bytes, program, table};
 pub use server::ServerCommand;
 pub use target::Target;
@@ -52,3 +50,9 @@ pub use terminal::block_on;
 
 /// The heading in every command's help above the options that all commands share.
 pub const EVERYWHERE: &str = "For every command";
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::output::complaint;
+}

@@ -14,7 +14,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use narad_broker::ShardHost;
-use narad_bucket::addresses::Addresses;
+use narad_bucket::internal::Addresses;
 use narad_core::units::secret::Secret;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;

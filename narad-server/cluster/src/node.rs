@@ -10,7 +10,7 @@ use narad_broker::{
     Broker, BrokerError, ShardHost,
     cluster::{Cluster, Member},
 };
-use narad_bucket::{BucketDisk, addresses::SLOW_LOOK_UP, last_owner, shards};
+use narad_bucket::{BucketDisk, internal::SLOW_LOOK_UP, last_owner, shards};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout, timeout_at},

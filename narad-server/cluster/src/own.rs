@@ -9,7 +9,9 @@ use std::{
 };
 
 use narad_broker::{BrokerError, Leave, ShardHost};
-use narad_bucket::{BucketDisk, BucketSnapshot, Local, last_owner, shards, wait_for_turn};
+use narad_bucket::{
+    BucketDisk, BucketSnapshot, Local, internal::check_copy, last_owner, shards, wait_for_turn,
+};
 use narad_core::disk::{Disk, FileKind, Replica};
 use narad_meta::TopicName;
 use object_store::ObjectStore;
@@ -312,7 +314,7 @@ pub(crate) async fn remove_copy(shared: Arc<Shared>, shard: u32, dir: PathBuf) {
     let prefix = shards::prefix_of(&services.prefix, shard);
     let check = async {
         let mut failures = 0;
-        while let Err(error) = BucketDisk::check_copy(&local, &services.store, &prefix).await {
+        while let Err(error) = check_copy(&local, &services.store, &prefix).await {
             // The owner can delete an object just before it is read.
             failures += usize::from(error.is_lasting());
             if failures == TRIES {

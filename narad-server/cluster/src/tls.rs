@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use narad_tls::{Trust, certificates, client_verifier, client_with_key, private_key, read_pem};
+use narad_tls::{Trust, certificates, client_with_key, internal::client_verifier, private_key, read_pem};
 use rustls::{ServerConfig, crypto::ring};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 

@@ -26,3 +26,9 @@ pub use openapi::openapi;
 pub use requests::{link::Link, peer::Peer};
 pub use router::Routes;
 pub use tls::{Tls, TlsError, TlsStream};
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::tls::reload_certificates;
+}

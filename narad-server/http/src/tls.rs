@@ -12,7 +12,7 @@ use narad_broker::{
     series::{Labels, Metric},
 };
 use narad_core::units::secret::Secret;
-use narad_tls::{Validity, certificates, client_verifier, private_key};
+use narad_tls::{Validity, certificates, internal::client_verifier, private_key};
 use parking_lot::RwLock;
 use rustls::{ServerConfig, crypto::ring};
 use tokio::{
@@ -139,23 +139,6 @@ impl Tls {
         Ok(Some(tls))
     }
 
-    /// Reads the files of every listener of this process again. If new files cannot be used, that is logged, and the old
-    /// ones stay in use.
-    #[doc(hidden)]
-    pub async fn reload_all() {
-        let all: Vec<_> = ALL.read().iter().filter_map(Weak::upgrade).collect();
-        for tls in all {
-            match tokio::time::timeout(LOOK, Arc::clone(&tls.looked).lock_owned()).await {
-                Ok(looked) => {
-                    // The log leaves out repeated warnings, but each reload that was asked for needs its answer.
-                    let outcome = tls.reload(looked).await;
-                    tracing::info!(file = %tls.files.cert.display(), outcome, "the TLS files were read again");
-                }
-                Err(_) => tracing::warn!(file = %tls.files.cert.display(), "reading the TLS files hangs"),
-            }
-        }
-    }
-
     /// Performs the TLS handshake on a connection.
     ///
     /// # Errors
@@ -237,6 +220,22 @@ impl Tls {
             Err(error) => tracing::warn!(%error, "the new TLS certificate cannot be used; the old one stays"),
         }
         read
+    }
+}
+
+/// Reads the TLS files of every listener of this process again. If new files cannot be used, that is logged, and
+/// the old ones stay in use.
+pub async fn reload_certificates() {
+    let all: Vec<_> = ALL.read().iter().filter_map(Weak::upgrade).collect();
+    for tls in all {
+        match tokio::time::timeout(LOOK, Arc::clone(&tls.looked).lock_owned()).await {
+            Ok(looked) => {
+                // The log leaves out repeated warnings, but each reload that was asked for needs its answer.
+                let outcome = tls.reload(looked).await;
+                tracing::info!(file = %tls.files.cert.display(), outcome, "the TLS files were read again");
+            }
+            Err(_) => tracing::warn!(file = %tls.files.cert.display(), "reading the TLS files hangs"),
+        }
     }
 }
 

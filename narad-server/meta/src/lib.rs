@@ -18,6 +18,8 @@ mod failure;
 mod file;
 mod group;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod link;
 mod linking;
 mod local;

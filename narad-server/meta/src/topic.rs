@@ -107,19 +107,6 @@ impl Topic {
         self.moved.get(&partition).or_else(|| self.places.get(index?)).copied().unwrap_or(0)
     }
 
-    /// Returns true if the default group is owed all messages, also in a shard from which it has never consumed.
-    #[doc(hidden)]
-    pub fn expects_default_group(&self) -> bool {
-        self.has_default_group || self.is_queue()
-    }
-
-    /// Returns true if an SQS client has created or changed the topic. Such clients read in the default group. The record
-    /// must say so alone, because the broker may run without that front end.
-    #[doc(hidden)]
-    pub fn is_queue(&self) -> bool {
-        self.table.keys().any(|key| key.starts_with("sqs."))
-    }
-
     /// Returns the partitions that `shard` keeps.
     pub fn partitions_in(&self, shard: u32) -> impl Iterator<Item = PartitionId> + '_ {
         (0..self.settings.partitions)

@@ -25,9 +25,9 @@ use tokio::{
 use tracing::Instrument;
 
 use crate::{
-    FailingPartition, ProduceLogError, ProduceLogOptions, Staged, Waiting,
+    FailingPartition, ProduceLogError, ProduceLogOptions, Staged,
     checkpoint_task::CheckpointTask,
-    lanes::{Bundles, Direct, Lanes, Requests, SlowCommit, Tried},
+    lanes::{Bundles, Direct, Lanes, Requests, SlowCommit, Tried, Waiting},
     log::{
         checkpoint::CheckpointFile,
         commit_notes::{CommitNotes, NotedCommit},
@@ -217,18 +217,6 @@ impl ProduceLog {
         self.inner.lanes.clear_of(Some(id), true).await;
     }
 
-    /// Like [`clear_of_working`](Self::clear_of_working), for all topics.
-    #[doc(hidden)]
-    pub async fn clear_of_all_working(&self) {
-        self.inner.lanes.clear_of(None, true).await;
-    }
-
-    /// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.
-    #[doc(hidden)]
-    pub fn count_waiting(&self, topic: Option<Incarnation>, waiting: &mut Waiting) {
-        self.inner.lanes.count_waiting(topic, waiting);
-    }
-
     /// Makes the checkpoint durable, so that no crash repeats the messages that were acknowledged before the call.
     /// Returns false if one of them is not in its partition within 250 ms. A crash can then repeat it and all later ones.
     ///
@@ -301,6 +289,16 @@ impl ProduceLog {
             tracing::error!(%error, "the produce log was not closed cleanly");
         }
     }
+}
+
+/// Like [`ProduceLog::clear_of_working`], for all topics.
+pub async fn clear_of_all_working(log: &ProduceLog) {
+    log.inner.lanes.clear_of(None, true).await;
+}
+
+/// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.
+pub fn count_waiting(log: &ProduceLog, topic: Option<Incarnation>, waiting: &mut Waiting) {
+    log.inner.lanes.count_waiting(topic, waiting);
 }
 
 impl Inner {

@@ -37,13 +37,20 @@ pub use error::ProduceLogError;
 pub use handle::ProduceLog;
 pub use lanes::FailingPartition;
 #[doc(hidden)]
-pub use lanes::Waiting;
-#[doc(hidden)]
 pub use log::dispatched::Dispatched;
 pub use options::ProduceLogOptions;
 pub use staged::Staged;
 #[doc(hidden)]
 pub use thread_lender::ThreadLender;
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{
+        handle::{clear_of_all_working, count_waiting},
+        lanes::Waiting,
+    };
+}
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -59,7 +59,8 @@ pub struct ProduceLogOptions {
     /// partition stay.
     pub reroute_after: Duration,
     /// Once the oldest message of a partition has waited one to two times this long, its messages are parked: copied to a
-    /// second log, so that the checkpoint passes them.
+    /// second log, so that the checkpoint passes them. Not promised.
+    #[doc(hidden)]
     pub park_after: Duration,
     /// How often the checkpoint is synced while it advances. A power loss repeats at most the messages of this time.
     pub checkpoint_sync: Duration,

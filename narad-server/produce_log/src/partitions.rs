@@ -65,6 +65,7 @@ pub trait Partitions: Send + Sync + 'static {
     }
 
     /// Returns false while a program may open the produce log next that knows no parked messages. Never waits.
+    /// Not promised.
     #[doc(hidden)]
     fn may_park(&self) -> bool {
         true

@@ -7,6 +7,12 @@ pub mod fanout;
 pub mod headers;
 pub mod leases;
 
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{fanout::engine::parent_of, leases::backlog::backlog_since};
+}
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

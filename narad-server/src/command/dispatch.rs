@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use narad_cli::{CliError, Format, Outcome, Output, block_on};
 use narad_core::plugin::RegistryError;
-use narad_telemetry::stderr;
+use narad_telemetry::internal::stderr;
 
 use super::{
     Args,
@@ -49,7 +49,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
                 block_on(async { run_built(serve.into(), &flags, builder).await.map_err(not_served) });
             // A direct write could block for ever, and SIGTERM no longer kills the process.
             if let Err(error) = &served {
-                stderr::write_line(narad_cli::complaint(format, error));
+                stderr::write_line(narad_cli::internal::complaint(format, error));
             }
             stderr::flush();
             return Ok(Outcome::of(served.is_ok()));

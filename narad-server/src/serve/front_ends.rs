@@ -5,6 +5,7 @@ use std::{collections::HashSet, fmt, net::SocketAddr, pin::Pin};
 use narad_broker::{
     Broker,
     front_end::{Address, FrontEnd, Listener, Socket, Stop},
+    internal::for_connections,
 };
 use narad_http::Api;
 use tokio::{
@@ -141,7 +142,7 @@ impl Bound {
                     if !["http", "metrics"].contains(&&*name) {
                         broker.advertise(&name, &advertise.unwrap_or_else(|| reached_at(addr, host)));
                     }
-                    let serving = serve(listener, broker.for_connections(connections), stop.clone());
+                    let serving = serve(listener, for_connections(broker, connections), stop.clone());
                     Ok(Listening { name, addr, serving })
                 }
                 Err(source) => Err(ServeError::Listen { front_end: name, source }),

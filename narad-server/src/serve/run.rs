@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::{Builder, ServeError, Server, bucket::is_replaced, limits, service_manager, signals};
 use crate::{
     config::{self, Flag, Overrides},
-    telemetry::{self, stderr},
+    telemetry::{self, internal::stderr},
 };
 
 /// How long a shutdown waits for the telemetry collector.

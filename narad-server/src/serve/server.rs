@@ -241,7 +241,7 @@ impl Server {
 
     /// Tells load balancers and clients to go elsewhere. Returns how long to serve until they have noticed.
     pub(super) fn announce_stop(&self) -> Duration {
-        self.broker.announce_stop();
+        narad_broker::internal::announce_stop(&self.broker);
         self.stopper.announce();
         self.delay
     }

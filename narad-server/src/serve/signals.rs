@@ -2,8 +2,8 @@
 
 use std::{convert::Infallible, future::pending, io};
 
-use narad_broker::Broker;
-use narad_http::Tls;
+use narad_broker::{Broker, internal::reload_keys};
+use narad_http::internal::reload_certificates;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     task::JoinSet,
@@ -43,7 +43,7 @@ impl Hangups {
         task.spawn(async move {
             while hangup.recv().await.is_some() {
                 tracing::info!(signal = "SIGHUP", "reading certificates and keys again");
-                Tls::reload_all().await;
+                reload_certificates().await;
             }
         });
         Ok(Self { for_keys: signal(SignalKind::hangup())?, _for_certificates: task })
@@ -52,7 +52,7 @@ impl Hangups {
     /// Reads the keys of encrypted topics again at each SIGHUP.
     pub(super) async fn reload_keys(&mut self, broker: &Broker) -> Infallible {
         while self.for_keys.recv().await.is_some() {
-            broker.reload_keys().await;
+            reload_keys(broker).await;
         }
         pending().await
     }

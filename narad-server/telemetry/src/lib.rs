@@ -10,7 +10,15 @@ mod logging;
 mod otlp;
 pub mod settings;
 mod start;
-#[doc(hidden)]
-pub mod stderr;
+mod stderr;
 
 pub use start::{Telemetry, start};
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    /// Standard error, for a process that must go on when the reader of its log stops.
+    pub mod stderr {
+        pub use crate::stderr::{flush, write_line};
+    }
+}

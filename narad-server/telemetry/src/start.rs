@@ -10,7 +10,7 @@ use tracing_subscriber::{layer::SubscriberExt, util::SubscriberInitExt};
 use crate::otlp;
 use crate::{logging, settings, stderr};
 
-/// The telemetry that leaves the process. Keep it until the exit: dropping it [flushes](stderr::flush) the log.
+/// The telemetry that leaves the process. Keep it until the exit: dropping it flushes the log.
 #[derive(Debug)]
 pub struct Telemetry {
     #[cfg(feature = "otlp")]

@@ -4,7 +4,10 @@ use std::{env, fmt::Display, path::Path, sync::Arc};
 
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
-use crate::{certificates, private_key, read_pem, server_verifier, verifier::of_servers};
+use crate::{
+    certificates, private_key, read_pem,
+    verifier::{of_servers, server_verifier},
+};
 
 /// The certificate authorities that a client trusts.
 #[derive(Debug, Clone, Copy)]

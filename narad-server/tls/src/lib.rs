@@ -11,5 +11,10 @@ pub use self::{
     client_config::{Trust, client, client_with_key},
     pem::{authorities, certificates, private_key, read_pem},
     validity::Validity,
-    verifier::{client_verifier, server_verifier},
 };
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::verifier::{client_verifier, server_verifier};
+}

@@ -29,7 +29,6 @@ const MARKED_AS_AUTHORITY: &str = "its certificate is marked as an authority (CA
 ///
 /// # Errors
 /// Says what is wrong with `pem`.
-#[doc(hidden)]
 pub fn server_verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, String> {
     of_servers(authorities(pem)?, certificates(pem)?)
 }
@@ -46,7 +45,6 @@ pub(crate) fn of_servers(
 ///
 /// # Errors
 /// Says what is wrong with `pem`.
-#[doc(hidden)]
 pub fn client_verifier(pem: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let usual = WebPkiClientVerifier::builder_with_provider(
         authorities(pem)?.into(),

@@ -45,8 +45,7 @@
 //!
 //! Each write also asks whether the entry before it is still there, to notice a bucket that has gone back.
 
-#[doc(hidden)]
-pub mod addresses;
+mod addresses;
 mod check;
 #[cfg(feature = "cloud")]
 mod connections;
@@ -81,3 +80,12 @@ pub use names::Position;
 pub use open::open;
 pub use standby::{last_owner, wait_for_turn};
 pub use take_over::Entries;
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{
+        addresses::{Addresses, SLOW_LOOK_UP},
+        disk::check_copy,
+    };
+}

@@ -49,6 +49,7 @@ pub struct Options {
     /// requests, but syncs wait longer.
     pub write_interval: Duration,
     /// If true, only syncs of messages wait for `write_interval`. Other calls need several writes in a row.
+    /// Not promised.
     #[doc(hidden)]
     pub delays_only_commits: bool,
     /// For a [`BucketDisk`](crate::BucketDisk): when the local files take more than this, in bytes, local copies of old

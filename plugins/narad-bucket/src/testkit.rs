@@ -57,7 +57,8 @@ pub struct Limits {
     pub read_rate: Option<u32>,
     /// The kinds of requests that get the status 403.
     pub denied: Vec<Right>,
-    /// The size of the largest object, in bytes. The write of a larger one gets the status 413.
+    /// The size of the largest object, in bytes. The write of a larger one gets the status 413. Not promised.
+    #[doc(hidden)]
     pub object_bytes: usize,
 }
 

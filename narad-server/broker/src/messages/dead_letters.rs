@@ -9,7 +9,10 @@ use std::{
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use narad_core::format::{Header, Headers, Record};
-use narad_meta::Topic;
+use narad_meta::{
+    Topic,
+    internal::{expects_default_group, is_queue},
+};
 use narad_produce_log::{Staged, partitioner};
 use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
@@ -69,7 +72,7 @@ impl Messages {
         }
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
         let target = &self.topics.get(&name).await?;
-        if entry.topic.is_queue() && !target.topic.expects_default_group() {
+        if is_queue(&entry.topic) && !expects_default_group(&target.topic) {
             Box::pin(self.shards.note_default_group(&target.topic)).await;
         }
         // Each shard fails alone. What the others have stored must not be copied again.

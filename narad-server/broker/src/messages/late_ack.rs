@@ -26,7 +26,7 @@ const READ_BYTES: usize = 4 << 20;
 const MOST_READS: usize = 100;
 
 impl Messages {
-    /// See [`Consumer::ack_dead_letter`](crate::Consumer::ack_dead_letter).
+    /// See [`ack_dead_letter`](crate::internal::ack_dead_letter).
     pub(crate) fn ack_dead_letter<'a>(
         &'a self,
         topic: &'a str,

@@ -1,6 +1,7 @@
 //! Produces messages for a front end that has headers of its own, or that must not store a message twice.
 
 use narad_core::format::Headers;
+use narad_meta::internal::expects_default_group;
 use narad_produce_log::Staged;
 use narad_queue::headers::OF_FRONT_END;
 use narad_security::quotas::Exceeded;
@@ -83,7 +84,7 @@ impl Messages {
                 .inspect_err(|refusal| count_refusal(&entry, &staged, refusal))
                 .inspect_err(refused)?,
         }
-        if !entry.hosted.topic.expects_default_group() {
+        if !expects_default_group(&entry.hosted.topic) {
             Box::pin(self.shards.note_default_group(&entry.hosted.topic)).await;
         }
         let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());

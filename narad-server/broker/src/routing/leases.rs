@@ -7,7 +7,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_meta::Topic;
+use narad_meta::{Topic, internal::expects_default_group};
 use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -98,7 +98,7 @@ impl Shards {
                 return Err(BrokerError::ShuttingDown);
             }
             let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
-            if queue.group.is_none() && is_spread && !hosted.topic.expects_default_group() {
+            if queue.group.is_none() && is_spread && !expects_default_group(&hosted.topic) {
                 self.note_default_group(&hosted.topic).await;
             }
             let mut shards = match request.partition {

@@ -18,6 +18,10 @@ mod topics;
 mod users;
 
 pub use self::{
-    caller::Session, consumer::Consumer, coordinator::Coordinator, owners::OwnerWatch, producer::Producer,
-    queues::Received,
+    caller::Session,
+    consumer::Consumer,
+    coordinator::Coordinator,
+    owners::OwnerWatch,
+    producer::Producer,
+    queues::{Received, ack_dead_letter},
 };

@@ -99,28 +99,6 @@ impl Consumer<'_> {
         self.session.parts.messages.amend(self.topic, self.group_name(), changes, proof).await
     }
 
-    /// Acks the dead letter that a message has become since the caller received it, at `received_at_ms` in Unix
-    /// milliseconds. Call it when an ack was [`Settled`](Amended::Settled). It needs no grant for the dead-letter topic,
-    /// and concerns its default group. It searches up to 100,000 dead letters or 400 MiB in each partition.
-    ///
-    /// Returns `Settled` if it finds no such dead letter, and `LeaseGone` if the dead letter stays because one of the two
-    /// topics is ordered.
-    ///
-    /// # Errors
-    /// `NoTopic`; a partition of the dead-letter topic is away or cannot be opened.
-    #[doc(hidden)]
-    pub async fn ack_dead_letter(
-        &self,
-        receipt: Receipt,
-        received_at_ms: i64,
-    ) -> Result<Amended, BrokerError> {
-        self.session
-            .parts
-            .messages
-            .ack_dead_letter(self.topic, self.group_name(), receipt, received_at_ms)
-            .await
-    }
-
     /// Settles all messages that the topic has now, also leased and delayed ones. The topic forgets the names of
     /// [`Once`](crate::Once). Other groups keep their messages.
     ///
@@ -133,4 +111,22 @@ impl Consumer<'_> {
             |session: Session| async move { session.parts.messages.purge(&topic, group.as_deref()).await };
         self.session.audited(change, purge).await
     }
+}
+
+/// Acks the dead letter that a message has become since the caller received it, at `received_at_ms` in Unix
+/// milliseconds. Call it when an ack was [`Settled`](Amended::Settled). It needs no grant for the dead-letter topic,
+/// and concerns its default group. It searches up to 100,000 dead letters or 400 MiB in each partition.
+///
+/// Returns `Settled` if it finds no such dead letter, and `LeaseGone` if the dead letter stays because one of the two
+/// topics is ordered.
+///
+/// # Errors
+/// `NoTopic`; a partition of the dead-letter topic is away or cannot be opened.
+pub async fn ack_dead_letter(
+    consumer: &Consumer<'_>,
+    receipt: Receipt,
+    received_at_ms: i64,
+) -> Result<Amended, BrokerError> {
+    let messages = &consumer.session.parts.messages;
+    messages.ack_dead_letter(consumer.topic, consumer.group_name(), receipt, received_at_ms).await
 }

@@ -3,8 +3,11 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_queue::leases::{
-    Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
+use narad_queue::{
+    internal::backlog_since,
+    leases::{
+        Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
+    },
 };
 
 use super::{
@@ -158,7 +161,7 @@ impl Shard {
                 Some(since_ms) => self.offset_at(hosted, partition, since_ms).await?.offset,
                 None => Offset::ZERO,
             };
-            match self.queues.backlog_since(hosted.queue()?, partition, from, since_ms).await {
+            match backlog_since(&self.queues, hosted.queue()?, partition, from, since_ms).await {
                 Ok(mut count) => {
                     let more = on_their_way.of(hosted.topic.id, partition);
                     let delayed =

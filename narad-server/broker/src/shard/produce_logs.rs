@@ -11,7 +11,11 @@ use narad_core::{
     runtime::Runtime,
     store::Store,
 };
-use narad_produce_log::{FailingPartition, ProduceLog, ProduceLogOptions, Waiting, partitions::Partitions};
+use narad_produce_log::{
+    FailingPartition, ProduceLog, ProduceLogOptions,
+    internal::{Waiting, clear_of_all_working, count_waiting},
+    partitions::Partitions,
+};
 use tokio::time::timeout;
 
 use crate::{BrokerError, settings::Storage};
@@ -141,7 +145,7 @@ impl ProduceLogs {
     /// the partitions: a message that arrives in between then counts twice, but none is missed.
     pub(super) fn waiting_now(&self, topic: Option<Incarnation>) -> Waiting {
         let mut waiting = Waiting::default();
-        self.all().for_each(|log| log.count_waiting(topic, &mut waiting));
+        self.all().for_each(|log| count_waiting(log, topic, &mut waiting));
         waiting
     }
 
@@ -151,7 +155,7 @@ impl ProduceLogs {
             for log in self.all() {
                 match topic {
                     Some(topic) => log.clear_of_working(topic).await,
-                    None => log.clear_of_all_working().await,
+                    None => clear_of_all_working(log).await,
                 }
             }
         };

@@ -7,7 +7,10 @@ use narad_core::{
     identity::PartitionId,
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
 };
-use narad_produce_log::{ProduceLog, ProduceLogError, ProduceLogOptions, Staged, Waiting};
+use narad_produce_log::{
+    ProduceLog, ProduceLogError, ProduceLogOptions, Staged,
+    internal::{Waiting, count_waiting},
+};
 
 use crate::support::{
     BOUND, CHECKPOINT, Fake, ID, PRODUCE_LOG, SEGMENT, message, open, open_with, produce_log_bytes, quick,
@@ -196,7 +199,7 @@ async fn waiting_messages_are_counted_wherever_they_are() {
     options.memory_records = 2;
     let count = |produce_log: &ProduceLog| {
         let mut waiting = Waiting::default();
-        produce_log.count_waiting(Some(ID), &mut waiting);
+        count_waiting(produce_log, Some(ID), &mut waiting);
         waiting.of(ID, PartitionId(STUCK))
     };
     for round in 0..4 {

@@ -146,12 +146,6 @@ impl Fanout {
         }
     }
 
-    /// Returns the parent of a link.
-    #[doc(hidden)]
-    pub fn parent_of(&self, epoch: u64) -> Option<Incarnation> {
-        Some(self.shared.links.read().by_epoch.get(&epoch)?.link().parent_id)
-    }
-
     /// Returns what the child of each link has not received yet. Opens no log.
     pub async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
         let active: Vec<_> = {
@@ -185,4 +179,9 @@ impl Fanout {
             tracing::warn!("a copy to a child is still on its way, and may be made twice");
         }
     }
+}
+
+/// Returns the parent of a link.
+pub fn parent_of(fanout: &Fanout, epoch: u64) -> Option<Incarnation> {
+    Some(fanout.shared.links.read().by_epoch.get(&epoch)?.link().parent_id)
 }

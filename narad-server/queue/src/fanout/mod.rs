@@ -14,7 +14,7 @@ mod ages;
 mod certainty;
 mod copy;
 mod cursor;
-mod engine;
+pub(crate) mod engine;
 mod followers;
 mod lag;
 mod link;

@@ -31,7 +31,7 @@ impl Lag {
 pub struct LinkStats {
     /// The parent.
     pub parent: Arc<str>,
-    /// The incarnation of the parent.
+    /// The incarnation of the parent. Not promised.
     #[doc(hidden)]
     pub parent_id: Incarnation,
     /// The child.

@@ -11,7 +11,7 @@
 mod active;
 mod amend;
 mod assign;
-mod backlog;
+pub(crate) mod backlog;
 mod consume;
 mod dead_letters;
 mod deadlines;

@@ -7,7 +7,7 @@ use hyper::{
     body::{Buf, Bytes},
     http::uri::PathAndQuery,
 };
-use narad_tls::{innermost, private_key, read_pem, server_verifier};
+use narad_tls::{innermost, internal::server_verifier, private_key, read_pem};
 use prost::{Message, bytes::BufMut};
 use tonic::{
     Code, Request, Status, client,

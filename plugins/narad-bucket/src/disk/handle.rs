@@ -97,19 +97,6 @@ impl BucketDisk {
         restore::check(local, store, prefix).await
     }
 
-    /// Checks that the bucket has all that a local copy has, before that is removed. Takes no lock.
-    ///
-    /// # Errors
-    /// As [`check`](Self::check). `Damaged` and `Replaced` if an object is missing, or the owner has just deleted it.
-    #[doc(hidden)]
-    pub async fn check_copy(
-        local: &Local,
-        store: &Arc<dyn ObjectStore>,
-        prefix: &object_store::path::Path,
-    ) -> Result<(), Error> {
-        restore::check_copy(local, store, prefix).await
-    }
-
     /// Takes the directory over from its owner, if it has one, and brings the local copy up to date. If the bucket has
     /// nothing below `prefix`, the content of the local directory goes there first. So it does if the bucket has lost an
     /// object, and the directory is a complete copy from the last owner, written since the machine started.

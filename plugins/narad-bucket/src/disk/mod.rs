@@ -61,5 +61,6 @@ use self::handle::id_of;
 pub use self::{
     figures::Figures,
     handle::{BucketDisk, Local},
+    restore::check_copy,
     snapshot::BucketSnapshot,
 };

@@ -182,8 +182,12 @@ pub(super) async fn check(
     compare(&**disk, dir, &*note, store, prefix, Options::default().patience).await.map(drop)
 }
 
-/// See [`BucketDisk::check_copy`](super::BucketDisk::check_copy).
-pub(super) async fn check_copy(
+/// Checks that the bucket has all that a local copy has, before that is removed. Takes no lock.
+///
+/// # Errors
+/// As [`BucketDisk::check`](super::BucketDisk::check). `Damaged` and `Replaced` if an object is missing, or the owner
+/// has just deleted it.
+pub async fn check_copy(
     Local { disk, dir }: &Local,
     store: &Arc<dyn ObjectStore>,
     prefix: &object_store::path::Path,

@@ -15,7 +15,8 @@ use narad_core::{
     metrics::series::Labels,
     store::{PartitionStats, Store, TopicSpec},
 };
-use narad_produce_log::Waiting;
+use narad_meta::internal::expects_default_group;
+use narad_produce_log::internal::Waiting;
 use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
@@ -245,7 +246,7 @@ impl Look<'_> {
         let (lag, oldest_age) = behind(frontier);
         let uses_default_group = groups.is_empty()
             || queue.is_some()
-            || entry.topic.expects_default_group()
+            || expects_default_group(&entry.topic)
             || frontier.flatten().is_some()
             || self.store.has_consumers(spec) == Some(true);
         let is_loaded = !groups.is_empty() && self.queues.load(spec, partition).is_ok();

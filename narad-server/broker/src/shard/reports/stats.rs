@@ -9,7 +9,10 @@ use narad_core::{
     identity::PartitionId,
     store::{PartitionStats, Store, StoreCounts, TopicSpec},
 };
-use narad_queue::fanout::{Lag, LinkStats};
+use narad_queue::{
+    fanout::{Lag, LinkStats},
+    internal::parent_of,
+};
 use tokio::time::timeout;
 
 use super::data_dir::Seen;
@@ -205,7 +208,7 @@ impl Shard {
 
     /// Returns what the child of each link has not received yet. All links have the same parent.
     pub(crate) async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
-        let waiting = match epochs.iter().find_map(|&epoch| self.fanout.parent_of(epoch)) {
+        let waiting = match epochs.iter().find_map(|&epoch| parent_of(&self.fanout, epoch)) {
             Some(parent) => self.produce_logs.waiting(Some(parent)).await.of_topic(parent),
             None => 0,
         };

@@ -8,7 +8,7 @@ use narad_core::{
     store::{Expired, Followed, Followers, TopicSpec},
     units::duration::millis,
 };
-use narad_meta::Topic;
+use narad_meta::{Topic, internal::expects_default_group};
 use narad_queue::{
     fanout::Linking,
     leases::{KEPT_AFTER_DUE, Queues},
@@ -41,7 +41,7 @@ impl Needs {
 /// store has decided without knowing that.
 fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: PartitionId) -> bool {
     let is_news = |spec: &&Arc<TopicSpec>| {
-        entry.topic.expects_default_group() && catalog.store().has_consumers(spec) != Some(true)
+        expects_default_group(&entry.topic) && catalog.store().has_consumers(spec) != Some(true)
     };
     let Some(spec) = entry.spec().ok().filter(is_news).cloned() else { return false };
     let store = catalog.store().clone();

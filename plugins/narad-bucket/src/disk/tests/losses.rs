@@ -190,11 +190,11 @@ async fn sh_13_a_copy_may_be_removed_only_if_the_bucket_has_all_its_objects() {
         owned.close().await.unwrap();
         let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
         let store: Arc<dyn object_store::ObjectStore> = Arc::new(bucket.clone());
-        BucketDisk::check_copy(&local, &store, &"a".into()).await.unwrap();
+        crate::disk::check_copy(&local, &store, &"a".into()).await.unwrap();
 
         lose(&bucket, lost).await;
 
-        let refused = BucketDisk::check_copy(&local, &store, &"a".into()).await.unwrap_err();
+        let refused = crate::disk::check_copy(&local, &store, &"a".into()).await.unwrap_err();
         assert!(refused.to_string().contains("is missing"), "{refused}");
     }
 }

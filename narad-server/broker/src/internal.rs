@@ -1,0 +1,33 @@
+//! For Narad's own crates. Not promised: any release can change or remove these items.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use narad_security::quotas::InFlightLimit;
+
+use crate::Broker;
+pub use crate::session::ack_dead_letter;
+
+/// Returns the handle for a front end with so many connections. The consumes of one caller get at most three
+/// quarters of them, unless consumes in flight have no limit.
+#[must_use]
+pub fn for_connections(broker: &Broker, connections: u32) -> Broker {
+    let share = (connections - connections.div_ceil(4)).max(1);
+    let is_stricter = share < broker.0.shards.common.settings.max_consumes_in_flight;
+    Broker(Arc::clone(&broker.0), is_stricter.then(|| Arc::new(InFlightLimit::new(share))))
+}
+
+/// Reads the keys of encrypted topics again. If new keys cannot be used, that is logged, and the old ones stay.
+pub fn reload_keys(broker: &Broker) -> BoxFuture<'_, ()> {
+    Box::pin(async {
+        for shard in broker.0.shards.here() {
+            shard.reload_keys().await;
+        }
+    })
+}
+
+/// Makes [`Broker::readiness`] fail from now on, so that load balancers send no more clients. The broker
+/// goes on serving.
+pub fn announce_stop(broker: &Broker) {
+    broker.0.observer.announce_stop();
+}
