@@ -16,6 +16,9 @@ const SLACK: Duration = Duration::from_millis(50);
 #[test]
 #[cfg(target_os = "linux")]
 fn time_skips_while_all_threads_sleep() {
+    if std::env::var_os("NARAD_STALL_EVERY").is_some() {
+        return eprintln!("nothing is skipped while the disk stalls");
+    }
     simulate(async {
         let minute = Duration::from_secs(60);
         let begun = Instant::now();

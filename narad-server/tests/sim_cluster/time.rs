@@ -120,6 +120,8 @@ fn run_alone(test: &str) {
 /// Moves both clocks for ever: by a tick, or by growing steps while nothing else can happen.
 async fn move_time() {
     let own_threads = [thread_id(), start_ticker().await];
+    // A stalled call of the simulated disk sleeps, although it stands for a thread that works.
+    let has_stalls = env::var_os("NARAD_STALL_EVERY").is_some();
     let mut step = TICK;
     let mut may_skip = true;
     loop {
@@ -129,7 +131,7 @@ async fn move_time() {
                 advance(TICK).await;
                 may_skip = true;
             }
-            () = OUT_OF_TASKS.notified(), if may_skip => {
+            () = OUT_OF_TASKS.notified(), if may_skip && !has_stalls => {
                 let is_allowed = REAL_SLEEPS.lock().unwrap().iter().all(RealSleep::allows_skip);
                 may_skip = is_allowed && is_idle(&own_threads).await;
                 if may_skip {
