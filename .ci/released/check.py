@@ -1,6 +1,7 @@
 """Fails if something that a release offered is gone or has changed. Run it as `python3 .ci/released/check.py`.
 
 `rust.txt` and `program.txt` list what the releases offered. At a release, `--record` adds what is new. No line is ever removed.
+`rust.txt` also has the hidden items of 6e924cd7. Later hidden items are not promised, so `--record` adds only documented ones.
 `signatures.txt` describes their Rust items. Change a line there only if every program that compiled before still does.
 """
 
