@@ -7,6 +7,13 @@ use crate::{
     refusal::{describe, is_lasting},
 };
 
+/// The reason of [`Error::Damaged`] for a lost entry.
+pub(crate) const MISSING_ENTRY: &str = "is missing";
+/// The reason for a lost data object.
+pub(crate) const MISSING_DATA: &str = "is missing from the bucket's folder `data`";
+/// The reason for a lost checkpoint.
+pub(crate) const MISSING_CHECKPOINT: &str = "is missing from the bucket's folder `state`";
+
 /// Why an operation on the log failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -46,7 +53,7 @@ pub enum Error {
 impl Error {
     /// Returns true if the bucket lacks an object, and false if it has one that cannot be understood.
     pub(crate) fn is_loss(&self) -> bool {
-        matches!(self, Self::Damaged { reason, .. } if reason.starts_with("is missing"))
+        matches!(self, Self::Damaged { reason, .. } if [MISSING_ENTRY, MISSING_DATA, MISSING_CHECKPOINT].contains(reason))
     }
 
     /// Returns false if the store did not answer, so that the same call may succeed later.

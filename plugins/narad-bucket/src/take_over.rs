@@ -9,6 +9,7 @@ use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     Entry, Error, Options, Position, SharedLog, entry,
+    error::MISSING_ENTRY,
     log::Writer,
     names::Names,
     standby::newest_session,
@@ -223,11 +224,11 @@ impl Reader {
     async fn entries(&self, objects: &Objects, first: Position) -> Result<Entries, Error> {
         let needed = self.find_needed(objects).await?;
         if needed < first {
-            return Err(self.unusable(first, "is missing").await);
+            return Err(self.unusable(first, MISSING_ENTRY).await);
         }
         let positions = match entries_from(needed, objects, self.session) {
             Ok(positions) => positions,
-            Err(at) => return Err(self.unusable(at, "is missing").await),
+            Err(at) => return Err(self.unusable(at, MISSING_ENTRY).await),
         };
         let reader = self.clone();
         let read = move |at| {
@@ -257,7 +258,7 @@ impl Reader {
                 Ok(decoded) => Ok(decoded),
                 Err(reason) => Err(self.unusable(at, reason).await),
             },
-            None => Err(self.unusable(at, "is missing").await),
+            None => Err(self.unusable(at, MISSING_ENTRY).await),
         }
     }
 

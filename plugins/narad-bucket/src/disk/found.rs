@@ -13,14 +13,12 @@ use super::{
     piece::{Piece, Span},
     tree::{FileState, Origin, SMALL, Tree},
 };
-use crate::{Entries, Error, Position, SharedLog, store};
+use crate::{Entries, Error, Position, SharedLog, error::MISSING_DATA, store};
 
 /// The number of objects to read concurrently.
 const READS: usize = 32;
 /// The most bytes of segments that are preloaded. The rest is fetched when its log opens.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };
-/// The reason in the error for a lost data object.
-pub(super) const MISSING_DATA: &str = "is missing from the bucket's folder `data`";
 
 /// The state of the directory as read from the bucket.
 #[derive(Default)]

@@ -23,7 +23,7 @@ use super::{
     reconcile::walk_all,
     tree::{FileState, Name, Tree},
 };
-use crate::{Error, Position, SharedLog, entry, store, take_over::list_log};
+use crate::{Error, Position, SharedLog, entry, error::MISSING_ENTRY, store, take_over::list_log};
 
 /// The number of entries to read concurrently.
 const READS: usize = 64;
@@ -128,6 +128,9 @@ impl Remains {
         for (_, file) in stored.files().filter(|(_, file)| file.is_segment()) {
             if matches!(tree.get(&file.path), Some(Name::File(_))) {
                 check_segment(disk, root, file, inventory.trusted_from == 0)?;
+            } else {
+                // The owner has removed it in a lost change, or after its last entry.
+                tracing::warn!(segment = %file.path, "the directory no longer has this segment, so the bucket drops it too");
             }
         }
         Ok(tree)
@@ -138,7 +141,7 @@ impl Remains {
 async fn changes_at(log: &SharedLog, at: Position) -> Result<(Position, Changes), Error> {
     let damaged = |reason| Error::Damaged { at, reason };
     let read = store::read(&*log.store, &log.names.entry(at), log.deadline()).await;
-    let (_, payload) = entry::decode(&log.required(read, at, "is missing").await?).map_err(damaged)?;
+    let (_, payload) = entry::decode(&log.required(read, at, MISSING_ENTRY).await?).map_err(damaged)?;
     let changes =
         Changes::decode(payload.unwrap_or_default()).map_err(|_| damaged("is of another format"))?;
     Ok((at, changes))

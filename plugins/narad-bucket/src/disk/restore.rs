@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Local, excluded,
-    found::{Found, MISSING_DATA},
+    found::Found,
     held::Held,
     inventory::boot_of,
     note::{self, Note, NoteFile},
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     Error, Options, Position, SharedLog,
+    error::MISSING_DATA,
     heartbeat::Heartbeat,
     log::ENDED,
     names::Names,
