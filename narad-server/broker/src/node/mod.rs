@@ -1,4 +1,4 @@
-//! Decides which shards this process serves, and changes where partitions lie. No message passes through here.
+//! Decides which shards this process serves, and changes where partitions lie.
 //!
 //! | file | what it does |
 //! | --- | --- |

@@ -19,7 +19,7 @@ use crate::{
 pub(crate) type OpenDisk<'a> =
     &'a (dyn Fn(u32, PathBuf) -> Pin<Box<dyn Future<Output = io::Result<Arc<dyn Disk>>> + Send>> + Sync);
 
-/// This process as the owner of shards. A single broker is a node without a cluster.
+/// This process as the owner of shards. A single broker has one too.
 pub(crate) struct Node {
     pub(crate) shards: Arc<Shards>,
     pub(super) own: OwnShards,
