@@ -52,11 +52,12 @@ impl Names {
         self.0.clone().join("alive").join("needed")
     }
 
-    /// Returns a name just before the entry at `at`, for a listing that is to begin with that entry.
+    /// Returns a name just before the entry at `at`, for a listing that is to begin with that entry. Nothing is before 0/0.
     pub(crate) fn before_entry(&self, at: Position) -> Path {
         match at.slot.checked_sub(1) {
             Some(slot) => self.entry(Position { slot, ..at }),
-            None => self.entries().join(digits(at.session)),
+            // Not the session's folder: SeaweedFS would skip all that is in it.
+            None => self.entry(Position { session: at.session.saturating_sub(1), slot: u64::MAX }),
         }
     }
 

@@ -277,11 +277,13 @@ impl State {
         Ok(())
     }
 
-    /// Returns the objects below `prefix` with a name after `after`, as many as fit on a page.
+    /// Returns the objects below `prefix` with a name after `after`, as many as fit on a page. Like SeaweedFS, it skips
+    /// the content of a folder that `after` names.
     fn page(&self, prefix: &Path, after: &Path) -> Vec<ObjectMeta> {
         let rest = self.objects.range::<Path, _>((Bound::Excluded(after.max(prefix)), Bound::Unbounded));
         let rest = rest.take_while(|(path, _)| path.as_ref().starts_with(prefix.as_ref()));
         let below = rest.filter(|(path, _)| path.prefix_matches(prefix) && *path != prefix);
+        let below = below.filter(|(path, _)| after <= prefix || !path.prefix_matches(after));
         below.take(self.limits.page_objects).map(|(path, object)| object.meta(path)).collect()
     }
 }

@@ -221,3 +221,18 @@ async fn sh_13_a_start_that_cannot_tell_how_far_the_bucket_was_sets_newer_segmen
     assert_eq!(disk.contents(path("set-aside/old.log")).unwrap(), b"old.log, more");
     assert_eq!(disk.contents(path("set-aside/new.log")).unwrap(), b"new.log");
 }
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_a_listing_from_the_first_entry_of_a_session_misses_none() {
+    let bucket = SimBucket::new(0, Faults::default());
+    let owned = open(&SimDisk::new(0), &bucket).await.unwrap();
+    put(&owned, "0.log").await.unwrap();
+    let log = &owned.shared.log;
+    let list =
+        async |first| crate::take_over::list_log(&bucket, &log.names, first, log.patience).await.unwrap();
+
+    let from_first = list(crate::Position { session: log.session, slot: 0 }).await;
+
+    assert!(!from_first.is_empty());
+    assert_eq!(from_first, list(crate::Position::default()).await);
+}
