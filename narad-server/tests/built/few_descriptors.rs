@@ -135,6 +135,8 @@ impl Asking {
         let answer = request.send().await.unwrap_or_else(|error| panic!("no answer: {error:?}"));
         let (status, headers) = (answer.status().as_u16(), answer.headers().clone());
         let body = answer.text().await.unwrap();
+        // Lets the connection return to the pool. Otherwise the next request opens one, which a crowded broker never accepts.
+        tokio::task::yield_now().await;
         assert!(status < 500 || status == 503, "{status}: {body}");
         if status == 503 {
             self.refused.fetch_add(1, Ordering::SeqCst);
@@ -299,7 +301,7 @@ async fn serves_all(dir: &Path, files: u64) {
     assert!(broker.terminate().await.success());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn three_hundred_partitions_are_served_with_128_descriptors_and_with_64() {
     let dir = tempfile::tempdir().unwrap();
     let whole = dir.path().join("whole");
