@@ -1,5 +1,7 @@
 //! An adoption gives the whole topic, with its groups and leases. An interrupted one leaves that, or nothing.
 
+use std::path::Path;
+
 use narad_core::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{BrokerError, Consume, GivenSettings, GroupStart};
 use serde_json::json;
@@ -73,4 +75,21 @@ async fn ms_31_the_leases_of_an_adopted_topic_run_out_before_a_consumer_comes() 
     narad.clock.advance(31 * SECOND);
 
     assert_eq!(narad.drain("t", "").await, ["leased"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_topic_is_not_adopted_beside_it() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("once")).await;
+    let narad = narad.restart().await;
+    for path in narad.disk.paths() {
+        let Ok(below) = path.strip_prefix("/data/topics/t") else { continue };
+        narad.disk.plant(Path::new("/data/topics/copy").join(below), narad.disk.contents(&path).unwrap());
+    }
+
+    let refusal = narad.session.adopt_topic("copy", GivenSettings::default()).await.unwrap_err();
+
+    assert!(refusal.to_string().contains("a copy of topic t"), "{refusal}");
+    assert_eq!(narad.drain("t", "").await, ["once"]);
 }

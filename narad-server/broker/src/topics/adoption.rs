@@ -25,7 +25,8 @@ impl Topics {
     /// that directory aside or removes it.
     ///
     /// # Errors
-    /// `NoDirectory`; `NameTaken` if another topic has the name; `Invalid` for settings that do not fit.
+    /// `NoDirectory`; `NameTaken` if another topic has the name; `Invalid` for settings that do not fit, and for a copy of
+    /// a topic that this broker has.
     pub(crate) fn adopt<'a>(
         self: &'a Arc<Self>,
         caller: &'a Caller,
@@ -73,14 +74,23 @@ impl Topics {
         self.shards.directories().await
     }
 
-    /// Returns the directory called `name`, if it belongs to no topic and the name of its topic is free.
+    /// Returns the directory called `name`, if it belongs to no topic, and the name and the id of its topic are free.
     async fn adoptable(&self, name: String) -> Result<TopicDirectory, BrokerError> {
         let found = self.directories().await?.into_iter().find(|directory| directory.entry == name);
         let Some(directory) = found else { return Err(BrokerError::NoDirectory(name)) };
-        match self.meta.topic(&directory.topic).await? {
-            Some(topic) => Err(BrokerError::NameTaken { existing: topic.name, directory: name }),
-            None => Ok(directory),
+        if let Some(topic) = self.meta.topic(&directory.topic).await? {
+            return Err(BrokerError::NameTaken { existing: topic.name, directory: name });
         }
+        // Two topics with one id would share their queues.
+        let topics = self.meta.all_topics().await?;
+        if let Some(original) = topics.iter().find(|topic| Some(topic.id) == directory.incarnation) {
+            let reason = format!(
+                "a copy of topic {}, with the same id. `narad restore --topic {0} --as NAME` makes a copy with an id of its own",
+                original.name
+            );
+            return Err(BrokerError::invalid("directory", reason));
+        }
+        Ok(directory)
     }
 
     /// Gives `topic` what the record of a backup knows about it, besides its settings.
