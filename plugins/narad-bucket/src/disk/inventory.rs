@@ -9,6 +9,7 @@ use narad_core::disk::{Disk, DiskExt, OpenMode};
 use parking_lot::MutexGuard;
 
 use super::{
+    blocking::run_blocking,
     change::Exclude,
     file::OpenFile,
     piece::index,
@@ -91,6 +92,31 @@ impl Shared {
             }
         }
         Ok(())
+    }
+
+    /// Makes the copies that the start has left out, if every segment has one by now. Nothing else may ever open these
+    /// files. Returns false if the caller should try again later.
+    pub(super) async fn complete_copies(self: &Arc<Self>) -> bool {
+        let (segments, others): (Vec<_>, Vec<_>) = {
+            let tree = &self.state.lock().tree;
+            let missing = tree.files().filter(|(_, file)| file.copy.is_none());
+            missing.map(|(number, file)| (number, file.is_segment())).partition(|(_, is_segment)| *is_segment)
+        };
+        if others.is_empty() {
+            return true;
+        }
+        if !segments.is_empty() {
+            return false;
+        }
+        for (file, _) in others {
+            if self.fetch(file).await.is_err() {
+                return false;
+            }
+        }
+        let shared = Arc::clone(self);
+        // This fails only when the runtime is shut down.
+        _ = run_blocking(move || shared.take_inventory()).await;
+        true
     }
 
     /// Returns true if this session writes an inventory whenever every file has a copy.

@@ -1,7 +1,7 @@
 //! Decides when to make a checkpoint, delete objects, evict local copies and audit the bucket, and remembers what keeps
 //! failing. Each of them goes on while another one fails.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -77,6 +77,7 @@ impl Shared {
             () = self.keep_checkpoints() => {}
             () = self.keep_cleaning() => {}
             () = self.keep_evicting() => {}
+            () = self.keep_completing() => {}
             () = self.keep_auditing() => {}
         }
     }
@@ -124,6 +125,17 @@ impl Shared {
             self.windows.expire();
             self.evict(self.options.keep_local_bytes).await;
         }
+    }
+
+    /// Completes the directory of an owner that began without its segments. Never returns.
+    async fn keep_completing(self: &Arc<Self>) {
+        while self.keeps_inventory() {
+            sleep(LOOK).await;
+            if Box::pin(self.complete_copies()).await {
+                break;
+            }
+        }
+        pending().await
     }
 
     async fn keep_auditing(&self) {

@@ -162,6 +162,37 @@ async fn sh_13_a_standby_that_has_refused_does_not_prevent_the_repair() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sh_13_an_audit_after_a_repair_finds_no_loss() {
+    let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
+    kill(with_files(&disk, &bucket).await, &disk);
+    lose_an_entry(&bucket).await;
+    let repaired = own_directory(&disk, &bucket).await.unwrap();
+
+    repaired.audit().await.unwrap();
+
+    assert!(repaired.log.loss().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn sh_13_an_owner_that_began_empty_can_repair_once_it_has_fetched_every_segment() {
+    let (disk, bucket) = (machine(1), SimBucket::new(0, Faults::default()));
+    drop(with_files(&machine(0), &bucket).await);
+    let owned = open(&disk, &bucket).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert!(disk.contents(path("state")).is_none());
+    for name in ["0.log", "1.log", "2.log", "3.log"] {
+        content_of(&owned.shared, owned.shared.find(name).unwrap()).await.unwrap();
+    }
+    sleep(Duration::from_secs(2)).await;
+    lose_an_entry(&bucket).await;
+    kill(owned, &disk);
+
+    drop(open(&disk, &bucket).await.unwrap());
+
+    assert_has(&bucket, &FILES).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn sh_13_a_repair_stops_the_old_owner() {
     let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
     let old = with_files(&disk, &bucket).await;
