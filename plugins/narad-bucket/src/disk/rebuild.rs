@@ -48,8 +48,9 @@ pub(super) async fn read(log: &SharedLog, local: &Local, note: &Note, loss: &Err
         path: local.dir.clone(),
         source: io::Error::other(format!(
             "{loss}, and this directory cannot replace it: {cause}. Restore the object, or start on the machine that \
-             served the bucket last. Otherwise a single broker can go on with what its directory has: save a copy, \
-             delete its file BUCKET, and start with a new prefix"
+             served the bucket last. In a cluster, if the node that served the shard last waits for the leader, stop \
+             the other nodes until it is ready. Otherwise a single broker can go on with what its directory has: \
+             save a copy, delete its file BUCKET, and start with a new prefix"
         )),
     };
     let Some(boot) = boot_of(&*local.disk) else {

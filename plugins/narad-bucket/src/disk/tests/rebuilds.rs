@@ -62,7 +62,7 @@ async fn assert_refuses(disk: &SimDisk, bucket: &SimBucket, cause: &str) {
 
     let text = refused.to_string();
     assert!(refused.is_lasting() && text.contains("is missing") && text.contains(cause), "{text}");
-    assert!(text.contains("Restore the object"), "{text}");
+    assert!(text.contains("Restore the object") && text.contains("stop the other nodes"), "{text}");
     assert!(before == (files(), content().await));
 }
 
