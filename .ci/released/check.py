@@ -43,7 +43,7 @@ def cargo(*arguments: str) -> str:
 
 def build() -> tuple[dict[str, Path], Path]:
     """Returns the libraries and the program that the tests use. After `cargo test --workspace`, this compiles nothing."""
-    lines = cargo("test", "--workspace", "--test", "readme", "--no-run", "--message-format=json-render-diagnostics")
+    lines = cargo("test", "--workspace", "--test", "built", "--no-run", "--message-format=json-render-diagnostics")
     built = [message for message in map(json.loads, lines.splitlines()) if message["reason"] == "compiler-artifact"]
     crates = {
         artifact["target"]["name"]: Path(artifact["filenames"][0])
