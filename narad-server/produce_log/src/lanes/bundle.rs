@@ -90,7 +90,7 @@ impl Bundles {
         let bundle = state.open.insert(Bundle::new(request, batch));
         let outcome = bundle.outcome.clone();
         if bundling.stays_open {
-            bundle.requests.reserve(pace::FULL_BUNDLE);
+            bundle.requests.reserve(pace::full_bundle(crowd));
             let departure = Departure { bundles: Arc::clone(self), number: state.sent };
             drop(state);
             self.lanes.tokio.spawn(departure.wait());

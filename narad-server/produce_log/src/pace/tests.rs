@@ -55,8 +55,12 @@ fn small_requests_of_a_crowd_share_a_bundle() {
         (4 * KIB, true, 1, 0, joins),
         (4 * KIB + 1, true, 1, 8, leaves),
         (1, false, 1, 8, leaves),
-        (1, true, 126, 8, joins),
-        (1, true, 127, 8, fills),
+        (1, true, 20, 8, joins),
+        (1, true, 21, 8, fills),
+        (1, true, 30, 64, joins),
+        (1, true, 31, 64, fills),
+        (1, true, 126, 1000, joins),
+        (1, true, 127, 1000, fills),
     ] {
         assert_eq!(bundling(bytes, may_share, open, crowd), expected, "{bytes} {may_share} {open} {crowd}");
     }

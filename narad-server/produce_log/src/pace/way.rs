@@ -1,6 +1,6 @@
 //! Chooses the way of a request: a lone commit, a bulk commit, or the produce log with or without a bundle.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// A lone message has at most this size, and a bulk commit at least. Below it, sharing an fsync saves more.
 const LARGE: usize = 64 << 10;
@@ -15,8 +15,8 @@ pub(crate) const BULK_TIMEOUT: Duration = Duration::from_millis(50);
 const SLOW_DISK: u64 = 20_000;
 /// Bundling is on while recent commits had at least this many requests.
 const CROWD: usize = 8;
-/// The most requests in a bundle. The limit lets the disk work while the next requests are read.
-pub(crate) const FULL_BUNDLE: usize = 128;
+/// The bounds of [`full_bundle`].
+const FULL: RangeInclusive<usize> = 22..=128;
 /// The largest request that joins a bundle, in bytes.
 const SMALL: usize = 4 << 10;
 /// After this time, a bundle leaves even if it still grows.
@@ -74,7 +74,12 @@ pub(crate) fn bulk_time(bytes: usize) -> Duration {
 pub(crate) fn bundling(bytes: usize, may_share: bool, open: usize, crowd: usize) -> Bundling {
     let fits = may_share && bytes <= SMALL;
     let joins = fits && open > 0;
-    Bundling { joins, stays_open: if joins { open + 1 < FULL_BUNDLE } else { fits && crowd >= CROWD } }
+    Bundling { joins, stays_open: if joins { open + 1 < full_bundle(crowd) } else { fits && crowd >= CROWD } }
+}
+
+/// Returns how many requests fill a bundle: half the crowd, so that the disk works while the other half is read.
+pub(crate) fn full_bundle(crowd: usize) -> usize {
+    (crowd / 2).clamp(*FULL.start(), *FULL.end())
 }
 
 /// Returns true if an open bundle lets the other tasks run once more.

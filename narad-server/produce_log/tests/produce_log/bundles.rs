@@ -120,22 +120,22 @@ async fn without_a_crowd_a_request_leaves_at_once() {
 async fn a_full_bundle_leaves_at_once_and_has_no_answer_before_its_fsync() {
     let rig = Rig::after(8).await;
 
-    let (gate, mut all) = (rig.hold(), Vec::from_iter((0..128).map(|_| rig.begin(0, "a"))));
+    let (gate, mut all) = (rig.hold(), Vec::from_iter((0..22).map(|_| rig.begin(0, "a"))));
     gate.wait_for(1);
     tokio::time::sleep(MOMENT).await;
 
     assert!(all.iter_mut().all(|produce| produce.now_or_never().is_none()));
     gate.open();
     try_join_all(all).await.unwrap();
-    assert_eq!(rig.stored().await.len(), 128);
+    assert_eq!(rig.stored().await.len(), 22);
 }
 
 #[tokio::test]
-async fn a_bundle_is_full_at_the_same_size_whatever_the_crowd() {
-    for crowd in [8, 100, 280] {
+async fn a_bundle_grows_with_the_crowd_up_to_a_limit() {
+    for (crowd, full) in [(8, 22), (100, 50), (280, 128)] {
         let rig = Rig::after(crowd).await;
 
-        let (gate, mut all) = (rig.hold(), Vec::from_iter((1..128).map(|_| rig.begin(0, "a"))));
+        let (gate, mut all) = (rig.hold(), Vec::from_iter((1..full).map(|_| rig.begin(0, "a"))));
         thread::sleep(MOMENT);
         assert_eq!(gate.arrived(), 0);
         all.push(rig.begin(0, "a"));
