@@ -1,6 +1,7 @@
 //! Nodes of a cluster in one process, with a simulated disk each, and one simulated bucket, etcd and network.
 #![allow(dead_code, reason = "each test program uses a part")]
 
+mod outage;
 mod snare;
 mod time;
 
@@ -34,6 +35,7 @@ use tokio::time::sleep;
 use self::snare::{Snared, Snares};
 #[allow(unused_imports, reason = "each test program uses a part")]
 pub(crate) use self::{
+    outage::{Outage, ToBucket},
     snare::Point,
     time::{clock, simulate, sleep_really},
 };
@@ -67,6 +69,7 @@ pub(crate) struct SimNode {
     pub(crate) broker: Broker,
     pub(crate) to_etcd: Cable,
     pub(crate) to_nodes: Cable,
+    pub(crate) to_bucket: ToBucket,
     node: Node,
 }
 
@@ -125,6 +128,8 @@ impl SimCluster {
             (name.to_owned(), (self.advertises)(addr), format!("http://{addr}"));
         config.node.id = name.to_owned();
         let store = self.stores.get(name).cloned().unwrap_or_else(|| Arc::new(self.bucket.clone()));
+        let to_bucket = ToBucket::new(store);
+        let store = Arc::new(to_bucket.clone());
         let (coordinator, network) = (Arc::new(etcd), Arc::new(Snared(network, self.snares.clone())));
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
         let mut settings = BrokerSettings::from(&config);
@@ -137,7 +142,7 @@ impl SimCluster {
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await?;
         let backups = self.backups.clone();
         broker.set_backup_stores(move |url| Ok(backup_dir(&backups, url)));
-        Ok(SimNode { broker, to_etcd, to_nodes, node })
+        Ok(SimNode { broker, to_etcd, to_nodes, to_bucket, node })
     }
 
     /// Stops a node as SIGTERM does.
@@ -152,7 +157,7 @@ impl SimCluster {
 
     /// Kills a node.
     pub(crate) fn kill(&mut self, name: &str) {
-        let SimNode { broker, to_etcd, to_nodes, node } = self.nodes.remove(name).unwrap();
+        let SimNode { broker, to_etcd, to_nodes, node, .. } = self.nodes.remove(name).unwrap();
         self.disks[name].crash_process();
         node.disks()().iter().for_each(|disk| disk.abandon());
         to_etcd.set_cut(true);
