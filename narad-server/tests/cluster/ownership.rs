@@ -8,12 +8,14 @@ use std::{
 use narad_bucket::testkit::Faults;
 use narad_cluster::{Coordinator, Network};
 use narad_core::{disk::DiskExt, testkit::SimDisk};
-use narad_server::broker::{Consume, ErrorKind, PartitionId, Readiness, Settle, cluster::Order};
+use narad_server::broker::{
+    Consume, ErrorKind, Offset, PartitionId, ReadRun, Readiness, Settle, cluster::Order,
+};
 use object_store::ObjectStoreExt;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::sim_cluster::{PATIENCE, Point, simulate};
+use crate::sim_cluster::{Outage, PATIENCE, Point, simulate};
 use crate::support::{
     LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
     request, shard_at, start, until,
@@ -161,6 +163,35 @@ fn cl_11_a_node_without_etcd_and_without_the_bucket_gives_out_and_settles_nothin
         let (settled, consumed) = timeout(PATIENCE, both).await.unwrap();
         for refusal in [settled.unwrap_err(), consumed.unwrap_err()] {
             assert_eq!(refusal.kind(), ErrorKind::Unavailable);
+            assert!(refusal.to_string().contains("cannot tell whether it still owns"), "{refusal}");
+        }
+    });
+}
+
+#[test]
+fn cl_11_a_node_without_proof_answers_no_read_by_offset_or_time() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        let (session, partition) = (cluster.session("a"), PartitionId(0));
+        create(&session, "t", json!({})).await;
+        produce(&session, "old", Some(partition)).await.unwrap();
+        receive(&session, ["old"]).await;
+        let consumer = session.consumer("t").unwrap();
+        let run = |from, wait| consumer.read_run(ReadRun { partition, from, max: 1, max_bytes: 100, wait });
+
+        cluster.etcd.set_frozen(true);
+        cluster.nodes["a"].to_bucket.set_outage(Some(Outage::Hangs));
+
+        let refusals = [
+            // This one begins with a proof, and outlasts it.
+            run(Offset::new(1).unwrap(), LEASE * 3).await.unwrap_err(),
+            run(Offset::ZERO, Duration::ZERO).await.unwrap_err(),
+            consumer.replay(partition, Offset::ZERO).await.unwrap_err(),
+            consumer.offset_at(partition, 0).await.unwrap_err(),
+        ];
+        for refusal in refusals {
             assert!(refusal.to_string().contains("cannot tell whether it still owns"), "{refusal}");
         }
     });

@@ -1,4 +1,6 @@
 //! Reads a partition at its shard, and joins the offsets of a topic's shards.
+//!
+//! A read needs the same proof of ownership as a lease. A node that was replaced would show an old end as the present one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -131,6 +133,7 @@ impl Call for Read {
     }
 
     async fn run(self, at: &At) -> Result<Replayed, BrokerError> {
+        at.check_proof()?;
         at.shard().read(&*at.topic(&self.topic).await?, self.partition, self.offset).await
     }
 }
@@ -154,7 +157,11 @@ impl Call for ReadMany {
     }
 
     async fn run(self, at: &At) -> Result<Run, BrokerError> {
-        at.shard().read_run(&*at.topic(&self.topic).await?, self.request).await
+        at.check_proof()?;
+        let run = at.shard().read_run(&*at.topic(&self.topic).await?, self.request).await?;
+        // The wait can outlast the proof.
+        at.check_proof()?;
+        Ok(run)
     }
 }
 
@@ -174,6 +181,7 @@ impl Call for FindTime {
     }
 
     async fn run(self, at: &At) -> Result<OffsetAt, BrokerError> {
+        at.check_proof()?;
         at.shard().offset_at(&*at.topic(&self.topic).await?, self.partition, self.unix_ms).await
     }
 }
@@ -193,6 +201,7 @@ impl Call for EndOf {
     }
 
     async fn run(self, at: &At) -> Result<Offset, BrokerError> {
+        at.check_proof()?;
         at.shard().end(&*at.topic(&self.topic).await?, self.partition).await
     }
 }
@@ -226,6 +235,7 @@ impl Call for Starts {
     type Answer = Arc<[Offset]>;
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        at.check_proof()?;
         let hosted = at.topic(&self.topic).await?;
         if !hosted.topic.moved.iter().map(|(&partition, &shard)| (partition, shard)).eq(self.moved) {
             return Err(BrokerError::Away(format!("a partition of {} has just moved", self.topic.name)));
