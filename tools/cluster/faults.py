@@ -5,7 +5,6 @@ broker. Every message that was answered 202 must be delivered, and no offset may
 before the first failure.
 """
 
-import concurrent.futures
 import contextlib
 import http.server
 import json
@@ -214,25 +213,29 @@ def cut_a_node_off_from_etcd(cluster: Rig) -> None:
         wait_until("it passes messages on to the next owner", lambda: status_of_produce(node, partition) == 202)
 
 
+def why_not_ready(node: Node) -> str:
+    try:
+        node.call("GET", "/readyz")
+    except Failure as refusal:
+        return str(refusal)
+    return ""
+
+
 def cut_a_node_off_from_the_bucket(cluster: Rig) -> None:
-    leader, node = owner_of(cluster, 0), follower(cluster)
-    own, other = partition_at(node), partition_at(leader)
+    node = follower(cluster)
+    partition, node.is_up = partition_at(node), False
     with RELAYS.cut(node, "bucket"):
-        require(status_of_produce(node, own) != 202, "its partitions accept nothing")
-        wait_until("it says what it misses", lambda: "bucket: no answer" in str(node.call("GET", "/readyz")))
-        wait_until("it passes other messages on", lambda: status_of_produce(node, other) == 202)
+        wait_until("the others serve all shards", cluster.is_served)
+        require("other nodes reach the bucket" in why_not_ready(node), "it is not ready, and says why")
+        wait_until("it passes messages on to the next owner", lambda: status_of_produce(node, partition) == 202)
 
 
-def cut_a_node_off_from_the_others(cluster: Rig) -> None:
-    sides = {node: partition_at(node) for node in (owner_of(cluster, 0), follower(cluster))}
-
-    def answers() -> list[bool]:
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            asked = [pool.submit(status_of_produce, node, partition) for node in sides for partition in sides.values()]
-        return [answer.result() == 202 for answer in asked]
-
-    with RELAYS.cut(list(sides)[1], "nodes"):
-        wait_until("each side serves its own partitions, and no others", lambda: answers() == [True, False, False, True])
+def cut_the_leader_off_from_the_others(cluster: Rig) -> None:
+    node = owner_of(cluster, 0)
+    node.is_up = False
+    with RELAYS.cut(node, "nodes"):
+        wait_until("the others serve all shards", cluster.is_served)
+        require("it is cut off from node" in why_not_ready(node), "it is not ready, and says why")
 
 
 # No client may notice these.
@@ -259,7 +262,7 @@ FAILURES = [
     restart_all_nodes_behind_relays,
     cut_a_node_off_from_etcd,
     cut_a_node_off_from_the_bucket,
-    cut_a_node_off_from_the_others,
+    cut_the_leader_off_from_the_others,
 ]
 
 

@@ -234,6 +234,11 @@ pub trait Cluster: Send + Sync + 'static {
         _ = (front_end, addr);
     }
 
+    /// Returns why this node cannot work while others can. It is not ready then.
+    fn why_unfit(&self) -> Option<String> {
+        None
+    }
+
     /// Returns what does not work, in one sentence each.
     fn troubles(&self) -> Vec<String>;
 

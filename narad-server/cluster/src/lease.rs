@@ -2,20 +2,20 @@
 //! there when it was sent.
 
 use std::{
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use narad_core::metrics::{Histogram, WAIT_BOUNDS};
+use narad_core::{
+    clock::Clock,
+    metrics::{Histogram, WAIT_BOUNDS},
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
 };
 
 use crate::Coordinator;
-
-/// Reads the wall time of the runtime's clock, in Unix milliseconds.
-pub(crate) type WallClock = dyn Fn() -> i64 + Send + Sync;
 
 /// A point in time whose [age](Lease::age) includes the time that the machine slept. The monotonic clock leaves that out.
 #[derive(Debug, Clone, Copy)]
@@ -37,8 +37,8 @@ pub(crate) struct Status {
 
 pub(crate) struct Lease {
     time: Duration,
-    /// Weak, because the clock belongs to the broker, and the broker holds this lease.
-    clock: OnceLock<Weak<WallClock>>,
+    /// The clock of the broker, which opens after this lease is made.
+    clock: OnceLock<Arc<dyn Clock>>,
     /// Its watchers hear only of a new lease.
     pub(crate) status: watch::Sender<Status>,
     pub(crate) round_trips: Histogram,
@@ -55,22 +55,21 @@ impl Lease {
     }
 
     /// Sets the clock of all stamps. Call it before the first stamp is taken.
-    pub(crate) fn use_clock(&self, clock: &Arc<WallClock>) {
-        _ = self.clock.set(Arc::downgrade(clock));
+    pub(crate) fn use_clock(&self, clock: Arc<dyn Clock>) {
+        _ = self.clock.set(clock);
     }
 
-    fn unix_ms(&self) -> Option<i64> {
-        Some(self.clock.get()?.upgrade()?())
+    fn unix_ms(&self) -> i64 {
+        self.clock.get().map_or(0, |clock| clock.unix_ms())
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
-        Stamp { instant: Instant::now(), unix_ms: self.unix_ms().unwrap_or(0) }
+        Stamp { instant: Instant::now(), unix_ms: self.unix_ms() }
     }
 
-    /// Returns the time since `stamp`, by the clock that has moved more. Without a clock, every stamp is too old.
+    /// Returns the time since `stamp`, by the clock that has moved more.
     pub(crate) fn age(&self, stamp: Stamp) -> Duration {
-        let Some(now_ms) = self.unix_ms() else { return Duration::MAX };
-        let wall_ms = u64::try_from(now_ms.saturating_sub(stamp.unix_ms)).unwrap_or(0);
+        let wall_ms = u64::try_from(self.unix_ms().saturating_sub(stamp.unix_ms)).unwrap_or(0);
         stamp.instant.elapsed().max(Duration::from_millis(wall_ms))
     }
 
@@ -153,42 +152,20 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+    use narad_core::testkit::ManualClock;
 
     use super::*;
 
     const TIME: Duration = Duration::from_secs(5);
 
-    /// Returns a lease whose wall time is `unix_ms`, and the clock, which the caller must keep.
-    fn lease_at(unix_ms: &'static AtomicI64) -> (Lease, Arc<WallClock>) {
-        let clock: Arc<WallClock> = Arc::new(|| unix_ms.load(Relaxed));
-        let lease = Lease::new(TIME);
-        lease.use_clock(&clock);
-        (lease, clock)
-    }
-
     #[test]
     fn cl_11_a_proof_ages_while_the_machine_sleeps_and_while_the_wall_clock_is_set_back() {
-        static UNIX_MS: AtomicI64 = AtomicI64::new(10_000);
-        let (lease, _clock) = lease_at(&UNIX_MS);
+        let lease = Lease::new(TIME);
+        lease.use_clock(Arc::new(ManualClock::at(10_000)));
         let stamp = lease.stamp();
 
-        UNIX_MS.store(15_000, Relaxed);
-        assert!(lease.age(stamp) >= TIME);
-
-        UNIX_MS.store(5_000, Relaxed);
-        assert!(lease.age(stamp) < Duration::MAX);
-        assert!(lease.age(Stamp { instant: stamp.instant - TIME, ..stamp }) >= TIME);
-    }
-
-    #[test]
-    fn cl_11_no_proof_counts_after_the_node_has_ended() {
-        static UNIX_MS: AtomicI64 = AtomicI64::new(10_000);
-        let (lease, clock) = lease_at(&UNIX_MS);
-        let stamp = lease.stamp();
-
-        drop(clock);
-
-        assert_eq!(lease.age(stamp), Duration::MAX);
+        assert!(lease.age(Stamp { unix_ms: 5_000, ..stamp }) >= TIME);
+        assert!(lease.age(Stamp { unix_ms: 15_000, ..stamp }) < Duration::from_secs(3600));
+        assert!(lease.age(Stamp { unix_ms: 15_000, instant: stamp.instant - TIME }) >= TIME);
     }
 }

@@ -11,6 +11,8 @@
 //! | `supervise` | compares etcd with what this node serves: claims shards, and starts hand-overs |
 //! | `own` | the life of one shard on this node |
 //! | `plan` | decides which node should get which shard, without I/O |
+//! | `fitness` | the rule for a node that cannot work, without I/O |
+//! | `checkup` | finds out what this node misses, for `fitness` |
 //! | `meter` | measures the load of each shard, for `plan` |
 //! | `lease` | keeps this node's lease alive, which proves its ownership |
 //! | `missing` | keeps other nodes in the view while etcd has lost their keys |
@@ -19,9 +21,11 @@
 //! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |
 
 mod bucket_id;
+mod checkup;
 mod coordinator;
 mod error;
 mod etcd;
+mod fitness;
 mod http2;
 mod lease;
 mod local;

@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Error,
+    fitness::Standing,
     shared::Shared,
     state::{Phase, State},
 };
@@ -18,12 +19,13 @@ pub(crate) fn owners(state: &State) -> BTreeMap<u32, LocalShard> {
     members.sort_by_key(|(_, member)| match member.value.phase {
         Phase::Ready => 0,
         Phase::Leaving => 1,
-        Phase::Joining => 2,
+        Phase::Joining if member.value.standing != Standing::Fit => 2,
+        Phase::Joining => 3,
     });
     let mut owners = BTreeMap::new();
     for (name, member) in members {
         let is_drained = state.drains.contains(name);
-        let is_willing = member.value.phase == Phase::Ready && !is_drained;
+        let is_willing = state.takes_shards(name);
         for &shard in &member.value.local_shards {
             owners.entry(shard).or_insert_with(|| LocalShard {
                 node: name.as_str().into(),

@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     Error, NetworkError, Options, Services, bucket_id,
-    lease::WallClock,
+    checkup::Examiner,
     local,
     shared::Shared,
     state::{MAX_SHARDS, PROTOCOL, Phase, State},
@@ -36,10 +36,8 @@ const LOOK_UP: Duration = Duration::from_secs(60);
 pub struct Node {
     shared: Arc<Shared>,
     supervisor: JoinSet<()>,
-    /// Keep the lease alive, answer other nodes, and ask them while etcd is away.
+    /// Keep the lease alive, answer other nodes, ask them while etcd is away, and make checkups.
     _tasks: JoinSet<()>,
-    /// The lease has only a weak reference to it.
-    _clock: Arc<WallClock>,
 }
 
 impl std::fmt::Debug for Node {
@@ -71,9 +69,7 @@ impl Node {
         refuse_other_cluster(&shared).await?;
         bucket_id::check(&shared, &mut on_wait).await?;
         let (broker, host) = open(Arc::<Shared>::clone(&shared)).await?;
-        let timed = broker.clone();
-        let clock: Arc<WallClock> = Arc::new(move || timed.unix_ms());
-        shared.lease.use_clock(&clock);
+        shared.lease.use_clock(host.clock());
         let counted = Arc::downgrade(&shared);
         broker.add_series(move |out| drop(counted.upgrade().inspect(|shared| shared.add_series(out))));
 
@@ -84,8 +80,9 @@ impl Node {
         tasks.spawn(async move { network.serve(answering).await });
         let (following, asking) = (Arc::clone(&shared), host.clone());
         tasks.spawn(async move { following.follow_others(asking).await });
+        tasks.spawn(Examiner::new(Arc::clone(&shared), host.clone()).run());
         supervisor.spawn(Supervisor::new(Arc::clone(&shared), host.clone()).run());
-        let mut node = Self { shared, supervisor, _tasks: tasks, _clock: clock };
+        let mut node = Self { shared, supervisor, _tasks: tasks };
         match node.get_ready(&host, on_wait).await {
             Ok(()) => Ok((node, broker)),
             Err(error) => {
@@ -199,23 +196,29 @@ impl Node {
 
 /// Checks that this node fits its cluster. Changes nothing.
 async fn check(shared: &Shared, on_wait: &mut impl FnMut(String)) -> Result<(), Error> {
-    let (options, mut name_free_by, mut said) = (&shared.options, None, None);
+    let (options, mut free_by, mut said) = (&shared.options, None, None);
     let state = loop {
         match shared.refresh().await {
             Ok(state) => {
                 shared.check_bucket(&state)?;
                 // A member with this name and address is an earlier process. It has ended, because this one has the address.
-                let Some(other) =
-                    state.members.get(shared.name()).filter(|other| other.value.addr != options.addr)
-                else {
-                    break state;
-                };
+                // A member with only one of the two may have ended as well, which shows within a lease.
+                let rival = state
+                    .members
+                    .iter()
+                    .find(|(name, other)| (**name == options.name) != (other.value.addr == options.addr));
+                let Some((name, other)) = rival else { break state };
                 if Instant::now()
-                    > *name_free_by.get_or_insert(Instant::now() + options.lease + shared.lease.beat() * 2)
+                    > *free_by.get_or_insert(Instant::now() + options.lease + shared.lease.beat() * 2)
                 {
-                    return Err(Error::NameInUse {
-                        name: options.name.clone(),
-                        addr: other.value.advertise.clone(),
+                    return Err(if *name == options.name {
+                        Error::NameInUse { name: name.clone(), addr: other.value.advertise.clone() }
+                    } else {
+                        let reason = format!(
+                            "node {name} has the address {} already: give each node its own",
+                            options.addr
+                        );
+                        Error::Setting { key: "cluster.advertise", reason }
                     });
                 }
             }

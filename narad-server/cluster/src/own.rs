@@ -23,6 +23,7 @@ use tokio::{
 
 use crate::{
     Error, Write,
+    fitness::Checkup,
     lease::Stamp,
     plan,
     shared::{Serving, Shared},
@@ -101,8 +102,9 @@ impl Ownership {
                         return Some(disk);
                     }
                     Err(error) => {
-                        // While only the leader is missing, the fence stands.
-                        fenced = matches!(error, BrokerError::Away(_)).then_some(disk);
+                        // While the leader is away or misses the bucket, the fence stands.
+                        fenced =
+                            matches!(error, BrokerError::Away(_) | BrokerError::ReplicaAway).then_some(disk);
                         own_failures += usize::from(fenced.is_none());
                         (error.to_string(), matches!(error, BrokerError::Invalid { .. }))
                     }
@@ -119,7 +121,8 @@ impl Ownership {
             if own_failures >= TRIES
                 && plan::next_owner(&self.shared.state.borrow(), self.shared.name(), shard, None).is_some()
             {
-                *self.shared.unfit.lock() = Some((Instant::now(), format!("shard {shard}: {reason}")));
+                // The shard itself may be at fault, so the others stay here.
+                self.shared.fitness.lock().pause(format!("shard {shard}: {reason}"), Instant::now());
                 self.wish.send_replace(Some(GiveAway { to: None }));
             }
             self.say_failing(reason);
@@ -316,7 +319,8 @@ pub(crate) async fn remove_copy(shared: Arc<Shared>, shard: u32, dir: PathBuf) {
         let mut failures = 0;
         while let Err(error) = check_copy(&local, &services.store, &prefix).await {
             // The owner can delete an object just before it is read.
-            failures += usize::from(error.is_lasting());
+            let misses_bucket = shared.checkup.lock().as_ref().is_some_and(Checkup::misses_bucket);
+            failures += usize::from(error.is_lasting() && !misses_bucket);
             if failures == TRIES {
                 tracing::error!(shard, %error, "the local copy of a shard stays");
                 return false;

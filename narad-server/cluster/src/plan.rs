@@ -6,7 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::state::{Phase, State};
+use crate::{
+    fitness::{self, Standing},
+    state::{Phase, State},
+};
 
 /// So many partitions weigh as much as an empty shard.
 const PARTITIONS: u64 = 16;
@@ -43,7 +46,8 @@ impl<'a> Takers<'a> {
 
     /// Returns the nodes that may be handed a shard.
     fn willing(state: &'a State) -> Self {
-        Self::of(state, |name, phase| phase == Phase::Ready && !state.drains.contains(name))
+        let unfit = fitness::unfit(state);
+        Self::of(state, |name, _| state.takes_shards(name) && !unfit.contains_key(name))
     }
 
     /// Gives a shard to the node that an operator has chosen, or else to the lightest.
@@ -77,9 +81,11 @@ pub(crate) fn hand_overs<'a>(state: &'a State, node: &str) -> Vec<(u32, Option<&
     let mut takers = Takers::willing(state);
     let mut own: Vec<u32> = shards_of(state, node).collect();
     let is_leaving = state.members.get(node).is_some_and(|member| member.value.phase == Phase::Leaving);
-    if is_leaving || state.drains.contains(node) {
-        // Shard 0 goes last: the next owners of the others need the leader.
-        if own.len() > 1 {
+    let is_unfit = state.members.get(node).is_some_and(|member| member.value.standing == Standing::Unfit);
+    if is_leaving || is_unfit || state.drains.contains(node) {
+        takers.0.remove(node);
+        // Shard 0 goes last: the next owners of the others need the leader. An unfit one is of no use to them.
+        if own.len() > 1 && !is_unfit {
             own.retain(|&shard| shard != 0);
         }
         let all = own.into_iter().map(|shard| (shard, takers.give(state, shard)));
@@ -94,9 +100,11 @@ pub(crate) fn hand_overs<'a>(state: &'a State, node: &str) -> Vec<(u32, Option<&
 }
 
 /// Returns the one hand-over that evens the nodes out best, if any does. It waits until every shard is served, and so for
-/// the hand-over before it.
+/// the hand-over before it. It also waits while the nodes miss the bucket.
 fn next_step<'a>(state: &State, takers: &Takers<'a>) -> Option<(u32, &'a str)> {
-    if (0..state.shards.value).any(|shard| state.served(shard).is_none()) {
+    if (0..state.shards.value).any(|shard| state.served(shard).is_none())
+        || state.checkups().any(|(node, checkup)| checkup.misses_bucket() && takers.0.contains_key(node))
+    {
         return None;
     }
     let count = |node| shards_of(state, node).count() as u64;
@@ -140,7 +148,10 @@ pub(crate) fn next_owner<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Kept, Record, Report};
+    use crate::{
+        fitness::Checkup,
+        state::{Kept, Record, Report},
+    };
 
     /// `owners` has a letter for each shard, or a dash. All `members` are ready.
     fn state(members: &str, owners: &str) -> State {
@@ -168,6 +179,11 @@ mod tests {
 
     fn set_phase(state: &mut State, node: &str, phase: Phase) {
         state.members.get_mut(node).unwrap().value.phase = phase;
+    }
+
+    fn set_bucket(state: &mut State, node: &str, is_reached: bool) {
+        let checkup = Checkup { reaches_bucket: Some(is_reached), ..Checkup::default() };
+        state.members.get_mut(node).unwrap().value.checkup = Some(checkup);
     }
 
     /// Carries out all hand-overs, and returns the owners and how many there were.
@@ -252,6 +268,29 @@ mod tests {
         assert_eq!(settle(state.clone()).0, "bbba");
         state.drains.insert("b".to_owned());
         assert_eq!(settle(state).0, "aaaa");
+    }
+
+    #[test]
+    fn a_node_without_the_bucket_gets_no_shard_and_gives_all_away_at_once_when_it_is_unfit() {
+        let mut state = state("abc", "aaab-");
+        set_bucket(&mut state, "a", false);
+        set_bucket(&mut state, "b", true);
+        set_bucket(&mut state, "c", false);
+        assert_eq!(claims(&state), [(4, "b")]);
+        assert_eq!(hand_overs(&state, "a"), []);
+
+        state.members.get_mut("a").unwrap().value.standing = Standing::Unfit;
+
+        assert_eq!(hand_overs(&state, "a"), [0, 1, 2].map(|shard| (shard, Some("b"))));
+    }
+
+    #[test]
+    fn nothing_is_balanced_while_all_nodes_miss_the_bucket() {
+        let mut state = state("ab", "aaaa");
+        set_bucket(&mut state, "a", false);
+        set_bucket(&mut state, "b", false);
+
+        assert_eq!(settle(state).1, 0);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -31,13 +31,11 @@ use tokio::{
 
 use crate::{
     Coordinator, Error, Network, NetworkError, Write,
+    fitness::{Checkup, Fitness, Standing},
     lease::{Lease, Stamp},
     missing::Missing,
     state::{PROTOCOL, Phase, Record, State, drain_key, place_key},
 };
-
-/// For how long a node takes no shards after it could not open one.
-const UNFIT: Duration = Duration::from_secs(600);
 
 /// What a node works with. Tests simulate each of them.
 #[derive(Clone)]
@@ -110,13 +108,15 @@ pub(crate) struct Shared {
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
     /// The shards that lie on this node's disk.
     pub(crate) local_shards: Mutex<Vec<u32>>,
-    /// Wakes the supervisor, because etcd lacks a new epoch or the address of a front end.
+    /// Wakes the supervisor, because etcd lacks a new epoch or a change of this node's record.
     pub(crate) has_news: Notify,
     front_ends: Mutex<BTreeMap<String, String>>,
     /// Why shards that this node owns are not open.
     pub(crate) failing: Mutex<BTreeMap<u32, String>>,
-    /// When this node last gave a shard away because it could not open it, and why.
-    pub(crate) unfit: Mutex<Option<(Instant, String)>>,
+    /// True if a call to another node has failed since the last checkup.
+    pub(crate) has_failed_call: AtomicBool,
+    pub(crate) checkup: Mutex<Option<Checkup>>,
+    pub(crate) fitness: Mutex<Fitness>,
     /// The first error that no retry can mend.
     pub(crate) fatal: Mutex<Option<Error>>,
     pub(crate) has_failed: Notify,
@@ -141,7 +141,9 @@ impl Shared {
             has_news: Notify::new(),
             front_ends: Mutex::default(),
             failing: Mutex::default(),
-            unfit: Mutex::default(),
+            has_failed_call: false.into(),
+            checkup: Mutex::default(),
+            fitness: Mutex::new(Fitness::new(options.lease)),
             fatal: Mutex::default(),
             has_failed: Notify::new(),
             takeovers: Histogram::new(WAIT_BOUNDS),
@@ -160,9 +162,11 @@ impl Shared {
     pub(crate) fn record(&self) -> Record {
         let (advertise, addr) = (self.options.advertise.clone(), self.options.addr.clone());
         let version = env!("CARGO_PKG_VERSION").to_owned();
+        let standing = self.fitness.lock().standing(Instant::now());
+        let checkup = self.checkup.lock().clone();
         let phase = match *self.phase.borrow() {
-            // A node that is joining gets a shard only if no other can take it.
-            Phase::Ready if self.why_unfit().is_some() => Phase::Joining,
+            // Nodes of 6e924cd7 understand this too.
+            Phase::Ready if standing != Standing::Fit => Phase::Joining,
             phase => phase,
         };
         let (front_ends, local_shards) = (self.front_ends.lock().clone(), self.local_shards.lock().clone());
@@ -173,14 +177,16 @@ impl Shared {
             version,
             protocols: (PROTOCOL, PROTOCOL),
             phase,
+            standing,
+            checkup,
             local_shards,
             knows_parked_messages: true,
         }
     }
 
-    fn why_unfit(&self) -> Option<String> {
-        let (since, why) = self.unfit.lock().clone()?;
-        (since.elapsed() < UNFIT).then(|| format!("{why}. So this node takes no more shards for now"))
+    fn why_paused(&self) -> Option<String> {
+        let fitness = self.fitness.lock();
+        Some(format!("this node takes no more shards for now: {}", fitness.why_paused(Instant::now())?))
     }
 
     /// Reads all keys again.
@@ -315,6 +321,10 @@ impl Cluster for Shared {
         self.has_news.notify_one();
     }
 
+    fn why_unfit(&self) -> Option<String> {
+        Some(format!("this node cannot work: {}", self.fitness.lock().why_unfit()?))
+    }
+
     fn troubles(&self) -> Vec<String> {
         let etcd = self
             .lease
@@ -335,7 +345,7 @@ impl Cluster for Shared {
             trouble.map(|trouble| format!("shard {shard}: {trouble}"))
         };
         etcd.into_iter()
-            .chain(self.why_unfit())
+            .chain(self.why_paused())
             .chain((0..).take(view.owners.len()).filter_map(of_shard))
             .collect()
     }
@@ -345,6 +355,9 @@ impl Cluster for Shared {
         let addr = addr.or_else(|| self.missing.lock().addr(node));
         let addr = addr.ok_or_else(|| CallError::NotSent("it is no member".to_owned()))?;
         let answer = self.services.network.call(&addr, request).await;
+        if answer.is_err() {
+            self.has_failed_call.store(true, Relaxed);
+        }
         // The check before the join misses a refused certificate if the connection ends before its reason is read.
         if let Err(NetworkError::Refused(reason)) = &answer
             && *self.phase.borrow() == Phase::Joining

@@ -16,7 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use narad_broker::cluster::{Member, View};
 use serde::{Deserialize, Serialize};
 
-use crate::{Entry, Listing};
+use crate::{
+    Entry, Listing,
+    fitness::{Checkup, Standing},
+};
 
 /// The version of the keys and of the calls between nodes.
 pub(crate) const PROTOCOL: u32 = 1;
@@ -50,7 +53,7 @@ pub(crate) fn drain_key(node: &str) -> String {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Phase {
-    /// It has no metadata yet.
+    /// It has no metadata yet, or is not [fit](Standing). It gets a shard only if no other node can take it.
     #[default]
     Joining,
     Ready,
@@ -72,6 +75,9 @@ pub(crate) struct Record {
     /// The oldest and the newest protocol that it speaks.
     pub(crate) protocols: (u32, u32),
     pub(crate) phase: Phase,
+    pub(crate) standing: Standing,
+    /// `None` while no node is known to miss anything.
+    pub(crate) checkup: Option<Checkup>,
     /// The shards that lie on its disk.
     pub(crate) local_shards: Vec<u32>,
     /// True if it reads the parked messages of a produce log.
@@ -145,6 +151,17 @@ impl State {
 
     pub(crate) fn owner(&self, shard: u32) -> Option<&str> {
         self.owners.get(&shard).map(|owner| &*owner.value)
+    }
+
+    /// Returns true if `node` says that it takes shards, and is not drained.
+    pub(crate) fn takes_shards(&self, node: &str) -> bool {
+        self.members.get(node).is_some_and(|member| member.value.phase == Phase::Ready)
+            && !self.drains.contains(node)
+    }
+
+    /// Returns the members that have made a checkup, each with its outcome.
+    pub(crate) fn checkups(&self) -> impl Iterator<Item = (&str, &Checkup)> {
+        self.members.iter().filter_map(|(name, member)| Some((&**name, member.value.checkup.as_ref()?)))
     }
 
     /// Returns the report on a shard if it comes from the present owner, and that serves the shard.

@@ -15,6 +15,7 @@ use tokio::{
 
 use crate::{
     Write,
+    fitness::Standing,
     meter::{Meter, Meters, Sample},
     own::{GiveAway, Ownership, remove_copy},
     plan,
@@ -236,9 +237,10 @@ impl Supervisor {
             return Ok(());
         }
         self.free_since.retain(|&shard, _| state.owner(shard).is_none());
+        let is_fit = shared.fitness.lock().standing(Instant::now()) == Standing::Fit;
         for (shard, taker) in claims {
             let free_for = self.free_since.entry(shard).or_insert_with(Instant::now).elapsed();
-            if taker != name && free_for < shared.lease.beat() * 2 {
+            if taker != name && (free_for < shared.lease.beat() * 2 || !is_fit) {
                 continue;
             }
             let unchanged = vec![state.owner_unchanged(shard), state.member_unchanged(name)];

@@ -1,23 +1,31 @@
 //! Three nodes under a history, and the steps that only a cluster has.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use narad_bucket::{BucketDisk, Local, Options, shards::prefix_of};
 use narad_core::testkit::SimDisk;
-use narad_server::broker::{PartitionId, cluster::Order};
+use narad_server::broker::{PartitionId, Readiness, cluster::Order};
 use rand::RngExt;
 use tokio::time::{advance, sleep};
 
 use crate::{
-    history::{History, Patience},
+    history::{History, PATIENCE, Patience},
     machine::DATA,
     model::{AUDIT, DEAD, Name, ORDERS},
-    sim_cluster::{PREFIX, SimCluster},
+    sim_cluster::{Outage, PREFIX, SimCluster},
 };
 
 pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
 /// Less than the pause between two keep-alives.
 const STEP: Duration = Duration::from_millis(250);
+/// Short enough that the check of a sound bucket does not time out.
+const SMALL_STEP: Duration = Duration::from_millis(100);
+/// The longest time for which a node that was unfit takes no shards.
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
 /// Lets a quarter of a second pass for the nodes, but not for their messages.
 async fn hurry() {
@@ -92,6 +100,43 @@ impl SimCluster {
         self.settle().await;
     }
 
+    /// Lets time pass in small steps until `holds`.
+    async fn hurry_until(&self, problem: &str, holds: impl AsyncFn() -> bool) {
+        let begun = Instant::now();
+        while !holds().await {
+            assert!(begun.elapsed() < PATIENCE, "{problem}: {:?}", self.unrest(true).await);
+            advance(SMALL_STEP).await;
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Takes the bucket from a node, or without an `outage` the other nodes, until it has given its shards up.
+    async fn make_unfit(&self, name: &'static str, outage: Option<Outage>) {
+        let (node, session) = (&self.nodes[name], self.session(name));
+        let is_ready = async || matches!(node.broker.readiness().await, Readiness::Ready { .. });
+        node.to_bucket.set_outage(outage);
+        node.to_nodes.set_cut(outage.is_none());
+        if outage.is_some() {
+            // An idle node notices nothing until it is handed a shard.
+            let shard = self.owners().iter().position(|owner| *owner != name).unwrap() as u32;
+            session.order(Order::Place { shard, node: name.to_owned() }).await.unwrap();
+        }
+        let is_out = async || !is_ready().await && !self.owners().contains(&name);
+        self.hurry_until("the node does not give way", is_out).await;
+        let others =
+            || self.nodes.iter().filter(|(other, _)| **other != name).map(|(_, other)| &other.broker);
+        let all_serve =
+            async || others().all(|other| other.cluster().unwrap().epochs.iter().all(Option::is_some));
+        self.hurry_until("the others do not serve all shards", all_serve).await;
+
+        // A drain ends the placement.
+        session.order(Order::Drain(name.to_owned())).await.unwrap();
+        session.order(Order::CancelDrain(name.to_owned())).await.unwrap();
+        node.to_bucket.set_outage(None);
+        node.to_nodes.set_cut(false);
+        self.hurry_until("the node does not come back", is_ready).await;
+    }
+
     /// Waits until every shard is served.
     async fn take_over(&self) {
         let patience = Patience::new();
@@ -116,8 +161,11 @@ impl SimCluster {
 }
 
 impl History {
-    /// Moves partitions, changes the owners of shards, or does both at once.
+    /// Makes a node unfit. Or moves partitions, changes the owners of shards, or does both at once.
     pub(crate) async fn disturb_cluster(&mut self) {
+        if self.rng.random_bool(0.2) {
+            return self.cut_a_node_off().await;
+        }
         let (moves, changes_owners) = self.pick([(true, false), (true, true), (false, true), (false, true)]);
         // A partition that takes no messages blocks the moves out of its shard.
         if moves {
@@ -142,6 +190,25 @@ impl History {
             }
         }
         cluster.settle().await;
+    }
+
+    /// Cuts a node off from the bucket or from the others. It cannot close its shards in order, so this counts as a crash.
+    async fn cut_a_node_off(&mut self) {
+        let name = self.pick(NODES);
+        let outage =
+            self.pick([None, Some(Outage::Hangs), Some(Outage::Refuses), Some(Outage::RefusesWrites)]);
+        self.produce().await;
+        self.note(format!(
+            "cut {name} off from {}",
+            outage.map_or("the nodes".to_owned(), |how| format!("the bucket: {how:?}"))
+        ));
+        let cluster = self.machine.cluster.as_ref().unwrap();
+        cluster.make_unfit(name, outage).await;
+        self.machine.confirm_copies().await;
+        advance(LONGEST_PAUSE).await;
+        cluster.hurry_until("the node gets no shard", async || cluster.owners().contains(&name)).await;
+        cluster.settle().await;
+        self.recover_from_crash().await;
     }
 
     /// Sends a partition to another shard, unless it is on its way already.

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 
 use crate::{
     sim_cluster::{PATIENCE, Point, SimCluster, simulate},
-    support::{calm, contents, create, partition_at, produce, request, series, start, stored, until},
+    support::{calm, contents, create, partition_at, produce, request, series, start_patient, stored, until},
 };
 
 /// Returns a cluster, and the handle of a lease at each of `nodes`. The payloads are their indexes.
 async fn leased<const N: usize>(nodes: [&str; N]) -> (SimCluster, [String; N]) {
-    let cluster = start(calm()).await;
+    let cluster = start_patient(calm()).await;
     let session = cluster.session("a");
     // Messages of an ordered topic do not avoid a shard that is away.
     create(&session, "dead", json!({"ordered": true})).await;

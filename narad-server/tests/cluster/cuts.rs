@@ -1,16 +1,15 @@
 //! One node is cut off from the other nodes, from etcd, or from the bucket.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use narad_server::broker::{Consume, GroupStart, NewTopic, Settle};
-use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    sim_cluster::{PATIENCE, simulate},
-    support::{calm, create, partition_at, produce, receive, request, start, until},
+    sim_cluster::{Outage, PATIENCE, simulate},
+    support::{calm, create, partition_at, produce, receive, request, start, start_patient, until},
 };
 
 #[test]
@@ -18,7 +17,7 @@ fn cl_07_a_group_does_not_expire_while_a_shard_of_its_topic_is_cut_off() {
     simulate(async {
         let mut cluster = calm();
         cluster.config.topic.group_expiry_ms = 2000;
-        let cluster = start(cluster).await;
+        let cluster = start_patient(cluster).await;
         let (leader, cut_off) = (cluster.session("a"), cluster.session("c"));
         let partition = Some(partition_at(&cluster, &create(&leader, "t", json!({})).await, "c"));
         let groups = async || leader.consumer("t").unwrap().groups().await.unwrap().len();
@@ -39,7 +38,7 @@ fn cl_07_a_group_does_not_expire_while_a_shard_of_its_topic_is_cut_off() {
 #[test]
 fn a_silent_node_delays_consumes_only_once_and_lets_no_lease_run_out() {
     simulate(async {
-        let cluster = start(calm()).await;
+        let cluster = start_patient(calm()).await;
         let session = cluster.session("a");
         let topic = create(&session, "t", json!({"visibility_timeout_ms": 2900})).await;
         let [near, far] = ["a", "c"].map(|node| Some(partition_at(&cluster, &topic, node)));
@@ -84,15 +83,12 @@ fn cl_10_a_leader_that_is_cut_off_from_etcd_alone_passes_requests_to_the_next_ow
 #[test]
 fn cl_04_messages_without_key_and_partition_avoid_a_node_that_has_lost_the_bucket() {
     simulate(async {
-        let mut cluster = calm();
-        let store = Arc::new(ThrottledStore::new(cluster.bucket.clone(), ThrottleConfig::default()));
-        cluster.stores.insert("c", store.clone());
-        let mut cluster = start(cluster).await;
+        let mut cluster = start(calm()).await;
         let session = cluster.session("a");
         let partition = Some(partition_at(&cluster, &create(&session, "t", json!({})).await, "c"));
         produce(&session, "before", partition).await.unwrap();
 
-        store.config_mut(|config| config.wait_put_per_call = PATIENCE);
+        cluster.nodes["c"].to_bucket.set_outage(Some(Outage::Hangs));
         timeout(Duration::from_secs(3), produce(&session, "stuck", partition)).await.unwrap_err();
 
         for number in 0..12 {

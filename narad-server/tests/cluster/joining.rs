@@ -70,6 +70,25 @@ fn cl_31_a_node_with_another_etcd_or_that_cannot_be_called_takes_no_shard() {
 }
 
 #[test]
+fn a_node_whose_advertised_address_leads_to_another_node_does_not_join() {
+    simulate(async {
+        let mut cluster = calm();
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        let before = epochs(&cluster).await;
+
+        cluster.advertises = |_| "a".to_owned();
+        let same = cluster.join("b", "b").await.err().unwrap().to_string();
+        cluster.advertises = |_| "A".to_owned();
+        let spelled_otherwise = cluster.join("c", "c").await.err().unwrap().to_string();
+
+        assert!(same.contains("node a has the address a already"), "{same}");
+        assert!(spelled_otherwise.contains("another node answers at its address"), "{spelled_otherwise}");
+        assert_eq!(epochs(&cluster).await, before);
+    });
+}
+
+#[test]
 fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
     simulate(async {
         let mut cluster = calm();

@@ -13,6 +13,7 @@ mod clients;
 mod coordinators;
 mod copies;
 mod cuts;
+mod fitness;
 mod joining;
 mod keys;
 mod late_calls;

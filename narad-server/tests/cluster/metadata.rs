@@ -9,7 +9,8 @@ use serde_json::json;
 use crate::{
     sim_cluster::{Point, simulate},
     support::{
-        NODES, calm, create, is_degraded, partition_at, produce, receive, shard_at, start, stored, until,
+        NODES, calm, create, is_degraded, partition_at, produce, receive, shard_at, start, start_patient,
+        stored, until,
     },
 };
 
@@ -69,7 +70,7 @@ fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused() {
 #[test]
 fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks() {
     simulate(async {
-        let mut cluster = start(calm()).await;
+        let mut cluster = start_patient(calm()).await;
         let (leader, owner) = (cluster.session("a"), cluster.session("b"));
         cluster.nodes["c"].to_nodes.set_cut(true);
         let topic = create(&owner, "t", json!({})).await;

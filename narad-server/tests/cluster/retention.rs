@@ -9,7 +9,9 @@ use serde_json::{from_value, json};
 
 use crate::{
     sim_cluster::{PATIENCE, SimCluster, simulate, sleep_really},
-    support::{LEASE, create, empty, is_degraded, partition_at, produce, receive, request, start, until},
+    support::{
+        LEASE, create, empty, is_degraded, partition_at, produce, receive, request, start_patient, until,
+    },
 };
 
 /// Far more time than a sweep needs to delete what it may.
@@ -20,7 +22,7 @@ async fn start_sweeping() -> SimCluster {
     cluster.etcd.keep_leases();
     cluster.options.lease = LEASE * 2;
     cluster.adjust = |store| store.sweep_interval = Duration::from_millis(50);
-    start(cluster).await
+    start_patient(cluster).await
 }
 
 /// Acks the next message of a partition for the group `early`.

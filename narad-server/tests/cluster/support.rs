@@ -56,7 +56,11 @@ pub(crate) async fn start(mut cluster: SimCluster) -> SimCluster {
 /// Like [`start`], but `b` and `c` trust a keep-alive for most of a minute. So if they are cut off from etcd and taken
 /// over, they do not notice it, like a process that is paused after its last check. Only `a` takes shards over.
 pub(crate) async fn start_with_long_proofs() -> SimCluster {
-    let mut cluster = calm();
+    start_patient(calm()).await
+}
+
+/// Like [`start`], but `b` and `c` have a lease of a minute. If they are cut off, they keep their shards for as long.
+pub(crate) async fn start_patient(mut cluster: SimCluster) -> SimCluster {
     cluster.start(&NODES[..1]).await;
     cluster.options.lease = Duration::from_secs(60);
     cluster.start(&NODES[1..]).await;

@@ -74,7 +74,8 @@ impl Network for Snared {
             return Err(NetworkError::Lost("connection reset".to_owned()));
         }
         snares.pass(&request, false).await;
-        let answer = network.call(addr, request.clone()).await;
+        // Like the names of hosts, addresses ignore case.
+        let answer = network.call(&addr.to_lowercase(), request.clone()).await;
         snares.pass(&request, true).await;
         answer
     }

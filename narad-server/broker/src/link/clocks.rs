@@ -21,6 +21,10 @@ pub(crate) struct NodeTime {
 }
 
 impl NodeTime {
+    pub(crate) fn is_of_same_process(self, other: Self) -> bool {
+        self.process == other.process
+    }
+
     fn plus(self, time: Duration) -> Self {
         Self { ms: self.ms.saturating_add(millis(time)), ..self }
     }

@@ -4,4 +4,7 @@ mod clocks;
 mod send;
 pub(crate) mod wire;
 
-pub(crate) use self::send::{CallCounts, Link, PING_PAUSE, Request};
+pub(crate) use self::{
+    clocks::NodeTime,
+    send::{CallCounts, Link, PING_PAUSE, Request},
+};

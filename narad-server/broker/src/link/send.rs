@@ -87,6 +87,10 @@ impl Link {
         self.silent.lock().contains(node)
     }
 
+    pub(crate) fn has_silent_nodes(&self) -> bool {
+        !self.silent.lock().is_empty()
+    }
+
     /// Sends a call to the node `to`, and waits for the reply for as long as that node lives and owns `shard`.
     /// If a change that cannot be repeated arrives after this has returned, the node refuses it.
     pub(crate) async fn send<A: DeserializeOwned + Send>(

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use narad_core::disk::Disk;
+use narad_core::{clock::Clock, disk::Disk};
 
 use super::{Node, moves, open::shards_in_use, status};
 use crate::{
@@ -48,6 +48,17 @@ impl ShardHost {
     /// Returns the local directory of a shard.
     pub fn dir_of(&self, shard: u32) -> PathBuf {
         self.0.shards.dir_of(shard)
+    }
+
+    /// Returns the clock of the broker.
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        Arc::clone(self.0.shards.runtime.clock())
+    }
+
+    /// Returns true while the leader or another node does not answer.
+    pub fn misses_a_node(&self) -> bool {
+        let shards = &self.0.shards;
+        shards.misses_leader() || shards.link.as_ref().is_some_and(|link| link.has_silent_nodes())
     }
 
     /// Serves a shard from `disk`, which must have fenced the last owner.
@@ -97,7 +108,8 @@ impl ShardHost {
 
     /// Returns why the leader cannot call this node, if it says so.
     pub async fn why_unreachable(&self) -> Option<String> {
-        self.0.shards.call(0, CallBack {}, HAND_OVER).await.ok().flatten()
+        let time = self.0.shards.link.as_ref().map(|link| link.clocks.now());
+        self.0.shards.call(0, CallBack { time }, HAND_OVER).await.ok().flatten()
     }
 
     /// Asks a random other member for its [`etcd_keys`](crate::cluster::Cluster::etcd_keys).

@@ -27,8 +27,8 @@ impl Observer {
             }
             let mut readiness = self.shards.readiness().await;
             if let Readiness::Ready { degraded } = &mut readiness {
-                if self.shards.is_drained() {
-                    degraded.insert(0, "this node is drained".to_owned());
+                if let Some(reason) = self.shards.why_clients_should_leave() {
+                    degraded.insert(0, reason);
                     return Readiness::Starting { reason: degraded.join("; ") };
                 }
                 let topics = self.topics.all();

@@ -17,7 +17,7 @@ use crate::{
     BrokerError,
     cluster::{CallError, View},
     link::{
-        Link, Request,
+        Link, NodeTime, Request,
         wire::{self, Header, Ping, Refusal, Reply},
     },
     shard::{Hosted, Shard},
@@ -203,7 +203,11 @@ impl Call for Ping {
 
 /// Calls the caller. Returns why that fails, if it does.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct CallBack {}
+pub(crate) struct CallBack {
+    /// Tells the caller from another process at its address. Nodes of 6e924cd7 send none.
+    #[serde(default)]
+    pub(crate) time: Option<NodeTime>,
+}
 
 impl Call for CallBack {
     const NAME: &'static str = "call_back";
@@ -218,13 +222,17 @@ impl Call for CallBack {
         // The caller may not be a member yet.
         let until = Instant::now() + HAND_OVER;
         loop {
-            match (Ping {}).send(link, caller, None).await {
-                Ok(_) => return Ok(None),
-                Err(CallError::NotSent(why) | CallError::Lost(why)) if Instant::now() >= until => {
-                    return Ok(Some(why));
+            let why = match (Ping {}).send(link, caller, None).await {
+                Ok(reply) if self.time.is_none_or(|time| time.is_of_same_process(reply.time)) => {
+                    return Ok(None);
                 }
-                Err(_) => sleep(RETRY).await,
+                Ok(_) => "another node answers at its address".to_owned(),
+                Err(CallError::NotSent(why) | CallError::Lost(why)) => why,
+            };
+            if Instant::now() >= until {
+                return Ok(Some(why));
             }
+            sleep(RETRY).await;
         }
     }
 }

@@ -237,12 +237,13 @@ impl Shards {
         self.link.as_ref().map(|link| Arc::clone(&link.view.borrow()))
     }
 
-    /// Returns true if this node is drained, and another one can take its clients.
-    pub(crate) fn is_drained(&self) -> bool {
-        self.view().is_some_and(|view| {
-            view.member(self.node_id()).is_some_and(|own| own.is_draining)
-                && view.members.iter().any(|other| !other.is_draining)
-        })
+    /// Returns why the clients of this node should go to another one: it cannot work, or it is drained.
+    pub(crate) fn why_clients_should_leave(&self) -> Option<String> {
+        let view = self.view()?;
+        let is_drained = view.member(self.node_id()).is_some_and(|own| own.is_draining)
+            && view.members.iter().any(|other| !other.is_draining);
+        let drained = is_drained.then(|| "this node is drained".to_owned());
+        self.link.as_ref()?.cluster.why_unfit().or(drained)
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn alive(State(app): State<App>) -> Result<Response, ApiError> 
     Ok(Json(Alive { status: "ok" }).into_response())
 }
 
-/// Answers 200 once every partition was opened or found to be damaged, until a drain or a shutdown.
+/// Answers 200 once every partition was opened or found to be damaged, unless clients should go elsewhere.
 pub(crate) async fn ready(State(app): State<App>) -> Result<Response, ApiError> {
     match app.broker().readiness().await {
         Readiness::Starting { reason } => {

@@ -19,7 +19,7 @@ const DISK_PATIENCE: Duration = Duration::from_secs(3);
 /// The readiness of the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Readiness {
-    /// Clients should go elsewhere: partitions are still being opened, the node is drained, or the server shuts down.
+    /// Clients should go elsewhere: partitions are still being opened, the node is drained or cannot work, or the server shuts down.
     Starting {
         /// A description of what the broker is doing.
         reason: String,
