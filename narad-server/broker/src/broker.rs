@@ -108,7 +108,9 @@ impl Broker {
         let common = Common::new(registry, settings.clone(), adjust);
         let node = Node::open_in_cluster(runtime.clone(), common, cluster).await?;
         let host = ShardHost(Arc::clone(&node));
-        Ok((Self(Arc::new(Parts::on(node, runtime, settings).await?), None), host))
+        let parts = Arc::new(Parts::on(node, runtime, settings).await?);
+        parts.shards.set_sessions(Arc::<Parts>::downgrade(&parts));
+        Ok((Self(parts, None), host))
     }
 
     /// Returns the cluster as this node sees it. `None` for a single broker.

@@ -71,6 +71,9 @@ pub struct View {
     /// True if all members read the parked messages of a produce log. Those of 6e924cd7 do not. Not promised.
     #[doc(hidden)]
     pub know_parked_messages: bool,
+    /// True if all members run changes as a whole at the leader. Those of 6e924cd7 do not. Not promised.
+    #[doc(hidden)]
+    pub run_changes_at_leader: bool,
 }
 
 impl View {
@@ -117,7 +120,7 @@ pub struct LocalShard {
 }
 
 /// A partition of a `local` topic, which lies on the disk of one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct LocalPartition {
     /// The topic.
@@ -133,7 +136,7 @@ pub struct LocalPartition {
 }
 
 /// Why a local partition cannot leave its node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum Obstacle {
     /// No node takes local partitions.
@@ -153,7 +156,7 @@ pub struct NodeStatus {
 }
 
 /// The move of a partition to another shard, from its order until it is finished.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct PartitionMove {
     /// The topic.

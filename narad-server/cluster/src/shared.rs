@@ -181,6 +181,7 @@ impl Shared {
             checkup,
             local_shards,
             knows_parked_messages: true,
+            runs_changes_as_leader: true,
         }
     }
 

@@ -82,6 +82,8 @@ pub(crate) struct Record {
     pub(crate) local_shards: Vec<u32>,
     /// True if it reads the parked messages of a produce log.
     pub(crate) knows_parked_messages: bool,
+    /// True if it runs the changes of other nodes as the leader.
+    pub(crate) runs_changes_as_leader: bool,
 }
 
 /// What the last owner of a shard says about it.
@@ -196,6 +198,7 @@ impl State {
         let mut view = View::default();
         view.members = self.members.iter().map(member).collect();
         view.know_parked_messages = self.members.values().all(|member| member.value.knows_parked_messages);
+        view.run_changes_at_leader = self.members.values().all(|member| member.value.runs_changes_as_leader);
         view.local_shards = crate::local::owners(self);
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();

@@ -1,6 +1,29 @@
 //! For Narad's own crates. Not promised: any release can change or remove these items.
 
 use crate::Topic;
+pub use crate::copy::change::Recorded;
+
+/// Sends a topic or a user as its [record](Recorded). Name it in `#[serde(with)]`.
+pub mod as_record {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use crate::copy::change::{HasRecord, Recorded};
+
+    /// # Errors
+    /// Those of `serializer`.
+    pub fn serialize<T: HasRecord + Clone, S: Serializer>(
+        value: &T,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        Recorded(value.clone()).serialize(serializer)
+    }
+
+    /// # Errors
+    /// This version of the program cannot read the record.
+    pub fn deserialize<'de, T: HasRecord, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+        Recorded::deserialize(deserializer).map(|Recorded(value)| value)
+    }
+}
 
 /// Returns true if the default group is owed all messages, also in a shard from which it has never consumed.
 pub fn expects_default_group(topic: &Topic) -> bool {

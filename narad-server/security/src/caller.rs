@@ -9,9 +9,9 @@ use crate::grants::{matches, name_of};
 /// The caller of a request: an authenticated user, or any client while security is off.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    user: Option<Arc<User>>,
+    pub(crate) user: Option<Arc<User>>,
     /// The hash of the API token with which the user logged in.
-    token: Option<Arc<str>>,
+    pub(crate) token: Option<Arc<str>>,
 }
 
 impl Caller {

@@ -12,6 +12,8 @@ mod compat;
 mod grants;
 mod guesses;
 mod hasher;
+#[doc(hidden)]
+pub mod internal;
 mod password_file;
 pub mod quotas;
 mod throttle;

@@ -9,7 +9,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     sim_cluster::{Outage, PATIENCE, simulate},
-    support::{calm, create, partition_at, produce, receive, request, start, start_patient, until},
+    support::{
+        add_old_member, calm, create, partition_at, produce, receive, request, start, start_patient, until,
+    },
 };
 
 #[test]
@@ -99,7 +101,7 @@ fn cl_04_messages_without_key_and_partition_avoid_a_node_that_has_lost_the_bucke
 }
 
 #[test]
-fn a_node_that_has_lost_its_membership_makes_no_change_without_its_lock() {
+fn a_node_that_has_lost_its_membership_makes_changes_only_through_the_leader() {
     simulate(async {
         let cluster = start(calm()).await;
         cluster.nodes["c"].to_etcd.set_cut(true);
@@ -109,6 +111,8 @@ fn a_node_that_has_lost_its_membership_makes_no_change_without_its_lock() {
         })
         .await;
 
+        create(&cluster.session("c"), "through-the-leader", json!({})).await;
+        add_old_member(&cluster).await;
         let topic = NewTopic { name: "t".to_owned(), ..NewTopic::default() };
         let refusal = cluster.session("c").create_topic(topic).await.unwrap_err();
 

@@ -9,7 +9,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     sim_cluster::{PATIENCE, Point, SimCluster, simulate},
-    support::{calm, contents, create, message, partition_at, produce, receive, series, start, stored},
+    support::{
+        add_old_member, calm, contents, create, message, partition_at, produce, receive, series, start,
+        stored,
+    },
 };
 
 /// Lets `request` fail by a broken connection under `call`, runs `meanwhile`, and then delivers that call.
@@ -56,7 +59,7 @@ fn a_failed_change_undoes_no_later_one() {
             Box::pin(session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }))
         };
 
-        delivered_late(&cluster, "change_metadata", keep_for(3_600_000), keep_for(0)).await;
+        delivered_late(&cluster, "run_change", keep_for(3_600_000), keep_for(0)).await;
 
         // After a change of its own, a node has the leader's metadata.
         create(&session, "other", json!({})).await;
@@ -106,7 +109,8 @@ fn a_call_gets_through_a_slow_link_once() {
 fn a_lock_ends_although_the_call_that_ends_it_never_arrives() {
     simulate(async {
         let cluster = start(calm()).await;
-        // A creation holds two locks.
+        // Beside an old node, a creation holds two locks.
+        add_old_member(&cluster).await;
         let ends = [(); 2].map(|()| cluster.snares.set(Point::Before("end")));
         create(&cluster.session("b"), "first", json!({})).await;
         let _held = futures_util::future::join_all(ends).await;

@@ -13,7 +13,8 @@ use crate::{
         simulate,
     },
     support::{
-        calm, contents, create, is_degraded, message, payload, produce, receive, request, start, until,
+        add_old_member, calm, contents, create, is_degraded, message, payload, produce, receive, request,
+        start, until,
     },
 };
 
@@ -216,6 +217,8 @@ fn cl_14_a_node_that_returns_while_it_is_being_forgotten_accepts_nothing() {
         let session = cluster.session("b");
         let partition = local_at(&session, "c").await[0];
         kill(&mut cluster, "c").await;
+        // The step then crosses the network after its checks, where it can be caught.
+        add_old_member(&cluster).await;
         let caught = cluster.snares.set(Before("Forget"));
         let forgetting = tokio::spawn(async move { session.forget_node("c", true).await });
         let caught = caught.await;

@@ -7,6 +7,7 @@
 
 mod balance;
 mod batch_acks;
+mod changes;
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
 mod clients;

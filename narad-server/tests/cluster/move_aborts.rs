@@ -1,11 +1,14 @@
 //! `POST /v1/cluster/moves/{topic}/{partition}/abort`.
 
+use std::time::Duration;
+
 use narad_broker::front_end::Address;
 use narad_server::serve::Server;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
+    time::sleep,
 };
 
 use crate::{
@@ -57,9 +60,14 @@ fn cl_19_an_abort_ends_a_move_that_is_copying_and_undoes_no_later_step() {
         assert_eq!(session.topic("t").await.unwrap().shard_of(partition), from);
 
         let switching = move_until(Point::Before("move_freeze")).await;
-        // This abort has found the move, and then waits for the switch.
-        let asks = cluster.snares.set(Point::Before("NoBackup"));
-        let (late, ()) = tokio::join!(abort(""), async { drop((asks.await, switching)) });
+        // This abort finds the move, and then waits for the switch.
+        let asks = cluster.snares.set(Point::Before("AbortMove"));
+        let switch = async {
+            drop(asks.await);
+            sleep(Duration::from_millis(500)).await;
+            drop(switching);
+        };
+        let (late, ()) = tokio::join!(abort(""), switch);
         assert_eq!(late.0, 409);
         until_moved(&cluster, "t", partition, to).await;
         assert_eq!(abort("").await.0, 409);

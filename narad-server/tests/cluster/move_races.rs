@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use narad_server::broker::{NewTopic, PartitionId, Session, Topic};
 use serde_json::{from_value, json};
+use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{Point, SimCluster, simulate},
@@ -53,8 +54,16 @@ fn a_count_and_a_purge_follow_the_partition() {
 fn a_delete_removes_the_files_from_the_new_shard() {
     simulate(async {
         let (cluster, session, topic) = one_message_at_c().await;
+        let switching = cluster.snares.set(Point::Before("move_freeze"));
+        session.move_partition("t", PartitionId(0), 0).await.unwrap();
+        let switching = switching.await;
+        // The delete looks the topic up, and then waits for the switch.
+        let switch = async {
+            sleep(Duration::from_millis(500)).await;
+            drop(switching);
+        };
 
-        beside_a_move(&cluster, "NoBackup", session.delete_topic(&topic)).await.unwrap();
+        tokio::join!(session.delete_topic(&topic), switch).0.unwrap();
 
         let has_files =
             || cluster.disks["a"].paths().iter().any(|path| path.to_string_lossy().contains("topics/t/"));

@@ -140,6 +140,10 @@ pub(crate) fn not_understood(error: BrokerError) -> Bytes {
     })
 }
 
+pub(crate) fn write(value: &impl Serialize) -> Result<Bytes, BrokerError> {
+    Ok(rmp_serde::to_vec_named(value).map_err(unreadable)?.into())
+}
+
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BrokerError> {
     rmp_serde::from_slice(bytes).map_err(unreadable)
 }

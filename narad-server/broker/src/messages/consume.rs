@@ -7,7 +7,6 @@ use std::{
 };
 
 use narad_core::clock::Clock;
-use narad_meta::GroupStart;
 use narad_produce_log::spans::{self, Operation};
 use narad_queue::leases::{Consume, Delivery, Runs};
 use tracing::Instrument;
@@ -51,15 +50,15 @@ impl Drop for Waiting<'_> {
 
 impl Messages {
     /// Leases the next messages. Waits for the first one as long as `request` allows, and returns no messages on a
-    /// timeout. Dropping the future gives all leases back. Creates the group at its start if it does not exist.
+    /// timeout. Dropping the future gives all leases back.
     ///
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`, including when the topic was deleted during
-    /// the wait; `Unserved`.
+    /// the wait; `NoGroup`; `Unserved`.
     pub(crate) async fn consume(
         &self,
         topic: &str,
-        group: Option<(&str, GroupStart)>,
+        group: Option<&str>,
         request: Consume,
         runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
@@ -85,7 +84,7 @@ impl Messages {
     async fn consume_of(
         &self,
         entry: &Arc<TopicEntry>,
-        group: Option<(&str, GroupStart)>,
+        group: Option<&str>,
         request: Consume,
         runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
@@ -93,27 +92,18 @@ impl Messages {
             entry.hosted.check_partition(partition)?;
         }
         entry.hosted.check_served()?;
-        let mut deliveries = loop {
-            let mut wait = Waiting::begin(&entry.life, &*self.clock);
-            match (
-                self.shards.consume(&entry.hosted, group.map(|(name, _)| name), request, runs).await,
-                group,
-            ) {
-                (Ok(deliveries), _) => {
-                    wait.outcome = Some(match (deliveries.is_empty(), request.wait.is_zero()) {
-                        (false, _) => Outcome::Hit,
-                        (true, false) => Outcome::Timeout,
-                        (true, true) => Outcome::NoWait,
-                    });
-                    break deliveries;
-                }
-                (Err(BrokerError::NoGroup { .. }), Some((name, start))) => {
-                    wait.outcome = None;
-                    self.topics.create_group(entry, name, start).await?;
-                }
-                (Err(error), _) => return Err(error),
-            }
+        let mut wait = Waiting::begin(&entry.life, &*self.clock);
+        let consumed = self.shards.consume(&entry.hosted, group, request, runs).await;
+        wait.outcome = match &consumed {
+            Ok(deliveries) if !deliveries.is_empty() => Some(Outcome::Hit),
+            Ok(_) if request.wait.is_zero() => Some(Outcome::NoWait),
+            Ok(_) => Some(Outcome::Timeout),
+            // The session creates the group, and consumes again.
+            Err(BrokerError::NoGroup { .. }) => None,
+            Err(_) => Some(Outcome::Cancelled),
         };
+        drop(wait);
+        let mut deliveries = consumed?;
         if deliveries.is_empty() {
             self.still_there(entry).await?;
             entry.life.empty.fetch_add(1, Ordering::Relaxed);

@@ -82,7 +82,9 @@ impl ShardHost {
             return self.0.close_shard(shard, Duration::ZERO).await;
         }
         let served = self.0.shards.served.borrow().get(&shard).cloned();
+        let mut _no_changes = None;
         if let Some(served) = served {
+            _no_changes = served.end_changes().await;
             served.shard.stop_copies(COPIES_WAIT).await;
         }
         self.0.close_shard(shard, BACKLOG).await

@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End},
-    changes, holds, keys, leases, local, metadata, queues, reads, reports,
+    changes, holds, keys, leader, leases, local, metadata, queues, reads, reports,
     served::Served,
     settle, snapshots, writes,
 };
@@ -140,6 +140,7 @@ calls!(
     holds::StillHolds,
     keys::EncodeProbe,
     keys::DecodeProbes,
+    leader::RunChange,
     local::Version,
     metadata::Fetch,
     metadata::Change,

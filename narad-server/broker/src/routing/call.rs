@@ -26,7 +26,7 @@ use crate::{
 /// How long a request waits for a shard that is away. A hand-over takes less.
 pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
 /// How long a request waits that has nowhere else to go. A takeover takes less.
-pub(super) const TAKEOVER: Duration = Duration::from_secs(12);
+pub(crate) const TAKEOVER: Duration = Duration::from_secs(12);
 /// The pause before an owner is asked again.
 pub(crate) const RETRY: Duration = Duration::from_millis(50);
 

@@ -1,4 +1,7 @@
-//! Locks in a shard that any node can take. A lock ends when its holder lets go or dies.
+//! The locks of a shard. A change takes those of the leader in the leader's own process.
+//!
+//! A hold is a lock that another node can have: a backup, a move, or the leader in the shards of a topic. It ends when its
+//! holder lets go or dies.
 
 use std::{any::Any, future::pending, sync::Arc, time::Duration};
 
@@ -12,6 +15,7 @@ use tokio::{
 use super::{
     Shards,
     call::{At, Call, End, Ending, HAND_OVER, RETRY, TAKEOVER, TopicRef},
+    served::Served,
 };
 use crate::{
     BrokerError,
@@ -27,6 +31,8 @@ const LONGEST: Duration = Duration::from_secs(60);
 pub(super) struct Locks {
     routes: Arc<Mutex<()>>,
     changes: Arc<RwLock<()>>,
+    /// Each change that runs at the leader holds the read lock.
+    pub(super) requests: Arc<RwLock<()>>,
     pub(super) returns: Arc<Mutex<()>>,
     /// Each copy that comes from another shard holds the read lock.
     pub(super) copies: Arc<RwLock<()>>,
@@ -42,7 +48,7 @@ impl Locks {
 /// What can be held.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Lock {
-    /// At the leader: nobody else creates a topic or a token, or changes a route between topics.
+    /// At the leader: see [`Shards::hold_routes`].
     Routes,
     /// At the leader: no backup takes its snapshots.
     NoBackup,
@@ -86,11 +92,6 @@ impl Drop for Release {
 }
 
 impl Shards {
-    /// Keeps other nodes from creating topics and tokens, and from changing the routes between topics.
-    pub(crate) async fn hold_routes(self: &Arc<Self>) -> Result<Held, BrokerError> {
-        if self.link.is_none() { Ok(Held::default()) } else { self.hold_at_leader(Lock::Routes).await }
-    }
-
     /// See [`crate::shard::Shard::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
     pub(crate) async fn hold_retention(self: &Arc<Self>, hosted: &Hosted) -> Held {
         if self.is_direct(hosted) {
@@ -143,11 +144,7 @@ impl Call for Hold {
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         let ending = at.ending(self.id);
-        let busy = || BrokerError::Away("a backup or another change takes long".to_owned());
-        let guard = tokio::select! {
-            guard = timeout(TAKEOVER, take(at, &self.lock)) => guard.map_err(|_| busy())?,
-            () = at.served.leaves() => return Err(BrokerError::ShuttingDown),
-        };
+        let guard = at.served.lock(&self.lock).await?;
         require_member(at).await?;
         let holder = at.clone();
         tokio::spawn(async move {
@@ -170,8 +167,19 @@ async fn require_member(at: &At) -> Result<(), BrokerError> {
         .map_err(|_| BrokerError::Away(format!("node {from} is cut off from etcd: use another one")))
 }
 
-async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
-    let Locks { routes, changes, returns, copies } = &*at.served.locks;
+impl Served {
+    /// Takes a lock in this process.
+    pub(super) async fn lock(&self, lock: &Lock) -> Result<Held, BrokerError> {
+        let busy = |_| BrokerError::Away("a backup or another change takes long".to_owned());
+        tokio::select! {
+            guard = timeout(TAKEOVER, take(self, lock)) => Ok(Held(vec![guard.map_err(busy)?])),
+            () = self.leaves() => Err(BrokerError::ShuttingDown),
+        }
+    }
+}
+
+async fn take(served: &Served, lock: &Lock) -> Box<dyn Any + Send + Sync> {
+    let Locks { routes, changes, returns, copies, .. } = &*served.locks;
     match lock {
         Lock::Routes => Box::new(Arc::clone(routes).lock_owned().await),
         Lock::NoBackup => Box::new(Arc::clone(changes).read_owned().await),
@@ -184,7 +192,7 @@ async fn take(at: &At, lock: &Lock) -> Box<dyn Any + Send> {
         },
         Lock::NoReturns => Box::new(Arc::clone(returns).lock_owned().await),
         Lock::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
-        Lock::Retention(topic) => Box::new(at.shard().hold_retention(topic.id)),
+        Lock::Retention(topic) => Box::new(served.shard.hold_retention(topic.id)),
     }
 }
 

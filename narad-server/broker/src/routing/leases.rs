@@ -248,7 +248,7 @@ impl Shards {
     /// Stores that the default group is in use, so that retention waits for it in every shard, also in later ones.
     pub(crate) async fn note_default_group(self: &Arc<Self>, topic: &Topic) {
         let (meta, TopicRef { name, id }) = (self.meta.clone(), TopicRef::of(topic));
-        let note = self.change(async move { Ok(meta.note_default_group(&name, id).await?) });
+        let note = self.note(async move { Ok(meta.note_default_group(&name, id).await?) });
         // Requests go on without a leader. The next one tries again.
         _ = timeout(SPREAD, note).await;
     }

@@ -1,4 +1,4 @@
-//! Keeps a node's copy of the metadata up to date, and takes its changes to the leader.
+//! Keeps a node's copy of the metadata up to date, and takes the writes to that copy to the leader.
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -7,10 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, join_all},
-};
+use futures_util::future::{BoxFuture, join_all};
 use narad_meta::{
     Group, MetaError, MetaStore, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
@@ -25,7 +22,7 @@ use tokio::{
 use super::{
     Shards,
     call::{At, Call, HAND_OVER, RETRY, TAKEOVER},
-    holds::Lock,
+    leader::Leading,
 };
 use crate::{
     BrokerError, ErrorKind,
@@ -86,13 +83,15 @@ struct ToLeader(OnceLock<Weak<Shards>>);
 impl Leader for ToLeader {
     async fn change(&self, change: Vec<u8>) -> Result<Vec<u8>, MetaError> {
         let shards = self.0.get().and_then(Weak::upgrade).ok_or(MetaError::Closed)?;
-        let (version, answer) =
-            shards.call(0, Change { change: change.into() }, TAKEOVER).await.map_err(|error| match error
-                .kind()
-            {
-                ErrorKind::Unavailable => MetaError::Unavailable { source: Arc::new(error) },
-                _ => MetaError::Failed { source: Arc::new(error) },
-            })?;
+        let change = Change { change: change.into() };
+        let answered = match Leading::current() {
+            Some(leading) => leading.write(change).await,
+            None => shards.call(0, change, TAKEOVER).await,
+        };
+        let (version, answer) = answered.map_err(|error| match error.kind() {
+            ErrorKind::Unavailable => MetaError::Unavailable { source: Arc::new(error) },
+            _ => MetaError::Failed { source: Arc::new(error) },
+        })?;
         shards
             .reach(version, TAKEOVER)
             .await
@@ -135,31 +134,6 @@ impl OtherShards for Shards {
 }
 
 impl Shards {
-    /// Runs `work`, a change of topics, groups or users: see [`Metadata::change`](crate::shard::Metadata::change). It
-    /// waits while a backup takes its snapshots, and ends when the other nodes have the change.
-    pub(crate) async fn change<T: Send + 'static>(
-        self: &Arc<Self>,
-        work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
-    ) -> Result<T, BrokerError> {
-        let work = work.boxed();
-        if self.is_alone {
-            return self.meta.change(work).await;
-        }
-        let shards = Arc::clone(self);
-        let change = async move {
-            let _held = shards.hold_at_leader(Lock::NoBackup).await?;
-            let outcome = work.await;
-            shards.spread_change().await;
-            outcome
-        };
-        self.meta.change(change.boxed()).await
-    }
-
-    /// Waits briefly until the other nodes have the metadata of this one.
-    fn spread_change(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async { drop(self.call_members(Ping {}, SPREAD).await) })
-    }
-
     /// Returns a member that does not confirm within [`TO_CONFIRM`] that it has `version`. A silent one fails at once.
     pub(super) async fn member_behind(&self, version: u64) -> Option<Arc<str>> {
         let link = self.link.as_ref()?;

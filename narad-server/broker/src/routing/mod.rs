@@ -12,9 +12,11 @@ mod gather;
 mod holds;
 mod home;
 mod keys;
+mod leader;
 mod leases;
 pub(crate) mod local;
 mod metadata;
+mod old_changes;
 mod owners;
 mod places;
 mod queues;
@@ -29,8 +31,9 @@ mod writes;
 
 pub(crate) use self::{
     answer::{answer_named, calls},
-    call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TopicRef},
+    call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
     holds::{Held, Lock},
+    leader::Sessions,
     metadata::Following,
     places::{loads, planned_places},
     reports::{Counts, TopicTotals},

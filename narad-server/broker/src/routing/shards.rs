@@ -12,8 +12,8 @@ use narad_queue::leases::DeadLetters;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    Counts, gather::Gathering, local::LocalShards, metadata::Following, owners::view_alone, served::Served,
-    snapshots::Parts,
+    Counts, Sessions, gather::Gathering, local::LocalShards, metadata::Following, owners::view_alone,
+    served::Served, snapshots::Parts,
 };
 use crate::{
     cluster::{Cluster, View},
@@ -42,6 +42,7 @@ pub(crate) struct Shards {
     pub(crate) local: LocalShards,
     pub(super) gathering: Gathering,
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
+    pub(super) sessions: OnceLock<Weak<dyn Sessions>>,
     pub(super) backup_parts: Parts,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
@@ -88,6 +89,7 @@ impl Shards {
             local: LocalShards::default(),
             gathering: Gathering::default(),
             counts: OnceLock::new(),
+            sessions: OnceLock::new(),
             backup_parts: Parts::default(),
             endings: DashMap::new(),
             holds: DashSet::new(),

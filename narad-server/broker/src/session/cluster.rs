@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use narad_core::identity::PartitionId;
 use narad_security::audit::Change;
 
-use super::Session;
+use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     cluster::{ClusterReport, NodeStatus, Order, PartitionMove},
@@ -70,12 +70,7 @@ impl Session {
         shard: u32,
     ) -> Result<(), BrokerError> {
         let change = Change::new("cluster.move", topic).with("partition", partition.0).with("shard", shard);
-        let topic = topic.to_owned();
-        self.audited(change, |session| async move {
-            session.check_admin()?;
-            node::order_move(&session.parts.shards, &topic, partition, shard).await
-        })
-        .await
+        self.change(change, Request::Move { topic: topic.to_owned(), partition, shard }).await
     }
 
     /// Cancels the move of a partition, and returns the move as it was. With `target`, only if that node owns the shard to
@@ -92,11 +87,12 @@ impl Session {
     ) -> Result<PartitionMove, BrokerError> {
         let change = Change::new("cluster.abort_move", topic).with("partition", partition.0);
         let (topic, target) = (topic.to_owned(), target.map(str::to_owned));
-        self.audited(change, |session| async move {
-            session.check_admin()?;
-            node::abort_move(&session.parts.shards, &topic, partition, target.as_deref()).await
-        })
-        .await
+        match self.change(change, Request::AbortMove { topic, partition, target }).await {
+            Err(BrokerError::InDoubt(why)) => {
+                Err(BrokerError::Waiting(format!("the move may be aborted or not: {why}")))
+            }
+            outcome => outcome,
+        }
     }
 
     /// Orders the moves that spread a topic evenly over the shards. Without `topic`, spreads all topics that were not
@@ -105,12 +101,8 @@ impl Session {
     /// # Errors
     /// As [`move_partition`](Self::move_partition). The moves of some topics may have been ordered.
     pub async fn spread(&self, topic: Option<&str>) -> Result<(), BrokerError> {
-        let (change, topic) = (Change::new("cluster.spread", topic.unwrap_or("*")), topic.map(str::to_owned));
-        self.audited(change, |session| async move {
-            session.check_admin()?;
-            node::spread(&session.parts.shards, topic.as_deref()).await
-        })
-        .await
+        let change = Change::new("cluster.spread", topic.unwrap_or("*"));
+        self.change(change, Request::Spread(topic.map(str::to_owned))).await
     }
 
     /// Checks whether the cluster would take an order now.

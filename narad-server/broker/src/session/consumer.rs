@@ -2,19 +2,20 @@
 
 use std::{pin::pin, sync::OnceLock};
 
+use futures_util::future::BoxFuture;
 use narad_core::{
     format::{Offset, Record},
     identity::PartitionId,
     log::OffsetAt,
 };
-use narad_meta::{Action, GroupStart, Topic};
-use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
+use narad_meta::{Action, Group, GroupStart, Topic};
+use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
 use narad_security::{
     audit::Change,
     quotas::{Amount, Slot, UserRates},
 };
 
-use super::Session;
+use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     shard::{Outcomes, ReadRun, Replayed, Run},
@@ -61,7 +62,23 @@ impl<'a> Consumer<'a> {
         name: &str,
         start: GroupStart,
     ) -> Result<(ConsumerGroup, bool), BrokerError> {
-        self.session.parts.topics.ensure_group(self.topic, name, start).await
+        let topics = &self.session.parts.topics;
+        let entry = topics.get(self.topic).await?;
+        // A group that exists needs no leader.
+        let (group, is_new) = match self.session.parts.shards.group(&entry.hosted, name) {
+            Some(group) => (group, false),
+            None => self.add_group(name, start).await?,
+        };
+        if group.start != start {
+            return Err(BrokerError::GroupExists { topic: self.topic.into(), group: name.to_owned() });
+        }
+        Ok((topics.describe_group(&*topics.same(&entry.topic).await?, group).await, is_new))
+    }
+
+    /// Creates a group, unless there is one of this name. Returns it, with true if it is new.
+    fn add_group(&self, name: &str, start: GroupStart) -> BoxFuture<'_, Result<(Group, bool), BrokerError>> {
+        let request = Request::CreateGroup { topic: self.topic.to_owned(), name: name.to_owned(), start };
+        Box::pin(self.session.submit(request))
     }
 
     /// Returns the named groups of the topic, sorted by name.
@@ -79,9 +96,7 @@ impl<'a> Consumer<'a> {
     pub async fn delete_group(&self, name: &str) -> Result<(), BrokerError> {
         let change = Change::new("topic.delete_group", self.topic).with("group", name);
         let (topic, name) = (self.topic.to_owned(), name.to_owned());
-        self.session
-            .audited(change, |session| async move { session.parts.topics.delete_group(&topic, &name).await })
-            .await
+        self.session.change(change, Request::DeleteGroup { topic, name }).await
     }
 
     /// Moves a leased message to the dead-letter topic at once. When this returns `Ok`, its copy is synced to disk.
@@ -176,9 +191,27 @@ impl<'a> Consumer<'a> {
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
-        let consume = self.session.parts.messages.consume(self.topic, self.group, request, None);
+        let consume = self.lease(request, None);
         self.metered(pin!(consume), |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size())))
             .await
+    }
+
+    /// Leases the next messages. Creates the group first if it does not exist.
+    pub(super) async fn lease(
+        &self,
+        request: Consume,
+        runs: Option<&Runs>,
+    ) -> Result<Vec<Delivery>, BrokerError> {
+        loop {
+            let leased =
+                self.session.parts.messages.consume(self.topic, self.group_name(), request, runs).await;
+            match (leased, self.group) {
+                (Err(BrokerError::NoGroup { .. }), Some((name, start))) => {
+                    _ = self.add_group(name, start).await?
+                }
+                (leased, _) => return leased,
+            }
+        }
     }
 
     /// Acknowledges, renews or gives back one lease.

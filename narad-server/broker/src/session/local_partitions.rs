@@ -3,8 +3,8 @@
 use narad_core::identity::PartitionId;
 use narad_security::audit::Change;
 
-use super::Session;
-use crate::{BrokerError, cluster::LocalPartition, node};
+use super::{Session, requests::Request};
+use crate::{BrokerError, cluster::LocalPartition};
 
 impl Session {
     /// Orders a partition of a `local` topic to move to `node`. The order survives every crash, and the nodes carry it
@@ -21,11 +21,7 @@ impl Session {
     ) -> Result<(), BrokerError> {
         let change = Change::new("cluster.move", topic).with("partition", partition.0).with("node", node);
         let (topic, node) = (topic.to_owned(), node.to_owned());
-        self.audited(change, |session| async move {
-            session.check_admin()?;
-            node::order_move_to_node(&session.parts.shards, &topic, partition, &node).await
-        })
-        .await
+        self.change(change, Request::MoveLocal { topic, partition, node }).await
     }
 
     /// Forgets a node that is gone, or the disk that it has lost. Returns the local partitions whose messages were given
@@ -46,8 +42,7 @@ impl Session {
             change.with("lost_partitions", names)
         };
         self.audited_with(change, describe, |session| async move {
-            session.check_admin()?;
-            node::forget(&session.parts.shards, node, accept_loss).await
+            session.submit(Request::Forget { node, accept_loss }).await
         })
         .await
     }

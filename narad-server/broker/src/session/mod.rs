@@ -5,6 +5,7 @@
 mod admin;
 mod audit;
 mod caller;
+mod change;
 mod cluster;
 mod consumer;
 mod coordinator;
@@ -12,6 +13,7 @@ mod local_partitions;
 mod owners;
 mod producer;
 mod queues;
+mod requests;
 mod table;
 mod tokens;
 mod topics;

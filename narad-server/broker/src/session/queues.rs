@@ -6,7 +6,7 @@ use narad_meta::Topic;
 use narad_queue::leases::{Amend, Amended, Backlog, Consume, Delivery, Proof, Receipt, Runs};
 use narad_security::{audit::Change, quotas::Amount};
 
-use super::{Consumer, Producer, Session};
+use super::{Consumer, Producer, Session, requests::Request};
 use crate::{BrokerError, messages::Envelope};
 
 /// What [`Consumer::receive`] got.
@@ -79,7 +79,7 @@ impl Consumer<'_> {
         let messages = &self.session.parts.messages;
         let receive = async {
             let was_at_limit = messages.prepare_receive(self.topic, self.group_name()).await?;
-            let deliveries = messages.consume(self.topic, self.group, request, Some(&runs)).await?;
+            let deliveries = self.lease(request, Some(&runs)).await?;
             Ok(Received { deliveries, was_at_limit })
         };
         self.metered(pin!(receive), |got| Amount::of(got.deliveries.iter().map(|one| one.record.size())))
@@ -107,9 +107,7 @@ impl Consumer<'_> {
     pub async fn purge(&self) -> Result<(), BrokerError> {
         let change = Change::new("topic.purge", self.topic).with("group", self.group_name());
         let (topic, group) = (self.topic.to_owned(), self.group_name().map(str::to_owned));
-        let purge =
-            |session: Session| async move { session.parts.messages.purge(&topic, group.as_deref()).await };
-        self.session.audited(change, purge).await
+        self.session.change(change, Request::Purge { topic, group }).await
     }
 }
 

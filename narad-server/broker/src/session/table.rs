@@ -6,9 +6,10 @@
 use narad_meta::{TableChange, Topic};
 use narad_security::audit::Change;
 
-use super::Session;
+use super::{Session, requests::Request};
 use crate::{
     BrokerError,
+    routing::TopicRef,
     topics::{NewTopic, TopicEdit},
 };
 
@@ -36,14 +37,9 @@ impl Session {
         table: TableChange,
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
-        let topic = topic.clone();
         let change = Change::new("topic.update", &topic.name)
             .with_settings(&edit.settings)
             .with("table", table.keys().collect::<Vec<_>>());
-        self.audited(change, |session| async move {
-            session.still_owned(&topic).await?;
-            session.parts.topics.update_table(&session.caller, &topic, table, edit).await
-        })
-        .await
+        self.change(change, Request::UpdateTable(TopicRef::of(topic), table, edit)).await
     }
 }

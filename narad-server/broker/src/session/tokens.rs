@@ -4,7 +4,7 @@ use narad_core::units::secret::Secret;
 use narad_meta::{Token, User};
 use narad_security::{audit::Change, record_id, token_id};
 
-use super::{Session, users::forbid_if};
+use super::{Session, requests::Request, users::forbid_if};
 use crate::{BrokerError, users::NewToken};
 
 impl Session {
@@ -15,17 +15,7 @@ impl Session {
     /// `Forbidden` for another user unless the caller is an admin, and for root unless the caller is root. A token
     /// cannot create tokens for its own user or for admins. `Invalid`; `NoUser`; `TooManyTokens`.
     pub async fn create_token(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
-        let user = name.to_owned();
-        let change = Change::new("user.create_token", name).with("description", &new.description);
-        let describe = |change: Change, (_, token): &(Secret, Token)| {
-            change.with("id", token.id()).with("expires_at_ms", token.expires_at_ms)
-        };
-        self.audited_with(change, describe, |session| async move {
-            let user = session.token_owner(&user).await?;
-            session.check_may_let_in(&user)?;
-            session.parts.users.create_token(user, new).await
-        })
-        .await
+        self.add_token("user.create_token", name, self.parts.users.prepare_token(name, new)).await
     }
 
     /// The API tokens of the user `name`, oldest first.
@@ -41,11 +31,9 @@ impl Session {
     /// # Errors
     /// As [`tokens`](Self::tokens); `NoToken`.
     pub async fn delete_token(&self, name: &str, id: &str) -> Result<(), BrokerError> {
-        let (user, id) = (name.to_owned(), token_id(id));
-        self.audited(Change::new("user.delete_token", name).with("id", &id), |session| async move {
-            session.parts.users.delete_token(session.token_owner(&user).await?, &id).await
-        })
-        .await
+        let id = token_id(id);
+        let change = Change::new("user.delete_token", name).with("id", &id);
+        self.change(change, Request::DeleteToken { user: name.to_owned(), id }).await
     }
 
     /// Creates an access key for the user `name`, with which a client signs its requests. Returns its secret, which is
@@ -54,17 +42,7 @@ impl Session {
     /// # Errors
     /// As [`create_token`](Self::create_token). Keys and tokens count together.
     pub async fn create_access_key(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
-        let user = name.to_owned();
-        let change = Change::new("user.create_key", name).with("description", &new.description);
-        let describe = |change: Change, (_, key): &(Secret, Token)| {
-            change.with("id", key.id()).with("expires_at_ms", key.expires_at_ms)
-        };
-        self.audited_with(change, describe, |session| async move {
-            let user = session.token_owner(&user).await?;
-            session.check_may_let_in(&user)?;
-            session.parts.users.create_access_key(user, new).await
-        })
-        .await
+        self.add_token("user.create_key", name, self.parts.users.prepare_access_key(new)).await
     }
 
     /// The access keys of the user `name`, oldest first.
@@ -80,15 +58,28 @@ impl Session {
     /// # Errors
     /// As [`tokens`](Self::tokens); `NoAccessKey`.
     pub async fn delete_access_key(&self, name: &str, id: &str) -> Result<(), BrokerError> {
-        let (user, id) = (name.to_owned(), id.to_owned());
-        self.audited(Change::new("user.delete_key", name).with("id", record_id(&id)), |session| async move {
-            session.parts.users.delete_access_key(session.token_owner(&user).await?, &id).await
-        })
-        .await
+        let change = Change::new("user.delete_key", name).with("id", record_id(id));
+        self.change(change, Request::DeleteAccessKey { user: name.to_owned(), id: id.to_owned() }).await
+    }
+
+    /// Stores the record of a new token or access key for the user `name`. Returns it with its secret.
+    async fn add_token(
+        &self,
+        action: &'static str,
+        name: &str,
+        (secret, record): (Secret, Token),
+    ) -> Result<(Secret, Token), BrokerError> {
+        let change = Change::new(action, name).with("description", &record.description);
+        let describe = |change: Change, (_, token): &(Secret, Token)| {
+            change.with("id", token.id()).with("expires_at_ms", token.expires_at_ms)
+        };
+        let request = Request::AddToken { user: name.to_owned(), record: record.clone() };
+        let add = |session: Self| async move { session.submit(request).await.map(|()| (secret, record)) };
+        self.audited_with(change, describe, add).await
     }
 
     /// Returns the user `name`, if the caller may manage its tokens.
-    async fn token_owner(&self, name: &str) -> Result<User, BrokerError> {
+    pub(super) async fn token_owner(&self, name: &str) -> Result<User, BrokerError> {
         self.check_self_or_admin(name)?;
         let user = self.parts.users.get(name).await?;
         forbid_if(user.root && !self.caller.is_root(), "only root manages its tokens")?;

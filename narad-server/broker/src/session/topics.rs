@@ -6,10 +6,11 @@ use narad_core::identity::PartitionId;
 use narad_meta::{Action, SchemaVersion, TableChange, Topic};
 use narad_security::audit::Change;
 
-use super::Session;
+use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     observe::Activity,
+    routing::TopicRef,
     topics::{Child, Description, NewTopic, Page, TopicEdit, TopicEntry},
 };
 
@@ -119,14 +120,9 @@ impl Session {
             .with("schema", new.schema.is_some().then_some(true))
             .with("parent", new.parent.as_ref().map(|of| &*of.parent.name))
             .with("delay_ms", new.parent.as_ref().map(|of| of.delay_ms));
-        self.audited(change, |session| async move {
-            session.check(Action::Create, &new.name)?;
-            if let Some(of) = &new.parent {
-                session.still_owned(&of.parent).await?;
-            }
-            session.parts.topics.create(&session.caller, new, is_spread, &table).await
-        })
-        .await
+        let NewTopic { name, settings, schema, parent } = new;
+        let parent = parent.map(|of| (TopicRef::of(&of.parent), of.delay_ms));
+        self.change(change, Request::CreateTopic { name, settings, schema, parent, is_spread, table }).await
     }
 
     /// Changes `topic`, but never a later topic of the same name. Open logs, waiting consumers and produces use the new
@@ -136,15 +132,10 @@ impl Session {
     /// `NoTopic`, `Forbidden`; `Invalid`, including when nothing would change or the number of partitions would not
     /// grow; `SchemaConflict`; `Link` if the retention is too short for a child's delay.
     pub async fn update_topic(&self, topic: &Topic, edit: TopicEdit) -> Result<Topic, BrokerError> {
-        let topic = topic.clone();
         let change = Change::new("topic.update", &topic.name)
             .with_settings(&edit.settings)
             .with("schema", edit.schema.is_some().then_some(true));
-        self.audited(change, |session| async move {
-            session.still_owned(&topic).await?;
-            session.parts.topics.update(&session.caller, &topic, &TableChange::default(), edit).await
-        })
-        .await
+        self.change(change, Request::UpdateTopic(TopicRef::of(topic), edit)).await
     }
 
     /// Removes the schema of `topic` with all its versions, also from the children that have the same one. The topic
@@ -153,11 +144,10 @@ impl Session {
     /// # Errors
     /// `NoTopic`, `Forbidden`; a failure of the metastore.
     pub async fn remove_schema(&self, topic: &Topic) -> Result<Topic, BrokerError> {
-        let topic = topic.clone();
-        self.audited(Change::new("topic.remove_schema", &topic.name), |session| async move {
-            session.still_owned(&topic).await?;
-            session.parts.topics.remove_schema(&topic).await
-        })
+        self.change(
+            Change::new("topic.remove_schema", &topic.name),
+            Request::RemoveSchema(TopicRef::of(topic)),
+        )
         .await
     }
 
@@ -174,11 +164,7 @@ impl Session {
     /// `NoTopic`, `Forbidden`; a failure of the metastore, which leaves the topic as it was; `FilesRemain` if the topic
     /// is deleted but its directory could not be moved.
     pub async fn delete_topic(&self, topic: &Topic) -> Result<(), BrokerError> {
-        let topic = topic.clone();
-        self.audited(Change::new("topic.delete", &topic.name), |session| async move {
-            session.parts.topics.delete(session.still_owned(&topic).await?).await
-        })
-        .await
+        self.change(Change::new("topic.delete", &topic.name), Request::DeleteTopic(TopicRef::of(topic))).await
     }
 
     /// Accepts the loss of the messages in partitions whose files are missing. These partitions are served again, and
@@ -189,11 +175,8 @@ impl Session {
     /// `NoTopic`, `Forbidden`, `Unserved`; a failure of the disk or the metastore, after which the call can be
     /// repeated.
     pub async fn accept_loss(&self, topic: &Topic) -> Result<Topic, BrokerError> {
-        let topic = topic.clone();
-        self.audited(Change::new("topic.accept_loss", &topic.name), |session| async move {
-            session.parts.topics.accept_loss(session.still_owned(&topic).await?).await
-        })
-        .await
+        self.change(Change::new("topic.accept_loss", &topic.name), Request::AcceptLoss(TopicRef::of(topic)))
+            .await
     }
 
     /// Makes `child` a child of `parent`, and returns the parent. From now on, each message committed to the parent is
@@ -203,14 +186,9 @@ impl Session {
     /// `NoTopic` and `Forbidden` for either topic; `Invalid` for a delay of more than a year; `Link` if the topics
     /// cannot be linked. Also fails if a partition of the parent cannot be opened, because copying begins at its end.
     pub async fn attach(&self, parent: &Topic, child: &Topic, delay_ms: u64) -> Result<Topic, BrokerError> {
-        let (parent, child) = (parent.clone(), child.clone());
-        let name = format!("{}/{}", parent.name, child.name);
-        self.audited(Change::new("topic.attach", &name).with("delay_ms", delay_ms), |session| async move {
-            let parent = session.still_owned(&parent).await?;
-            let child = session.still_owned(&child).await?;
-            session.parts.topics.attach(parent, child, delay_ms).await
-        })
-        .await
+        let link = format!("{}/{}", parent.name, child.name);
+        let request = Request::Attach { parent: TopicRef::of(parent), child: TopicRef::of(child), delay_ms };
+        self.change(Change::new("topic.attach", &link).with("delay_ms", delay_ms), request).await
     }
 
     /// Removes the link between a parent and a child, for the owner of either. The child keeps its messages, and gets
@@ -219,17 +197,8 @@ impl Session {
     /// # Errors
     /// `NoTopic` for the parent, `Forbidden`; `NoChild`, or `TopicName` when no topic can have that child's name.
     pub async fn detach(&self, parent: &str, child: &str) -> Result<(), BrokerError> {
-        let (link, parent, name) = (format!("{parent}/{child}"), parent.to_owned(), child.to_owned());
-        self.audited(Change::new("topic.detach", &link), |session| async move {
-            // If the child does not exist, only the owner of the parent is told so.
-            let own_child = session.owned(&name).await.ok();
-            let parent = match own_child {
-                Some(_) => session.parts.topics.get(&parent).await?,
-                None => session.owned(&parent).await?,
-            };
-            session.parts.topics.detach(&parent, &name, own_child.map(|child| child.topic.id)).await
-        })
-        .await
+        let request = Request::Detach { parent: parent.to_owned(), child: child.to_owned() };
+        self.change(Change::new("topic.detach", &format!("{parent}/{child}")), request).await
     }
 
     /// Returns the topic called `name`, if the caller may see it.
@@ -242,13 +211,13 @@ impl Session {
     }
 
     /// Returns the topic called `name`, if the caller owns it.
-    async fn owned(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
+    pub(super) async fn owned(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         self.if_owned(self.parts.topics.get(name).await?)
     }
 
-    /// Returns the current state of `topic`, if the caller owns it. `topic` itself may be stale or forged.
-    pub(super) async fn still_owned(&self, topic: &Topic) -> Result<Arc<TopicEntry>, BrokerError> {
-        self.if_owned(self.parts.topics.same(topic).await?)
+    /// Returns the current state of `topic`, if the caller owns it.
+    pub(super) async fn still_owned(&self, topic: &TopicRef) -> Result<Arc<TopicEntry>, BrokerError> {
+        self.if_owned(self.parts.topics.with_id(&topic.name, topic.id).await?)
     }
 
     fn if_owned(&self, entry: Arc<TopicEntry>) -> Result<Arc<TopicEntry>, BrokerError> {

@@ -4,7 +4,7 @@ use narad_core::units::secret::Secret;
 use narad_meta::{Action, GivenUserLimits, Grant, User};
 use narad_security::{audit::Change, check_grants};
 
-use super::Session;
+use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     users::{NewUser, check_password},
@@ -22,7 +22,8 @@ impl Session {
             session.check_admin()?;
             new.check()?;
             session.check_may_give(&new.grants)?;
-            session.parts.users.create(&session.caller, new).await
+            let user = session.parts.users.prepare(&session.caller, new).await?;
+            session.submit(Request::CreateUser(user)).await
         })
         .await
     }
@@ -50,16 +51,8 @@ impl Session {
     /// # Errors
     /// `Forbidden` unless the caller is an admin, and always for root; `Invalid` if nothing would change; `NoUser`.
     pub async fn set_limits(&self, name: &str, limits: GivenUserLimits) -> Result<User, BrokerError> {
-        let user = name.to_owned();
-        self.audited(Change::new("user.set_limits", name).with_fields(limits), |session| async move {
-            session.check_admin()?;
-            if limits == GivenUserLimits::default() {
-                return Err(BrokerError::invalid("body", "nothing to change"));
-            }
-            forbid_if(session.parts.users.get(&user).await?.root, "root has no limits")?;
-            session.parts.users.set_limits(&user, limits).await
-        })
-        .await
+        let change = Change::new("user.set_limits", name).with_fields(limits);
+        self.change(change, Request::SetLimits { user: name.to_owned(), limits }).await
     }
 
     /// Replaces the grants of a user. They apply from the user's next request.
@@ -68,15 +61,8 @@ impl Session {
     /// `Forbidden` unless the caller is an admin. Also for the caller's own grants, for those of root, and for `admin`
     /// unless the caller is root.
     pub async fn set_grants(&self, name: &str, grants: Vec<Grant>) -> Result<User, BrokerError> {
-        let user = name.to_owned();
-        self.audited(Change::new("user.set_grants", name).with("grants", &grants), |session| async move {
-            session.check_admin()?;
-            forbid_if(session.caller.is(&user), "you cannot change your own grants")?;
-            session.check_may_give(&grants)?;
-            forbid_if(session.parts.users.get(&user).await?.root, "root needs no grants")?;
-            session.parts.users.set_grants(&user, grants).await
-        })
-        .await
+        let change = Change::new("user.set_grants", name).with("grants", &grants);
+        self.change(change, Request::SetGrants { user: name.to_owned(), grants }).await
     }
 
     /// Sets a new password for a user. It applies from the user's next request. A non-admin caller can change only its
@@ -93,20 +79,14 @@ impl Session {
     ) -> Result<(), BrokerError> {
         let (change, name) = (Change::new("user.set_password", name), name.to_owned());
         self.audited(change, |session| async move {
-            let caller = &session.caller;
+            let users = &session.parts.users;
             session.check_self_or_admin(&name)?;
             check_password("new_password", &new)?;
-            let user = session.parts.users.get(&name).await?;
-            forbid_if(user.root && !caller.is_root(), "only root changes its password")?;
-            if !caller.is(&name) {
-                session.check_may_let_in(&user)?;
-            }
-            let must_confirm = !caller.is_admin() || (caller.is(&name) && caller.has_token());
-            forbid_if(
-                must_confirm && current.is_none(),
-                "current_password: required to change your own password",
-            )?;
-            session.parts.users.set_password(caller, user, new, current).await
+            let user = session.password_owner(&name, current.is_some()).await?;
+            let password = users.prepare_password(&session.caller, user, &new, current).await?;
+            let user = session.submit(Request::SetPassword { user: name, password }).await?;
+            users.authenticator.changed(&user, &new);
+            Ok(())
         })
         .await
     }
@@ -116,18 +96,25 @@ impl Session {
     /// # Errors
     /// `Forbidden` unless the caller is an admin, and always for root and for the caller itself; `NoUser`.
     pub async fn delete_user(&self, name: &str) -> Result<(), BrokerError> {
-        let user = name.to_owned();
-        self.audited(Change::new("user.delete", name), |session| async move {
-            session.check_admin()?;
-            forbid_if(session.caller.is(&user), "you cannot delete yourself")?;
-            forbid_if(session.parts.users.get(&user).await?.root, "root cannot be deleted")?;
-            session.parts.users.delete(&user).await
-        })
-        .await
+        self.change(Change::new("user.delete", name), Request::DeleteUser(name.to_owned())).await
+    }
+
+    /// Returns the user `name`, if the caller may set its password. `is_confirmed` is true if it gives the current one.
+    pub(super) async fn password_owner(&self, name: &str, is_confirmed: bool) -> Result<User, BrokerError> {
+        let caller = &self.caller;
+        self.check_self_or_admin(name)?;
+        let user = self.parts.users.get(name).await?;
+        forbid_if(user.root && !caller.is_root(), "only root changes its password")?;
+        if !caller.is(name) {
+            self.check_may_let_in(&user)?;
+        }
+        let must_confirm = !caller.is_admin() || (caller.is(name) && caller.has_token());
+        forbid_if(must_confirm && !is_confirmed, "current_password: required to change your own password")?;
+        Ok(user)
     }
 
     /// Checks that the grants are valid and that the caller may give them.
-    fn check_may_give(&self, grants: &[Grant]) -> Result<(), BrokerError> {
+    pub(super) fn check_may_give(&self, grants: &[Grant]) -> Result<(), BrokerError> {
         check_grants(grants).map_err(|error| BrokerError::invalid("grants", error.to_string()))?;
         let gives_admin = has_admin(grants);
         forbid_if(gives_admin && !self.caller.is_root(), "only root grants admin")?;

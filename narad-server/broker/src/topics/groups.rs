@@ -68,27 +68,6 @@ impl Topics {
         })
     }
 
-    /// Creates a group, unless it already exists with the same start. Returns it, and whether it is new.
-    ///
-    /// # Errors
-    /// As [`create_group`](Self::create_group); `GroupExists` if it exists with another start.
-    pub(crate) async fn ensure_group(
-        self: &Arc<Self>,
-        topic: &str,
-        name: &str,
-        start: GroupStart,
-    ) -> Result<(ConsumerGroup, bool), BrokerError> {
-        let entry = self.get(topic).await?;
-        let (group, is_new) = self.create_group(&entry, name, start).await?;
-        if group.start != start {
-            return Err(BrokerError::GroupExists {
-                topic: Arc::clone(&entry.topic.name),
-                group: name.to_owned(),
-            });
-        }
-        Ok((self.describe_group(&entry, group).await, is_new))
-    }
-
     /// Returns the groups of a topic, sorted by name.
     pub(crate) async fn groups(&self, topic: &str) -> Result<Vec<ConsumerGroup>, BrokerError> {
         let entry = self.get(topic).await?;
@@ -96,7 +75,7 @@ impl Topics {
         Ok(groups.map(|group| self.describe_group(&entry, group)).buffered(GROUPS_AT_ONCE).collect().await)
     }
 
-    async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {
+    pub(crate) async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {
         let reports = self.shards.stats(&entry.hosted, None, Some(&group.name)).await;
         let lag = reports.ok().and_then(|reports| total_lag(&reports));
         let last_active_ms = self.shards.last_use(&entry.hosted, &group).await;

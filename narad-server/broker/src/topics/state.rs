@@ -5,7 +5,10 @@ use std::sync::Arc;
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
 use futures_util::future::BoxFuture;
-use narad_core::{identity::PartitionId, runtime::Runtime};
+use narad_core::{
+    identity::{Incarnation, PartitionId},
+    runtime::Runtime,
+};
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
@@ -111,8 +114,13 @@ impl Topics {
     /// # Errors
     /// `NoTopic`.
     pub(crate) async fn same(&self, topic: &Topic) -> Result<Arc<TopicEntry>, BrokerError> {
-        let entry = self.get(&topic.name).await?;
-        if entry.topic.id == topic.id { Ok(entry) } else { Err(BrokerError::NoTopic(topic.name.to_string())) }
+        self.with_id(&topic.name, topic.id).await
+    }
+
+    /// Like [`same`](Self::same), for the topic with this name and id.
+    pub(crate) async fn with_id(&self, name: &str, id: Incarnation) -> Result<Arc<TopicEntry>, BrokerError> {
+        let entry = self.get(name).await?;
+        if entry.topic.id == id { Ok(entry) } else { Err(BrokerError::NoTopic(name.to_owned())) }
     }
 
     /// Returns every known topic, sorted by name: those found at the start and those used since.

@@ -3,8 +3,9 @@
 use std::{path::PathBuf, sync::Arc};
 
 use narad_core::units::secret::{MAX_PASSWORD_BYTES, Secret};
-use narad_meta::{GivenUserLimits, Grant, MetaError, User, UserChange, UserName};
+use narad_meta::{GivenUserLimits, Grant, MetaError, PasswordHash, User, UserChange, UserName};
 use narad_security::{Caller, generate_password};
+use serde::{Deserialize, Serialize};
 
 use super::Users;
 use crate::{BrokerError, tasks::blocking};
@@ -37,12 +38,19 @@ impl NewUser {
     }
 }
 
+/// The hash of a password that a user is to get.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NewPassword {
+    hash: PasswordHash,
+    /// The change is refused unless the user still has this password.
+    replaces: Option<PasswordHash>,
+    /// True if the caller has given the password that it replaces.
+    pub(crate) is_confirmed: bool,
+}
+
 impl Users {
     /// Creates the root user if it does not exist. Returns its password if that was generated.
     pub(crate) async fn seed_root(&self, password: Option<Secret>) -> Result<Option<Secret>, BrokerError> {
-        // The nodes of a new cluster start together.
-        let has_root = self.meta.users().await?.iter().any(|user| user.root);
-        let _alone = if has_root { None } else { Some(self.shards.hold_routes().await?) };
         let users = self.meta.users().await?;
         if users.iter().any(|user| user.root) {
             tracing::info!(users = users.len(), "security is on");
@@ -61,7 +69,14 @@ impl Users {
         written.await?.map_err(|error| narad_core::Error::io("write", path, error))?;
         let mut root = self.record(user_name(ROOT)?, password).await?;
         root.root = true;
-        self.meta.create_user(root).await?;
+        match self.meta.create_user(root).await {
+            // The nodes of a new cluster start together, and another one was quicker.
+            Err(MetaError::UserExists { .. }) if self.get(ROOT).await?.root => {
+                self.forget_generated_password().await;
+                return Ok(None);
+            }
+            created => drop(created?),
+        }
         self.catch_up().await?;
         tracing::info!(user = ROOT, users = users.len() + 1, "security is on; the first user was made");
         Ok(generated)
@@ -73,9 +88,11 @@ impl Users {
         blocking(move || file.exists().then(|| file.path())).await.ok().flatten()
     }
 
+    /// Returns the record of a new user, with the hash of its password. Stores nothing.
+    ///
     /// # Errors
     /// `Invalid`; `UserExists`; `Forbidden`.
-    pub(crate) async fn create(self: &Arc<Self>, caller: &Caller, new: NewUser) -> Result<User, BrokerError> {
+    pub(crate) async fn prepare(&self, caller: &Caller, new: NewUser) -> Result<User, BrokerError> {
         let name = new.check()?;
         if new.name == ROOT {
             // The name is reserved for root, also while security is off and root does not exist yet.
@@ -84,6 +101,12 @@ impl Users {
         let mut user = self.unless_revoked(caller, self.record(name, new.password)).await??;
         user.grants = new.grants;
         user.limits.set(new.limits);
+        Ok(user)
+    }
+
+    /// # Errors
+    /// `UserExists`.
+    pub(crate) async fn create(self: &Arc<Self>, user: User) -> Result<User, BrokerError> {
         let users = Arc::clone(self);
         let change = async move {
             let user = users.meta.create_user(user).await?;
@@ -115,17 +138,17 @@ impl Users {
         self.shards.change(async move { Ok(users.update(&name, change).await?) }).await
     }
 
-    /// Gives `user` the password `new`. With `current`, only if that is the user's password.
+    /// Hashes `new` for `user`. With `current`, only if that is the user's password.
     ///
     /// # Errors
-    /// `Forbidden` if `current` is wrong; `Throttled`; `NoUser`; `UserChanged`.
-    pub(crate) async fn set_password(
-        self: &Arc<Self>,
+    /// `Forbidden` if `current` is wrong; `Throttled`.
+    pub(crate) async fn prepare_password(
+        &self,
         caller: &Caller,
         user: User,
-        new: Secret,
+        new: &Secret,
         current: Option<Secret>,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<NewPassword, BrokerError> {
         let hashing = async {
             if let Some(current) = &current
                 && self.authenticator.verify(&user.name, current).await?.is_none()
@@ -135,19 +158,28 @@ impl Users {
             Ok(self.authenticator.hash(new.clone()).await?)
         };
         let is_own = caller.is(&user.name);
-        let password =
-            Some(if is_own { hashing.await? } else { self.unless_revoked(caller, hashing).await?? });
+        let hash = if is_own { hashing.await? } else { self.unless_revoked(caller, hashing).await?? };
+        let is_confirmed = current.is_some();
         // A user's own change must not undo a reset that runs beside it.
-        let if_password = (current.is_some() || is_own).then_some(user.password);
-        let (users, name) = (Arc::clone(self), user.name);
+        Ok(NewPassword { hash, replaces: (is_confirmed || is_own).then_some(user.password), is_confirmed })
+    }
+
+    /// # Errors
+    /// `NoUser`; `UserChanged`.
+    pub(crate) async fn set_password(
+        self: &Arc<Self>,
+        name: &str,
+        new: NewPassword,
+    ) -> Result<User, BrokerError> {
+        let (users, name) = (Arc::clone(self), name.to_owned());
+        let change =
+            UserChange { password: Some(new.hash), if_password: new.replaces, ..UserChange::default() };
         let change = async move {
-            let user =
-                users.update(&name, UserChange { password, if_password, ..UserChange::default() }).await?;
-            users.authenticator.changed(&user, &new);
+            let user = users.update(&name, change).await?;
             if user.root {
                 users.forget_generated_password().await;
             }
-            Ok(())
+            Ok(user)
         };
         self.shards.change(change).await
     }
@@ -235,7 +267,8 @@ mod tests {
         let before = root.user("ann").await.unwrap();
         root.set_password("ann", "reset".into(), None).await.unwrap();
 
-        let own = broker.0.users.set_password(&ann, before, "own".into(), None).await;
+        let own = broker.0.users.prepare_password(&ann, before, &"own".into(), None).await.unwrap();
+        let own = broker.0.users.set_password("ann", own).await;
 
         assert!(matches!(own, Err(BrokerError::UserChanged(_))), "{own:?}");
     }
@@ -243,7 +276,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_waits_for_a_hash_ends_with_the_rights_of_its_caller() {
         let (broker, root, ann) = with_ann().await;
-        let mut creation = Box::pin(broker.0.users.create(&ann, admin("bob")));
+        let mut creation = Box::pin(broker.0.users.prepare(&ann, admin("bob")));
         assert!((&mut creation).now_or_never().is_none());
 
         root.set_grants("ann", Vec::new()).await.unwrap();

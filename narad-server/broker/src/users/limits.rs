@@ -24,7 +24,7 @@ impl Users {
     }
 
     /// Gives the quotas the limits that the metadata have now, and forgets deleted users and root's former password.
-    pub(super) async fn catch_up(&self) -> Result<(), MetaError> {
+    pub(crate) async fn catch_up(&self) -> Result<(), MetaError> {
         let mut followed = self.followed.lock().await;
         let users = self.meta.users().await?;
         let users: HashMap<_, _> = users.into_iter().map(|user| (Arc::clone(&user.name), user)).collect();

@@ -6,4 +6,7 @@ mod state;
 mod tokens;
 
 pub use self::{accounts::NewUser, tokens::NewToken};
-pub(crate) use self::{accounts::check_password, state::Users};
+pub(crate) use self::{
+    accounts::{NewPassword, check_password},
+    state::Users,
+};

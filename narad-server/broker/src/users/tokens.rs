@@ -11,8 +11,8 @@ use crate::BrokerError;
 
 /// The maximum number of tokens per user.
 const MAX_TOKENS: usize = 100;
-/// The shortest lifetime of a token.
-const SHORTEST: Duration = Duration::from_secs(1);
+/// The shortest lifetime of a token, in milliseconds.
+const SHORTEST_MS: i64 = 1000;
 /// The longest description of a token, in bytes.
 const MAX_DESCRIPTION: usize = 200;
 
@@ -26,58 +26,41 @@ pub struct NewToken {
 }
 
 impl Users {
-    /// Creates an API token for `user`. Returns the token, which cannot be read again, and its record. Tokens of the
-    /// user that have expired are removed.
-    ///
-    /// # Errors
-    /// `Invalid`; `NoUser`; `TooManyTokens`.
-    pub(crate) async fn create_token(
-        self: &Arc<Self>,
-        user: User,
-        new: NewToken,
-    ) -> Result<(Secret, Token), BrokerError> {
-        let (token, hash) = generate_token(&user.name);
-        let record = Token::new(hash, new.description.clone(), self.clock.unix_ms());
-        Ok((token, self.add_token(user, record, new).await?))
+    /// Makes an API token for the user `name`. Returns the token, and its record for [`add_token`](Self::add_token).
+    pub(crate) fn prepare_token(&self, name: &str, new: NewToken) -> (Secret, Token) {
+        let (token, hash) = generate_token(name);
+        (token, expiring(Token::new(hash, new.description, self.clock.unix_ms()), new.expires_in))
     }
 
-    /// Like [`create_token`](Self::create_token), for an access key. Returns its secret.
-    pub(crate) async fn create_access_key(
-        self: &Arc<Self>,
-        user: User,
-        new: NewToken,
-    ) -> Result<(Secret, Token), BrokerError> {
+    /// Like [`prepare_token`](Self::prepare_token), for an access key. Returns its secret.
+    pub(crate) fn prepare_access_key(&self, new: NewToken) -> (Secret, Token) {
         let master = self.access_key_secret.as_ref();
-        if master.is_none() {
-            tracing::warn!(
-                "NARAD_ACCESS_KEY_SECRET is not set, so the metadata and their backups give this access key away"
-            );
-        }
-        let (secret, record) = generate_access_key(master, new.description.clone(), self.clock.unix_ms());
-        Ok((secret, self.add_token(user, record, new).await?))
+        let (secret, record) = generate_access_key(master, new.description, self.clock.unix_ms());
+        (secret, expiring(record, new.expires_in))
     }
 
     pub(crate) async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, BrokerError> {
         Ok(self.authenticator.access_key(id, self.access_key_secret.as_ref()).await?)
     }
 
-    async fn add_token(
-        self: &Arc<Self>,
-        user: User,
-        mut record: Token,
-        new: NewToken,
-    ) -> Result<Token, BrokerError> {
-        if new.description.len() > MAX_DESCRIPTION {
-            let reason = format!("at most {MAX_DESCRIPTION} bytes, not {}", new.description.len());
+    /// Gives `user` a token or an access key. Tokens of the user that have expired are removed.
+    ///
+    /// # Errors
+    /// `Invalid`; `NoUser`; `TooManyTokens`.
+    pub(crate) async fn add_token(self: &Arc<Self>, user: User, record: Token) -> Result<(), BrokerError> {
+        if record.description.len() > MAX_DESCRIPTION {
+            let reason = format!("at most {MAX_DESCRIPTION} bytes, not {}", record.description.len());
             return Err(BrokerError::invalid("description", reason));
         }
-        if new.expires_in.is_some_and(|after| after < SHORTEST) {
+        if record.expires_at_ms.is_some_and(|end| end.saturating_sub(record.created_at_ms) < SHORTEST_MS) {
             return Err(BrokerError::invalid("expires_in_ms", "a token is valid for at least a second"));
         }
-        let now = record.created_at_ms;
-        record.expires_at_ms = new.expires_in.map(|after| now.saturating_add(duration::millis(after)));
-        self.change_tokens(user, TokenChange::Add(record.clone())).await?;
-        Ok(record)
+        if record.seed.is_some() && self.access_key_secret.is_none() {
+            tracing::warn!(
+                "NARAD_ACCESS_KEY_SECRET is not set, so the metadata and their backups give this access key away"
+            );
+        }
+        self.change_tokens(user, TokenChange::Add(record)).await
     }
 
     /// Deletes an API token. The next request that uses it is refused.
@@ -123,4 +106,9 @@ impl Users {
         };
         self.shards.change(change).await
     }
+}
+
+fn expiring(mut record: Token, after: Option<Duration>) -> Token {
+    record.expires_at_ms = after.map(|after| record.created_at_ms.saturating_add(duration::millis(after)));
+    record
 }

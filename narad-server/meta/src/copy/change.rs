@@ -148,9 +148,9 @@ impl From<Refusal> for MetaError {
 
 /// A topic or a user that travels as its name and its stored record, so that the layout is checked.
 #[derive(Debug)]
-pub(super) struct Recorded<T>(pub(super) T);
+pub struct Recorded<T>(pub T);
 
-pub(super) trait HasRecord: Sized {
+pub trait HasRecord: Sized {
     fn name(&self) -> &str;
     fn encode(&self) -> Result<Vec<u8>, MetaError>;
     fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError>;

@@ -4,7 +4,7 @@
 //! Only bytes cross: the leader's [`image`](crate::RedbMetaStore::image) goes to [`MetaCopy::load`], and a change goes
 //! through [`Leader::change`] to [`answer`](crate::RedbMetaStore::answer).
 
-mod change;
+pub(crate) mod change;
 mod image;
 mod store;
 

@@ -119,7 +119,7 @@ pub(crate) async fn forget(
     let shared = Arc::clone(shards);
     shards
         .change(async move {
-            let _held = if accepts_loss { Some(shared.hold_at_leader(Lock::NoReturns).await?) } else { None };
+            let _held = if accepts_loss { Some(shared.lock(Lock::NoReturns).await?) } else { None };
             forget_now(&shared, &node, accepts_loss).await
         })
         .await

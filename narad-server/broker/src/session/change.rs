@@ -1,0 +1,91 @@
+//! Runs the changes of a session: in this process for a single broker, and at the leader for a node of a cluster.
+//!
+//! The leader trusts a node about the login, and not about the rights: the node's copy of the users may be old. The audit
+//! record is written by the node that took the request, which also sees the changes that never reach the leader.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use narad_security::{audit::Change, internal::Login};
+
+use super::{
+    Session,
+    requests::{Answer, FromAnswer, Request},
+};
+use crate::{
+    BrokerError,
+    link::{change_refusal::ChangeRefusal, wire},
+    parts::Parts,
+    routing::{Sessions, TAKEOVER},
+};
+
+impl Session {
+    /// Makes a change, and records it in the audit log as `audit`.
+    pub(super) async fn change<T: FromAnswer>(
+        &self,
+        audit: Change,
+        request: Request,
+    ) -> Result<T, BrokerError> {
+        T::from_answer(self.submit_audited(audit, request).await?)
+    }
+
+    /// Like [`change`](Self::change), without a record.
+    pub(super) async fn submit<T: FromAnswer>(&self, request: Request) -> Result<T, BrokerError> {
+        T::from_answer(self.route(request).await?)
+    }
+
+    fn submit_audited(&self, audit: Change, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {
+        Box::pin(self.audited(audit, |session| async move { session.route(request).await }))
+    }
+
+    fn route(&self, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {
+        if !self.parts.shards.is_node() {
+            return self.run(request);
+        }
+        Box::pin(async move {
+            let login = Login::of(&self.caller);
+            if self.parts.shards.changes_beside_old_nodes().await? {
+                return run_as(&self.parts, login, request).await;
+            }
+            self.ask_leader(login, request).await
+        })
+    }
+
+    /// Returns the leader's answer, once this node shows the change too.
+    async fn ask_leader(&self, login: Login, request: Request) -> Result<Answer, BrokerError> {
+        let Parts { shards, topics, users, .. } = &*self.parts;
+        let (version, outcome) = shards.ask_leader(wire::write(&(login, &request))?).await?;
+        // Also before a refusal: a client that hears of an existing topic looks it up next.
+        let reached = shards.reach(version, TAKEOVER).await;
+        let answer = wire::read::<Result<Answer, ChangeRefusal>>(&outcome)??;
+        reached.map_err(|error| BrokerError::InDoubt(format!("the change is made, but {error}")))?;
+        // Counters, quotas and root's password file would follow by themselves, but only within a second.
+        match request {
+            Request::CreateTopic { name, .. } => _ = topics.get(&name).await,
+            Request::DeleteTopic(topic) => _ = topics.get(&topic.name).await,
+            Request::CreateUser(_)
+            | Request::SetLimits { .. }
+            | Request::SetPassword { .. }
+            | Request::DeleteUser(_) => _ = users.catch_up().await,
+            _ => {}
+        }
+        Ok(answer)
+    }
+}
+
+impl Sessions for Parts {
+    fn run(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, BrokerError>> {
+        Box::pin(async move {
+            let (login, request) = wire::read(&request)?;
+            wire::write(&run_as(&self, login, request).await.map_err(ChangeRefusal::from))
+        })
+    }
+}
+
+/// Runs a change with the rights that its caller has now.
+async fn run_as(parts: &Arc<Parts>, login: Login, request: Request) -> Result<Answer, BrokerError> {
+    let ended = || BrokerError::forbidden("your login has ended: its user, password or token is gone");
+    let caller = login.renew(&parts.users.authenticator).await?.ok_or_else(ended)?;
+    Session::new(Arc::clone(parts), caller, None).run(request).await
+}

@@ -1,0 +1,282 @@
+//! Each change of the metadata that a session can ask for: its arguments, its checks of rights, and its answer.
+//!
+//! In a cluster, requests and answers travel between nodes. So they have no password and no secret, only hashes.
+
+use futures_util::future::BoxFuture;
+use narad_core::identity::PartitionId;
+use narad_meta::{
+    Action, GivenSettings, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User,
+    internal::as_record,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Session, users::forbid_if};
+use crate::{
+    BrokerError,
+    cluster::{LocalPartition, PartitionMove},
+    link::wire,
+    node,
+    routing::TopicRef,
+    topics::{ChildOf, NewTopic, TopicEdit},
+    users::NewPassword,
+};
+
+/// A change. The public method that asks for it has its description.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Request {
+    CreateTopic {
+        name: String,
+        settings: GivenSettings,
+        schema: Option<String>,
+        /// The parent, and the delay in milliseconds.
+        parent: Option<(TopicRef, u64)>,
+        is_spread: bool,
+        table: TableChange,
+    },
+    UpdateTopic(TopicRef, #[serde(with = "Edit")] TopicEdit),
+    UpdateTable(TopicRef, TableChange, #[serde(with = "Edit")] TopicEdit),
+    RemoveSchema(TopicRef),
+    DeleteTopic(TopicRef),
+    AcceptLoss(TopicRef),
+    Attach {
+        parent: TopicRef,
+        child: TopicRef,
+        delay_ms: u64,
+    },
+    Detach {
+        parent: String,
+        child: String,
+    },
+    CreateGroup {
+        topic: String,
+        name: String,
+        start: GroupStart,
+    },
+    DeleteGroup {
+        topic: String,
+        name: String,
+    },
+    Purge {
+        topic: String,
+        group: Option<String>,
+    },
+    CreateUser(#[serde(with = "as_record")] User),
+    SetLimits {
+        user: String,
+        limits: GivenUserLimits,
+    },
+    SetGrants {
+        user: String,
+        grants: Vec<Grant>,
+    },
+    SetPassword {
+        user: String,
+        password: NewPassword,
+    },
+    DeleteUser(String),
+    AddToken {
+        user: String,
+        record: Token,
+    },
+    DeleteToken {
+        user: String,
+        id: String,
+    },
+    DeleteAccessKey {
+        user: String,
+        id: String,
+    },
+    Move {
+        topic: String,
+        partition: PartitionId,
+        shard: u32,
+    },
+    MoveLocal {
+        topic: String,
+        partition: PartitionId,
+        node: String,
+    },
+    AbortMove {
+        topic: String,
+        partition: PartitionId,
+        target: Option<String>,
+    },
+    Spread(Option<String>),
+    Forget {
+        node: String,
+        accept_loss: bool,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "TopicEdit")]
+struct Edit {
+    settings: GivenSettings,
+    schema: Option<String>,
+    schema_base_version: Option<u32>,
+}
+
+impl Session {
+    /// Checks that the caller may make a change, and makes it.
+    pub(super) fn run(&self, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {
+        Box::pin(async move {
+            let (caller, parts) = (&self.caller, &self.parts);
+            let (topics, users, shards) = (&parts.topics, &parts.users, &parts.shards);
+            Ok(match request {
+                Request::CreateTopic { name, settings, schema, parent, is_spread, table } => {
+                    self.check(Action::Create, &name)?;
+                    let mut new = NewTopic { name, settings, schema, parent: None };
+                    if let Some((parent, delay_ms)) = parent {
+                        new.parent =
+                            Some(ChildOf { parent: self.still_owned(&parent).await?.record(), delay_ms });
+                    }
+                    topics.create(caller, new, is_spread, &table).await?.into()
+                }
+                Request::UpdateTopic(topic, edit) => {
+                    let entry = self.still_owned(&topic).await?;
+                    topics.update(caller, &entry.topic, &TableChange::default(), edit).await?.into()
+                }
+                Request::UpdateTable(topic, table, edit) => {
+                    let entry = self.still_owned(&topic).await?;
+                    topics.update_table(caller, &entry.topic, table, edit).await?.into()
+                }
+                Request::RemoveSchema(topic) => {
+                    topics.remove_schema(&self.still_owned(&topic).await?.topic).await?.into()
+                }
+                Request::DeleteTopic(topic) => topics.delete(self.still_owned(&topic).await?).await?.into(),
+                Request::AcceptLoss(topic) => {
+                    topics.accept_loss(self.still_owned(&topic).await?).await?.into()
+                }
+                Request::Attach { parent, child, delay_ms } => {
+                    let parent = self.still_owned(&parent).await?;
+                    topics.attach(parent, self.still_owned(&child).await?, delay_ms).await?.into()
+                }
+                Request::Detach { parent, child } => {
+                    // If the child does not exist, only the owner of the parent is told so.
+                    let own_child = self.owned(&child).await.ok();
+                    let parent = match own_child {
+                        Some(_) => topics.get(&parent).await?,
+                        None => self.owned(&parent).await?,
+                    };
+                    topics.detach(&parent, &child, own_child.map(|child| child.topic.id)).await?.into()
+                }
+                Request::CreateGroup { topic, name, start } => {
+                    self.check(Action::Consume, &topic)?;
+                    topics.create_group(&topics.get(&topic).await?, &name, start).await?.into()
+                }
+                Request::DeleteGroup { topic, name } => {
+                    self.check(Action::Consume, &topic)?;
+                    topics.delete_group(&topic, &name).await?.into()
+                }
+                Request::Purge { topic, group } => {
+                    self.check(Action::Consume, &topic)?;
+                    parts.messages.purge(&topic, group.as_deref()).await?.into()
+                }
+                Request::CreateUser(user) => {
+                    self.check_admin()?;
+                    self.check_may_give(&user.grants)?;
+                    users.create(user).await?.into()
+                }
+                Request::SetLimits { user, limits } => {
+                    self.check_admin()?;
+                    if limits == GivenUserLimits::default() {
+                        return Err(BrokerError::invalid("body", "nothing to change"));
+                    }
+                    forbid_if(users.get(&user).await?.root, "root has no limits")?;
+                    users.set_limits(&user, limits).await?.into()
+                }
+                Request::SetGrants { user, grants } => {
+                    self.check_admin()?;
+                    forbid_if(caller.is(&user), "you cannot change your own grants")?;
+                    self.check_may_give(&grants)?;
+                    forbid_if(users.get(&user).await?.root, "root needs no grants")?;
+                    users.set_grants(&user, grants).await?.into()
+                }
+                Request::SetPassword { user, password } => {
+                    self.password_owner(&user, password.is_confirmed).await?;
+                    users.set_password(&user, password).await?.into()
+                }
+                Request::DeleteUser(user) => {
+                    self.check_admin()?;
+                    forbid_if(caller.is(&user), "you cannot delete yourself")?;
+                    forbid_if(users.get(&user).await?.root, "root cannot be deleted")?;
+                    users.delete(&user).await?.into()
+                }
+                Request::AddToken { user, record } => {
+                    let user = self.token_owner(&user).await?;
+                    self.check_may_let_in(&user)?;
+                    users.add_token(user, record).await?.into()
+                }
+                Request::DeleteToken { user, id } => {
+                    users.delete_token(self.token_owner(&user).await?, &id).await?.into()
+                }
+                Request::DeleteAccessKey { user, id } => {
+                    users.delete_access_key(self.token_owner(&user).await?, &id).await?.into()
+                }
+                Request::Move { topic, partition, shard } => {
+                    self.check_admin()?;
+                    node::order_move(shards, &topic, partition, shard).await?.into()
+                }
+                Request::MoveLocal { topic, partition, node } => {
+                    self.check_admin()?;
+                    node::order_move_to_node(shards, &topic, partition, &node).await?.into()
+                }
+                Request::AbortMove { topic, partition, target } => {
+                    self.check_admin()?;
+                    node::abort_move(shards, &topic, partition, target.as_deref()).await?.into()
+                }
+                Request::Spread(topic) => {
+                    self.check_admin()?;
+                    node::spread(shards, topic.as_deref()).await?.into()
+                }
+                Request::Forget { node, accept_loss } => {
+                    self.check_admin()?;
+                    node::forget(shards, node, accept_loss).await?.into()
+                }
+            })
+        })
+    }
+}
+
+/// Defines [`Answer`], and converts each kind of result to it and back.
+macro_rules! answers {
+    ($($(#[$attribute:meta])? $variant:ident($type:ty)),*) => {
+        /// The result of a [`Request`].
+        #[derive(Serialize, Deserialize)]
+        #[allow(clippy::large_enum_variant, reason = "changes are rare")]
+        pub(super) enum Answer {
+            $($(#[$attribute])? $variant($type),)*
+        }
+
+        $(impl From<$type> for Answer {
+            fn from(result: $type) -> Self {
+                Self::$variant(result)
+            }
+        }
+
+        impl FromAnswer for $type {
+            fn from_answer(answer: Answer) -> Result<Self, BrokerError> {
+                match answer {
+                    Answer::$variant(result) => Ok(result),
+                    _ => Err(wire::unreadable("the answer does not fit the change")),
+                }
+            }
+        })*
+    };
+}
+
+/// What a [`Request`] can return.
+pub(super) trait FromAnswer: Sized + Send + 'static {
+    fn from_answer(answer: Answer) -> Result<Self, BrokerError>;
+}
+
+answers! {
+    Done(()),
+    #[serde(with = "as_record")]
+    Topic(Topic),
+    #[serde(with = "as_record")]
+    User(User),
+    Group((Group, bool)),
+    Move(PartitionMove),
+    Lost(Vec<LocalPartition>)
+}
