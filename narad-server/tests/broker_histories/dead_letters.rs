@@ -113,10 +113,15 @@ impl History {
         for letter in self.model.topic(DEAD).records.values_mut() {
             letter.can_return &= !of(letter.died_in());
         }
-        // After a crash, the model does not know which messages are on their way to the dead letters.
+        self.allow_unseen_dead_letters(|_| true);
+    }
+
+    /// Call it before the model forgets the claims to some messages of `orders`. After a crash, it does not know which
+    /// of them are on their way to the dead letters.
+    pub(crate) fn allow_unseen_dead_letters(&mut self, at: impl Fn(Place) -> bool) {
         let orders = &self.model.topics[ORDERS];
-        let ids: Vec<Id> =
-            orders.records.values().map(|stored| stored.id).filter(|_| orders.has_crashed).collect();
+        let forgotten = orders.records.iter().filter(|(place, _)| orders.has_crashed && at(**place));
+        let ids: Vec<Id> = forgotten.map(|(_, stored)| stored.id).collect();
         self.model.topic(DEAD).may_come.extend(ids);
     }
 }

@@ -288,6 +288,7 @@ impl History {
     fn forget_from(&mut self, partition: u32, offset: u64) {
         let is_lost = |place: Place| place.partition == partition && place.offset >= offset;
         self.model.give_up_copies(is_lost);
+        self.allow_unseen_dead_letters(is_lost);
         let orders = self.model.topic(ORDERS);
         orders.was_asked = false;
         orders.groups.values_mut().for_each(|group| group.claims.retain(|place, _| !is_lost(*place)));
