@@ -99,6 +99,7 @@ groups:
         expr: >-
           narad_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
           or narad_sqs_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          or narad_cluster_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -134,7 +135,8 @@ groups:
         expr: narad_cluster_etcd_away_seconds > 60
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gets no answer from etcd, and can take no shard over"
+          summary: "{{ $labels.instance }} cannot reach etcd or write to it, and can take no shard over"
+          description: "/readyz has the reason."
       - alert: NaradLeaderAway
         expr: narad_cluster_metadata_age_seconds > 60
         labels: {severity: critical}

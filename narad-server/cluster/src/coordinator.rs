@@ -56,4 +56,10 @@ pub trait Coordinator: Send + Sync + 'static {
     /// Makes all `writes` at once, if each key in `unchanged` still has the given revision. 0 stands for a key that is
     /// absent. Returns false if one has not. After an error, they may be made or not.
     async fn write(&self, unchanged: Vec<(String, i64)>, writes: Vec<Write>) -> Result<bool, String>;
+
+    /// Returns the reason if this node may not read the keys, for example because its password is wrong. A node asks when
+    /// `list` fails at its start. With a reason it ends, and otherwise it waits.
+    async fn why_denied(&self) -> Option<String> {
+        None
+    }
 }

@@ -58,8 +58,12 @@ pub struct Http2 {
     connections: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Connection>>>>,
 }
 
+#[derive(Clone)]
 struct Access {
+    /// What this node shows to others, and wants to see.
     token: Option<HeaderValue>,
+    /// What callers may show instead.
+    other_token: Option<HeaderValue>,
     tls: Option<TlsFiles>,
     addresses: Addresses,
 }
@@ -79,18 +83,13 @@ impl Http2 {
         if let Some(Err(reason)) = tls.as_ref().map(TlsFiles::acceptor) {
             return Err(Error::Setting { key: "cluster.tls_cert_file", reason });
         }
-        // A secret can have bytes that a header cannot.
-        let hex = |secret: &Secret| {
-            Sha256::digest(secret.expose()).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>()
-        };
-        let token =
-            secret.and_then(|secret| HeaderValue::try_from(format!("Bearer {}", hex(secret).concat())).ok());
+        let token = secret.and_then(token_of);
         if token.is_none() && tls.is_none() {
             return Err(Error::Setting { key: "NARAD_CLUSTER_SECRET", reason: "is not set".to_owned() });
         }
         Ok(Self {
             listener,
-            access: Arc::new(Access { token, tls, addresses: Addresses::default() }),
+            access: Arc::new(Access { token, other_token: None, tls, addresses: Addresses::default() }),
             connections: Mutex::default(),
         })
     }
@@ -115,6 +114,18 @@ impl Http2 {
             outcome.clone().map_or_else(|error| Connection::Failed(Instant::now(), error), Connection::Open);
         outcome
     }
+}
+
+/// Returns `network`, which now also lets callers with `secret` in. It still shows only its own.
+pub fn with_other_secret(mut network: Http2, secret: &Secret) -> Http2 {
+    Arc::make_mut(&mut network.access).other_token = token_of(secret);
+    network
+}
+
+/// Returns the header that shows `secret`. It has a digest, because a secret can have bytes that a header cannot.
+fn token_of(secret: &Secret) -> Option<HeaderValue> {
+    let hex: Vec<_> = Sha256::digest(secret.expose()).iter().map(|byte| format!("{byte:02x}")).collect();
+    HeaderValue::try_from(format!("Bearer {}", hex.concat())).ok()
 }
 
 #[async_trait]
@@ -222,9 +233,10 @@ impl Access {
         host: ShardHost,
     ) -> Result<Response<Full<Bytes>>, Infallible> {
         // Digests are compared, so that the time of the comparison tells nothing.
-        let digest = |token: Option<&HeaderValue>| token.map(|token| Sha256::digest(token.as_bytes()));
+        let digest = |token: &HeaderValue| Sha256::digest(token.as_bytes());
+        let shown = request.headers().get(AUTHORIZATION).map(digest);
         let is_let_in = self.token.is_none()
-            || digest(request.headers().get(AUTHORIZATION)) == digest(self.token.as_ref());
+            || self.token.iter().chain(&self.other_token).any(|token| Some(digest(token)) == shown);
         let mut response = Response::new(Full::default());
         if !is_let_in {
             *response.status_mut() = StatusCode::UNAUTHORIZED;

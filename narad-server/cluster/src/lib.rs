@@ -15,6 +15,7 @@
 //! | `checkup` | finds out what this node misses, for `fitness` |
 //! | `meter` | measures the load of each shard, for `plan` |
 //! | `lease` | keeps this node's lease alive, which proves its ownership |
+//! | `writes` | writes to etcd, and notices when it refuses |
 //! | `missing` | keeps other nodes in the view while etcd has lost their keys |
 //! | `local` | the shards that lie on the disks of the members |
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
@@ -41,6 +42,7 @@ mod supervise;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod tls;
+mod writes;
 
 pub use self::{
     coordinator::{Coordinator, Entry, Listing, Write},
@@ -52,3 +54,9 @@ pub use self::{
     shared::{Options, Services},
     tls::TlsFiles,
 };
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{etcd::with_login, http2::with_other_secret, tls::publish_expiry};
+}

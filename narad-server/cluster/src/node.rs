@@ -10,7 +10,7 @@ use narad_broker::{
     Broker, BrokerError, ShardHost,
     cluster::{Cluster, Member},
 };
-use narad_bucket::{BucketDisk, internal::SLOW_LOOK_UP, last_owner, shards};
+use narad_bucket::{BucketDisk, last_owner, shards};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout, timeout_at},
@@ -29,8 +29,8 @@ use crate::{
 const GIVING_UP: Duration = Duration::from_secs(5);
 /// How long a node without shards still answers other nodes.
 const LAST_CALLS: Duration = Duration::from_millis(250);
-/// How long the leader's name servers may take to find this node.
-const LOOK_UP: Duration = Duration::from_secs(60);
+/// For how many leases a new node waits until the leader can look its name up.
+const LOOK_UP_LEASES: u32 = 24;
 
 /// A node of a cluster. Dropping it is like a crash: call [`leave`](Self::leave) first.
 pub struct Node {
@@ -111,15 +111,7 @@ impl Node {
         if let Some(error) = unserved.into_iter().next() {
             return Err(error.into());
         }
-        let mut unreachable = host.why_unreachable().await;
-        // The leader's answer is only a text.
-        let until = Instant::now() + LOOK_UP;
-        while let Some(why) = unreachable.take_if(|why| why.contains(SLOW_LOOK_UP) && Instant::now() < until)
-        {
-            on_wait(format!("the leader {why}"));
-            unreachable = host.why_unreachable().await;
-        }
-        if let Some(why) = unreachable
+        if let Some(why) = self.why_unreachable(host, on_wait).await?
             // Without its key in etcd, no node can be called.
             && self.shared.state.borrow().members.contains_key(self.shared.name())
         {
@@ -138,6 +130,35 @@ impl Node {
             |state: &Arc<State>| state.members.get(name).is_some_and(|own| own.value.phase == Phase::Ready);
         _ = timeout(self.shared.lease.beat(), state.wait_for(is_known)).await;
         Ok(())
+    }
+
+    /// Returns why the leader cannot call this node. Waits while the node's name is unknown there, as a new one often is.
+    async fn why_unreachable(
+        &self,
+        host: &ShardHost,
+        mut on_wait: impl FnMut(String),
+    ) -> Result<Option<String>, Error> {
+        // The leader's answer is only a text. The second one is that of 6e924cd7.
+        let is_about_name =
+            |why: &str| why.contains("cannot look up") || why.contains("failed to lookup address");
+        let until = Instant::now() + self.shared.options.lease * LOOK_UP_LEASES;
+        loop {
+            let why = match host.why_unreachable().await {
+                Some(why) if is_about_name(&why) => {
+                    format!("the leader does not find this node's name: {why}")
+                }
+                other => return Ok(other),
+            };
+            if Instant::now() >= until {
+                let reason =
+                    format!("{why}. Advertise an IP address, or a name that exists before the node is ready");
+                return Err(Error::Setting { key: "cluster.advertise", reason });
+            }
+            on_wait(why);
+            if let Ok(error) = timeout(self.shared.lease.beat(), self.failed()).await {
+                return Err(error);
+            }
+        }
     }
 
     /// Waits until the node cannot go on.
@@ -223,6 +244,9 @@ async fn check(shared: &Shared, on_wait: &mut impl FnMut(String)) -> Result<(), 
                 }
             }
             Err(why) if said.is_none_or(|said: Instant| said.elapsed() > options.lease * 2) => {
+                if let Some(reason) = shared.services.coordinator.why_denied().await {
+                    return Err(Error::Setting { key: "cluster.etcd_user", reason });
+                }
                 said = Some(Instant::now());
                 on_wait(format!("etcd: {why}"));
             }

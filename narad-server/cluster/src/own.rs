@@ -254,7 +254,7 @@ impl Ownership {
                 None if *shared.phase.borrow() == Phase::Leaving => Write::Delete(owner_key(shard)),
                 None => return Err("no other node takes it".to_owned()),
             };
-            if shared.services.coordinator.write(unchanged, vec![write]).await? {
+            if shared.write(unchanged, vec![write]).await? {
                 return Ok(next.map(|(next, _)| next.clone()));
             }
         }

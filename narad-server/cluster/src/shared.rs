@@ -35,6 +35,7 @@ use crate::{
     lease::{Lease, Stamp},
     missing::Missing,
     state::{PROTOCOL, Phase, Record, State, drain_key, place_key},
+    writes::{MOST_WRITES, Writes},
 };
 
 /// What a node works with. Tests simulate each of them.
@@ -103,6 +104,7 @@ pub(crate) struct Shared {
     pub(crate) state: watch::Sender<Arc<State>>,
     pub(crate) phase: watch::Sender<Phase>,
     pub(crate) lease: Lease,
+    pub(crate) writes: Writes,
     /// The highest number of shards that this node has heard of. Its own setting counts only once it is let in.
     pub(crate) shards: AtomicU32,
     pub(crate) serving: Mutex<BTreeMap<u32, Serving>>,
@@ -135,6 +137,7 @@ impl Shared {
             state: watch::Sender::default(),
             phase: watch::Sender::default(),
             lease: Lease::new(options.lease),
+            writes: Writes::default(),
             shards: 0.into(),
             serving: Mutex::default(),
             local_shards: Mutex::default(),
@@ -278,7 +281,7 @@ impl Shared {
         out.add(
             metric_names::CLUSTER_ETCD_AWAY,
             &none,
-            self.lease.trouble().map(|(time, _)| time).unwrap_or_default(),
+            self.lease.trouble().or_else(|| self.refusal()).map(|(time, _)| time).unwrap_or_default(),
         );
     }
 }
@@ -330,7 +333,10 @@ impl Cluster for Shared {
         let etcd = self
             .lease
             .trouble()
-            .map(|(time, why)| format!("etcd: no answer for {} s: {why}", time.as_secs()));
+            .map(|(time, why)| format!("etcd: no answer for {} s: {why}", time.as_secs()))
+            .or_else(|| {
+                self.refusal().map(|(time, why)| format!("etcd: no write for {} s: {why}", time.as_secs()))
+            });
         let view = Arc::clone(&self.view.borrow());
         let of_shard = |shard: u32| {
             let is_served = self.serving.lock().contains_key(&shard);
@@ -379,7 +385,7 @@ impl Cluster for Shared {
             Order::Drain(node) => {
                 let places = state.places.iter().filter(|(_, chosen)| **chosen == node);
                 let forgotten = places.map(|(&shard, _)| Write::Delete(place_key(shard)));
-                forgotten.chain([Write::Put(drain_key(&node), String::new(), 0)]).collect()
+                [Write::Put(drain_key(&node), String::new(), 0)].into_iter().chain(forgotten).collect()
             }
             Order::CancelDrain(node) => vec![Write::Delete(drain_key(&node))],
             Order::Place { shard, node } => {
@@ -387,7 +393,9 @@ impl Cluster for Shared {
                 vec![Write::Put(place_key(shard), node, lease)]
             }
         };
-        self.services.coordinator.write(Vec::new(), writes).await.map_err(|why| format!("etcd: {why}"))?;
+        for part in writes.chunks(MOST_WRITES) {
+            self.write(Vec::new(), part.to_vec()).await.map_err(|why| format!("etcd: {why}"))?;
+        }
         // The next request to this node should see the order.
         _ = self.refresh().await;
         Ok(())

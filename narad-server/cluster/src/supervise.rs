@@ -21,10 +21,8 @@ use crate::{
     plan,
     shared::Shared,
     state::{BUCKET, BUCKET_ID, Phase, Report, SHARDS, State, member_key, owner_key, report_key},
+    writes::MOST_WRITES,
 };
-
-/// How many owners one transaction names. etcd takes 128 operations by default.
-const MOST_WRITES: usize = 100;
 
 pub(crate) struct Supervisor {
     shared: Arc<Shared>,
@@ -66,6 +64,7 @@ impl Supervisor {
             if is_leaving && self.owned.is_empty() && !round.as_deref().is_ok_and(is_owner) {
                 return;
             }
+            shared.probe_writes().await;
             let changed = async {
                 if !matches!(&round, Ok(state) if shared.services.coordinator.changed(state.revision).await.is_ok())
                 {
@@ -100,7 +99,10 @@ impl Supervisor {
                 let Some(wish) = self.owned.get(&shard).filter(|wish| wish.borrow().is_none()) else {
                     continue;
                 };
-                wish.send_replace(Some(GiveAway { to: next.map(str::to_owned) }));
+                // Otherwise the shard would close, get no next owner, and open again.
+                if self.shared.refusal().is_none() {
+                    wish.send_replace(Some(GiveAway { to: next.map(str::to_owned) }));
+                }
             }
             self.measure(&state).await;
             self.report(&state).await;
@@ -147,7 +149,7 @@ impl Supervisor {
             }
         }
         if !writes.is_empty() {
-            _ = self.shared.services.coordinator.write(unchanged, writes).await;
+            _ = self.shared.write(unchanged, writes).await;
         }
     }
 
@@ -205,7 +207,7 @@ impl Supervisor {
         if writes.is_empty() {
             return Ok(true);
         }
-        shared.services.coordinator.write(unchanged, writes).await.map(|_| false)
+        shared.write(unchanged, writes).await.map(|_| false)
     }
 
     /// Begins to own the shards that etcd gives to this node, and removes the copies of those that others have.
@@ -244,12 +246,7 @@ impl Supervisor {
                 continue;
             }
             let unchanged = vec![state.owner_unchanged(shard), state.member_unchanged(name)];
-            if shared
-                .services
-                .coordinator
-                .write(unchanged, vec![Write::Put(owner_key(shard), name.to_owned(), lease)])
-                .await?
-            {
+            if shared.write(unchanged, vec![Write::Put(owner_key(shard), name.to_owned(), lease)]).await? {
                 self.claimed.insert(shard);
             }
         }

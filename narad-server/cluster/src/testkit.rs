@@ -2,7 +2,7 @@
 //! cut off.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     future::pending,
     sync::Arc,
     time::Duration,
@@ -47,6 +47,7 @@ struct Keys {
     /// How many of the next writes are made without an answer.
     lost_answers: u32,
     keeps_leases: bool,
+    is_full: bool,
 }
 
 /// An etcd in memory. A clone is another handle to it, with the same cable.
@@ -69,6 +70,11 @@ impl SimEtcd {
     /// Stops the server, or lets it go on. Its leases run out meanwhile, as those of a frozen etcd do.
     pub fn set_frozen(&self, is_frozen: bool) {
         self.server.set_cut(is_frozen);
+    }
+
+    /// Refuses all puts, like an etcd at its quota, or takes them again.
+    pub fn set_full(&self, is_full: bool) {
+        self.keys.lock().is_full = is_full;
     }
 
     /// Forgets everything, like an etcd that has lost its disks.
@@ -161,6 +167,12 @@ impl Coordinator for SimEtcd {
 
     async fn write(&self, unchanged: Vec<(String, i64)>, writes: Vec<Write>) -> Result<bool, String> {
         let write = |keys: &mut Keys| {
+            if unchanged.len().max(writes.len()) > 128 {
+                return Err("too many operations in txn request".to_owned());
+            }
+            if keys.is_full && writes.iter().any(|write| matches!(write, Write::Put(..))) {
+                return Err("database space exceeded".to_owned());
+            }
             if unchanged
                 .iter()
                 .any(|(key, revision)| keys.entries.get(key).map_or(0, |entry| entry.revision) != *revision)
@@ -200,6 +212,7 @@ type Listener = (ShardHost, Cable, watch::Receiver<()>);
 pub struct SimNetwork {
     listeners: Arc<Mutex<HashMap<String, Listener>>>,
     calls: Arc<Mutex<u64>>,
+    unknown: Arc<Mutex<HashSet<String>>>,
     addr: String,
     /// Connects this handle.
     pub cable: Cable,
@@ -212,6 +225,12 @@ impl SimNetwork {
         Self { addr: addr.to_owned(), cable: Cable::default(), ..self.clone() }
     }
 
+    /// Lets each look-up of `addr` fail, or work again.
+    pub fn set_unknown(&self, addr: &str, is_unknown: bool) {
+        let mut unknown = self.unknown.lock();
+        _ = if is_unknown { unknown.insert(addr.to_owned()) } else { unknown.remove(addr) };
+    }
+
     /// Returns how many calls all nodes have made.
     pub fn calls(&self) -> u64 {
         *self.calls.lock()
@@ -222,6 +241,9 @@ impl SimNetwork {
 impl Network for SimNetwork {
     async fn call(&self, addr: &str, request: Bytes) -> Result<Bytes, NetworkError> {
         *self.calls.lock() += 1;
+        if self.unknown.lock().contains(addr) {
+            return Err(NetworkError::NotSent(format!("cannot look up {addr}: Name or service not known")));
+        }
         self.cable.whole().await;
         let listener =
             self.listeners.lock().get(addr).cloned().filter(|(.., alive)| alive.has_changed().is_ok());

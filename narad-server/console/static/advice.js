@@ -7,6 +7,7 @@ import { h } from "./dom.js"
 const ADVICE = [
   [/^produce log: /, "The broker accepts no messages while this lasts. Look at the disk and its free space. It goes on by itself."],
   [/^bucket: /, "New messages wait, and are refused after 10 seconds. Check the network to the object store. The broker goes on by itself."],
+  [/^etcd: no write/, "Messages go on, but no shard can change its node. Free space in etcd and disarm its alarm, or let the role of the nodes write."],
   [/^etcd: /, "Messages go on, but no node can take the shards of another over. Check etcd and the network to it."],
   [/^metadata: this node goes on/, "This node does not reach the leader. Topics and users cannot be changed here until it does."],
   [/^shard \d+: /, "The partitions of this shard wait for an owner, normally for a few seconds. If it lasts, repair what the text names."],

@@ -6,6 +6,8 @@ use narad_broker::front_end::Address;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::settings::MASK;
+
 /// The cluster that this broker is a node of.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -13,6 +15,8 @@ use serde::{Deserialize, Serialize};
 pub struct Cluster {
     /// The URLs of the etcd servers, separated by commas. Without them, this is a single broker.
     pub etcd: Option<String>,
+    /// The user that logs in at etcd, with `NARAD_CLUSTER_ETCD_PASSWORD`.
+    pub etcd_user: Option<String>,
     /// Where clients reach the API of this node, such as `http://10.0.1.7:7942`. Other nodes use the same host.
     pub advertise: Option<String>,
     /// The listener for other nodes.
@@ -33,7 +37,17 @@ impl Default for Cluster {
     fn default() -> Self {
         let (etcd, advertise, tls_cert_file, tls_key_file, tls_ca_file) = Default::default();
         let (addr, name) = (Address::any_interface(7943), "narad".to_owned());
-        Self { etcd, advertise, addr, shards: 6, name, tls_cert_file, tls_key_file, tls_ca_file }
+        Self {
+            etcd,
+            etcd_user: None,
+            advertise,
+            addr,
+            shards: 6,
+            name,
+            tls_cert_file,
+            tls_key_file,
+            tls_ca_file,
+        }
     }
 }
 
@@ -50,4 +64,12 @@ pub(super) fn host_of(url: &str) -> Option<String> {
     url.host()
         .filter(|host| !host.is_empty() && matches!(url.scheme_str(), Some("http" | "https")))
         .map(str::to_owned)
+}
+
+/// Returns `urls` with a mask for each login in them. The URLs may be malformed, and a password may have a comma.
+pub(crate) fn without_logins(urls: &str) -> String {
+    let masked = |part: &str| {
+        part.rsplit_once('@').map_or_else(|| part.to_owned(), |(_, rest)| format!("{MASK}@{rest}"))
+    };
+    urls.split("://").map(masked).collect::<Vec<_>>().join("://")
 }

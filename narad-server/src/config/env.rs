@@ -14,18 +14,25 @@ pub(super) const ADMIN_PASSWORD: &str = "NARAD_ADMIN_PASSWORD";
 /// The variable with the secret that the nodes of a cluster share.
 pub(super) const CLUSTER_SECRET: &str = "NARAD_CLUSTER_SECRET";
 
+/// The variable with a secret that a node accepts too, while the cluster changes its secret.
+pub(super) const CLUSTER_OTHER_SECRET: &str = "NARAD_CLUSTER_OTHER_SECRET";
+
+/// The variable with the password of `cluster.etcd_user`.
+pub(super) const ETCD_PASSWORD: &str = "NARAD_CLUSTER_ETCD_PASSWORD";
+
 /// The variable with the secret from which those of access keys are made.
 pub(super) const ACCESS_KEY_SECRET: &str = "NARAD_ACCESS_KEY_SECRET";
 
+/// The variables with secrets. No layer holds their values.
+pub(super) const SECRETS: [&str; 5] =
+    [ADMIN_PASSWORD, CLUSTER_SECRET, CLUSTER_OTHER_SECRET, ETCD_PASSWORD, ACCESS_KEY_SECRET];
+
 /// Variables that belong to other programs of this project or to plugins.
-const NOT_SETTINGS: [&str; 12] = [
-    ACCESS_KEY_SECRET,
+const NOT_SETTINGS: [&str; 9] = [
     "NARAD_ADDR",
-    ADMIN_PASSWORD,
     "NARAD_AEAD_KEYS",
     "NARAD_CA_FILE",
     "NARAD_CLIENT_CERT",
-    CLUSTER_SECRET,
     "NARAD_CONTEXT",
     "NARAD_NEW_PASSWORD",
     "NARAD_PASS",
@@ -59,7 +66,7 @@ pub(super) fn layer(
 
     let (mut layer, mut strangers) = (Layer::new(), Vec::new());
     for (name, text) in variables {
-        if !name.starts_with("NARAD_") || NOT_SETTINGS.contains(&name.as_str()) {
+        if !name.starts_with("NARAD_") || SECRETS.iter().chain(&NOT_SETTINGS).any(|other| *other == name) {
             continue;
         }
         match by_variable.iter().find(|(variable, ..)| *variable == name) {

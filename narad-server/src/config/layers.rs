@@ -71,8 +71,6 @@ pub(crate) fn read_with(
             .find(|secret| !secret.is_empty())
             .map(|secret| Secret::from(secret.to_vec()))
     };
-    let (admin_password, cluster_secret) = (secret(env::ADMIN_PASSWORD), secret(env::CLUSTER_SECRET));
-    let access_key_secret = secret(env::ACCESS_KEY_SECRET);
 
     let mut errors = Vec::new();
     let mut told = if overrides.dev { dev_defaults(home) } else { Layer::new() };
@@ -82,7 +80,7 @@ pub(crate) fn read_with(
             Err(error) => errors.push(error),
         }
     }
-    let (variables, mut strangers) = env::layer(ours, front_ends, &mut errors);
+    let (variables, mut strangers) = env::layer(ours.iter().cloned(), front_ends, &mut errors);
     strangers.append(&mut not_yet);
     told.extend(variables);
     told.extend(flags(overrides, &mut errors));
@@ -99,16 +97,17 @@ pub(crate) fn read_with(
             .front_ends
             .insert(section.name.to_owned(), (section.read)(&part(&|key| section.has(key)), &mut errors));
     }
-    config.access_key_secret = access_key_secret;
     config.dev = overrides.dev;
     (config.take_over, config.standby) = (overrides.take_over, overrides.standby);
-    (config.admin_password, config.cluster_secret) = (admin_password, cluster_secret);
+    config.admin_password = secret(env::ADMIN_PASSWORD);
+    config.cluster_secret = secret(env::CLUSTER_SECRET);
+    config.cluster_other_secret = secret(env::CLUSTER_OTHER_SECRET);
+    config.etcd_password = secret(env::ETCD_PASSWORD);
+    config.access_key_secret = secret(env::ACCESS_KEY_SECRET);
     let source = |key: &str| match told.get(key) {
         Some((_, from)) => from.clone(),
         // Secrets are not stored in any layer.
-        None if [env::ADMIN_PASSWORD, env::CLUSTER_SECRET, env::ACCESS_KEY_SECRET].contains(&key) => {
-            Source::Environment(key.to_owned())
-        }
+        None if env::SECRETS.contains(&key) => Source::Environment(key.to_owned()),
         None => Source::Default,
     };
     let out_of_bounds = validate::check(&config, &unusable, &source).into_iter();
@@ -120,12 +119,7 @@ pub(crate) fn read_with(
     }));
     ConfigErrors::unless_none(errors)?;
     let sources = told.into_iter().map(|(key, (_, from))| (key, from)).collect();
-    let secrets = [
-        (env::ADMIN_PASSWORD, &config.admin_password),
-        (env::CLUSTER_SECRET, &config.cluster_secret),
-        (env::ACCESS_KEY_SECRET, &config.access_key_secret),
-    ];
-    let secrets = secrets.into_iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| name).collect();
+    let secrets = env::SECRETS.into_iter().filter(|name| secret(name).is_some()).collect();
     Ok(Settings { config, strangers, keys: keys::all(front_ends).into_keys().collect(), sources, secrets })
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{Config, Source};
+use super::{Config, Source, cluster::without_logins};
 
 /// Replaces a secret in the output.
-const MASK: &str = "********";
+pub(super) const MASK: &str = "********";
 
 /// The settings of a process.
 #[derive(Debug, Clone)]
@@ -40,8 +40,10 @@ pub struct Setting {
 impl Settings {
     /// Returns all settings sorted by key, followed by the secrets that are set.
     pub fn in_force(&self) -> Vec<Setting> {
+        let mut config = self.config.clone();
+        config.cluster.etcd = config.cluster.etcd.as_deref().map(without_logins);
         // The tree holds only text, numbers and plugin objects, so this cannot fail.
-        let tree = serde_json::to_value(&self.config).unwrap_or_default();
+        let tree = serde_json::to_value(config).unwrap_or_default();
         let of = |key: &str| {
             let (section, name) = key.split_once('.')?;
             tree.get(section).or_else(|| self.config.front_ends.get(section))?.get(name).cloned()

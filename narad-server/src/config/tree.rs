@@ -53,6 +53,12 @@ pub struct Config {
     /// never shown.
     #[serde(skip)]
     pub cluster_secret: Option<Secret>,
+    /// `NARAD_CLUSTER_OTHER_SECRET`: lets other nodes in too, while the cluster changes its secret.
+    #[serde(skip)]
+    pub(crate) cluster_other_secret: Option<Secret>,
+    /// `NARAD_CLUSTER_ETCD_PASSWORD`: the password of `cluster.etcd_user`.
+    #[serde(skip)]
+    pub(crate) etcd_password: Option<Secret>,
     /// `NARAD_ACCESS_KEY_SECRET`: the secrets of access keys are made from it. It comes only from the environment and is
     /// never shown.
     #[serde(skip)]

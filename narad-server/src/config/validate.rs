@@ -14,8 +14,8 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 
 use super::{
     Config, Source,
-    cluster::host_of,
-    env::{ACCESS_KEY_SECRET, CLUSTER_SECRET},
+    cluster::{host_of, without_logins},
+    env::{ACCESS_KEY_SECRET, CLUSTER_OTHER_SECRET, CLUSTER_SECRET, ETCD_PASSWORD},
 };
 
 /// The least length of the secret of a cluster or of access keys, in bytes.
@@ -92,10 +92,13 @@ fn cluster(config: &Config, check: &mut Check<'_>) {
         "cluster.etcd",
         || "this program was built without the feature `cluster`",
     );
-    let unfit = etcd.split(',').find(|url| host_of(url).is_none());
-    check.require(unfit.is_none(), "cluster.etcd", || {
-        format!("\"{}\" is no URL such as http://10.0.0.1:2379", unfit.unwrap_or_default())
+    check.require(etcd.split(',').all(|url| host_of(url).is_some()), "cluster.etcd", || {
+        format!("\"{}\" is no URL such as http://10.0.0.1:2379, and no list of such", without_logins(etcd))
     });
+    let has_user = cluster.etcd_user.as_ref().is_some_and(|user| !user.is_empty());
+    let has_password = config.etcd_password.is_some();
+    check.require(has_password || !has_user, "cluster.etcd_user", || format!("needs {ETCD_PASSWORD}"));
+    check.require(has_user || !has_password, ETCD_PASSWORD, || "needs cluster.etcd_user");
     check.require(
         config.bucket.url.is_some(),
         "bucket.url",
@@ -133,6 +136,14 @@ fn cluster(config: &Config, check: &mut Check<'_>) {
     match config.cluster_secret.as_ref().map(|secret| secret.expose().len()) {
         Some(bytes) => check.require(bytes >= SHORTEST_SECRET, CLUSTER_SECRET, || format!("has {bytes} bytes; at least {SHORTEST_SECRET}")),
         None => check.require(has_tls, CLUSTER_SECRET, || "must be set to the same text on all nodes, unless they have certificates in cluster.tls_cert_file"),
+    }
+    if let Some(bytes) = config.cluster_other_secret.as_ref().map(|secret| secret.expose().len()) {
+        check.require(bytes >= SHORTEST_SECRET, CLUSTER_OTHER_SECRET, || {
+            format!("has {bytes} bytes; at least {SHORTEST_SECRET}")
+        });
+        check.require(config.cluster_secret.is_some(), CLUSTER_OTHER_SECRET, || {
+            format!("needs {CLUSTER_SECRET}")
+        });
     }
 }
 

@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use narad_broker::{Broker, front_end::Socket};
 use narad_bucket::check_new_bucket;
-use narad_cluster::{Etcd, Http2, Options, Services, TlsFiles};
+use narad_cluster::{
+    Etcd, Http2, Options, Services, TlsFiles,
+    internal::{publish_expiry, with_login, with_other_secret},
+};
 use narad_core::{disk::OsDisk, plugin::Registry, runtime::Runtime};
 
 use super::{
@@ -15,7 +18,7 @@ use super::{
     service_manager,
     standby::Standby,
 };
-use crate::config::Config;
+use crate::config::{Config, without_logins};
 
 /// The node of a running server.
 #[derive(Debug)]
@@ -49,8 +52,16 @@ impl Node {
         let files =
             cluster.tls_cert_file.clone().zip(cluster.tls_key_file.clone()).zip(cluster.tls_ca_file.clone());
         let tls = files.map(|((cert, key), ca)| TlsFiles { cert, key, ca });
-        let coordinator = Arc::new(Etcd::new(urls, &cluster.name, tls.as_ref()).map_err(failure)?);
-        let network = Arc::new(Http2::new(listener, config.cluster_secret.as_ref(), tls).map_err(failure)?);
+        let mut etcd = Etcd::new(urls, &cluster.name, tls.as_ref()).map_err(failure)?;
+        if let Some((user, password)) = cluster.etcd_user.as_ref().zip(config.etcd_password.as_ref()) {
+            etcd = with_login(etcd, user, password);
+        }
+        let mut network =
+            Http2::new(listener, config.cluster_secret.as_ref(), tls.clone()).map_err(failure)?;
+        if let Some(secret) = &config.cluster_other_secret {
+            network = with_other_secret(network, secret);
+        }
+        let (coordinator, network) = (Arc::new(etcd), Arc::new(network));
         let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
         let _standby = Standby::new(bound.listen_early()?, bound.tls().as_ref());
         patiently(|| async { Ok(check_new_bucket(&*store, &prefix).await?) }).await?;
@@ -61,7 +72,7 @@ impl Node {
         options.addr = format!("{host}:{}", socket.addr().port());
         (options.shards, options.takeover_after) = (cluster.shards, config.bucket.takeover_after.0);
         options.bucket = bucket::options(config);
-        tracing::info!(url, etcd = urls, addr = options.addr, "joining the cluster");
+        tracing::info!(url, etcd = without_logins(urls), addr = options.addr, "joining the cluster");
         let services = Services { coordinator, network, store, prefix, disk: Arc::new(OsDisk) };
         let shards = cluster.shards as usize;
         let open = async |cluster| {
@@ -81,6 +92,9 @@ impl Node {
         let (node, broker) =
             Box::pin(narad_cluster::Node::join(services, options, open, on_wait)).await.map_err(failure)?;
         bucket::add_series(&broker, node.disks());
+        if let Some(files) = tls {
+            publish_expiry(files, &broker);
+        }
         Ok((Self(node), broker))
     }
 

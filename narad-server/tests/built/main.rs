@@ -10,6 +10,9 @@ mod documented;
 mod http_support;
 #[path = "../real_broker/mod.rs"]
 mod real_broker;
+#[cfg(feature = "cluster")]
+#[path = "../real_etcd/mod.rs"]
+mod real_etcd;
 #[path = "../saved/mod.rs"]
 mod saved;
 #[path = "../secured/mod.rs"]
@@ -40,6 +43,8 @@ mod hung_fsync;
 mod local_topics;
 mod lone_message;
 mod missing_directory;
+#[cfg(feature = "cluster")]
+mod node_secrets;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod python_examples;

@@ -89,6 +89,28 @@ fn a_node_whose_advertised_address_leads_to_another_node_does_not_join() {
 }
 
 #[test]
+fn a_new_node_waits_until_the_leader_finds_its_name_but_not_for_ever() {
+    simulate(async {
+        let mut cluster = empty();
+        cluster.etcd.keep_leases();
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        let network = cluster.network.clone();
+
+        network.set_unknown("b", true);
+        let refusal = cluster.join("b", "b").await.err().unwrap().to_string();
+        assert!(refusal.contains("does not find this node's name: cannot look up b"), "{refusal}");
+
+        let publish = async {
+            tokio::time::sleep(cluster.options.lease * 8).await;
+            network.set_unknown("b", false);
+        };
+        let (joined, ()) = tokio::join!(cluster.join("b", "b"), publish);
+        assert!(joined.is_ok());
+    });
+}
+
+#[test]
 fn cl_16_every_node_must_have_the_plugins_of_every_topic() {
     simulate(async {
         let mut cluster = calm();

@@ -7,7 +7,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_broker::cluster::{CallError, Cluster, Order, View};
-use narad_cluster::{Http2, Network, NetworkError, TlsFiles};
+use narad_cluster::{Http2, Network, NetworkError, TlsFiles, internal::with_other_secret};
 use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     testkit::{SimDisk, seed},
@@ -56,13 +56,18 @@ async fn network(secret: Option<&str>, tls: Option<&TlsFiles>) -> (Http2, String
 
 /// Starts a node that listens until the test ends. Returns its address.
 async fn listen(secret: Option<&str>, tls: Option<&TlsFiles>) -> String {
+    let (network, addr) = network(secret, tls).await;
+    serve(network).await;
+    addr
+}
+
+async fn serve(network: Http2) {
     let mut runtime = RuntimeOptions::default();
     runtime.disk = Arc::new(SimDisk::new(seed()));
     let (settings, alone) = ((&empty().config).into(), Arc::new(Alone(watch::Sender::default())));
     let node = Broker::open_node(Runtime::new(runtime), default_plugins().unwrap(), settings, |_| (), alone);
-    let ((_, host), (network, addr)) = (node.await.unwrap(), network(secret, tls).await);
+    let (_, host) = node.await.unwrap();
     tokio::spawn(async move { network.serve(host).await });
-    addr
 }
 
 /// Calls a node over a new connection.
@@ -71,7 +76,7 @@ async fn call(addr: &str, secret: Option<&str>, tls: Option<&TlsFiles>) -> Resul
 }
 
 /// Writes a new authority, and a certificate for loopback that it has signed.
-fn certify(dir: &Path, name: &str) -> TlsFiles {
+pub(crate) fn certify(dir: &Path, name: &str) -> TlsFiles {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     authority.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -97,6 +102,31 @@ async fn cl_30_only_a_node_with_the_secret_is_let_in() {
     assert!(call(&addr, Some("the secret"), None).await.is_ok());
     assert!(matches!(call(&addr, Some("another"), None).await, Err(NetworkError::Refused(_))));
     assert!(Http2::new(TcpListener::bind("127.0.0.1:0").await.unwrap(), None, None).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cl_30_nodes_that_are_one_step_apart_in_a_change_of_the_secret_let_each_other_in() {
+    let steps = [("old", None), ("old", Some("new")), ("new", Some("old")), ("new", None)];
+    let node = async |(secret, other): (&str, Option<&str>)| {
+        let (network, addr) = network(Some(secret), None).await;
+        (other.into_iter().fold(network, |network, other| with_other_secret(network, &other.into())), addr)
+    };
+
+    let mut let_in = Vec::new();
+    for step in steps {
+        let (called, addr) = node(step).await;
+        serve(called).await;
+        let mut callers = Vec::new();
+        for (number, step) in steps.into_iter().enumerate() {
+            match node(step).await.0.call(&addr, Bytes::new()).await {
+                Ok(_) => callers.push(number),
+                Err(error) => assert!(matches!(error, NetworkError::Refused(_)), "{error:?}"),
+            }
+        }
+        let_in.push(callers);
+    }
+
+    assert_eq!(let_in, [vec![0, 1], vec![0, 1, 2, 3], vec![0, 1, 2, 3], vec![2, 3]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,8 @@ mod clients;
 mod coordinators;
 mod copies;
 mod cuts;
+mod etcd_client;
+mod etcd_limits;
 mod fitness;
 mod joining;
 mod keys;
@@ -31,6 +33,8 @@ mod moves;
 mod one_broker;
 mod owners;
 mod ownership;
+#[path = "../real_etcd/mod.rs"]
+mod real_etcd;
 mod retention;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]

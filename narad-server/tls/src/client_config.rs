@@ -2,7 +2,9 @@
 
 use std::{env, fmt::Display, path::Path, sync::Arc};
 
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls::{
+    ClientConfig, RootCertStore, client::danger::ServerCertVerifier, crypto::ring, pki_types::CertificateDer,
+};
 
 use crate::{
     certificates, private_key, read_pem,
@@ -35,18 +37,37 @@ pub fn client(trust: Trust<'_>, identity: Option<&Path>) -> Result<ClientConfig,
 pub fn client_with_key(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Result<ClientConfig, String> {
     let verifier = match trust {
         Trust::NoAuthority => None,
-        Trust::System => {
-            let mut trusted = rustls_native_certs::load_native_certs().certs;
-            // The library reads this file too, but only as plain UTF-8.
-            let named = env::var_os("SSL_CERT_FILE").and_then(|path| read_pem(Path::new(&path)).ok());
-            trusted.extend(named.and_then(|pem| certificates(&pem).ok()).unwrap_or_default());
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(trusted.iter().cloned());
-            // This fails on a system without authorities, which trusts no server.
-            of_servers(roots, trusted).ok()
-        }
+        // This fails on a system without authorities, which trusts no server.
+        Trust::System => system_verifier(Vec::new()).ok(),
         Trust::File(path) => Some(server_verifier(&read(path)?).map_err(|error| of(path, error))?),
     };
+    build(verifier, identity)
+}
+
+/// Like [`client_with_key`], but trusts the authorities in `ca` and those of the system, if it has any.
+///
+/// # Errors
+/// Names the file, and what is wrong with it.
+pub fn client_with_system_trust(ca: &Path, identity: (&Path, &Path)) -> Result<ClientConfig, String> {
+    let verifier = certificates(&read(ca)?).and_then(system_verifier).map_err(|error| of(ca, error))?;
+    build(Some(verifier), Some(identity))
+}
+
+/// Returns a check that trusts the system's authorities beside `trusted`.
+fn system_verifier(mut trusted: Vec<CertificateDer<'static>>) -> Result<Arc<dyn ServerCertVerifier>, String> {
+    trusted.extend(rustls_native_certs::load_native_certs().certs);
+    // The library reads this file too, but only as plain UTF-8.
+    let named = env::var_os("SSL_CERT_FILE").and_then(|path| read_pem(Path::new(&path)).ok());
+    trusted.extend(named.and_then(|pem| certificates(&pem).ok()).unwrap_or_default());
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    of_servers(roots, trusted)
+}
+
+fn build(
+    verifier: Option<Arc<dyn ServerCertVerifier>>,
+    identity: Option<(&Path, &Path)>,
+) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;

@@ -16,5 +16,8 @@ pub use self::{
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::verifier::{client_verifier, server_verifier};
+    pub use crate::{
+        client_config::client_with_system_trust,
+        verifier::{client_verifier, server_verifier},
+    };
 }

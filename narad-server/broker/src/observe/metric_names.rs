@@ -35,7 +35,8 @@ metrics! {
     CLUSTER_METADATA_AGE = Gauge "narad_cluster_metadata_age_seconds", "For how long this node has not reached the leader; 0 while it does.";
     CLUSTER_MOVES = Gauge "narad_cluster_moves", "Moves of partitions in the whole cluster, by state: waiting, copying, switching, blocked.";
     CLUSTER_ETCD = Histogram "narad_cluster_etcd_round_trip_seconds", "How long etcd took to answer the keep-alives of this node.";
-    CLUSTER_ETCD_AWAY = Gauge "narad_cluster_etcd_away_seconds", "For how long etcd has not answered; 0 while it does.";
+    CLUSTER_ETCD_AWAY = Gauge "narad_cluster_etcd_away_seconds", "For how long etcd has not answered, or has refused writes; 0 while it works.";
+    CLUSTER_TLS_EXPIRY = Gauge "narad_cluster_tls_certificate_expiry_timestamp_seconds", "When the certificate in cluster.tls_cert_file expires, in Unix seconds; absent without one.";
 
     CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the last accepted one; absent where that would take an open, and if only named groups use the topic.";
     OLDEST_AGE = Gauge "narad_oldest_unconsumed_message_age_seconds", "Age of the oldest message that is not acked; 0 when there is none. Of a closed log, at least that of its oldest segment's last write.";

@@ -1,9 +1,12 @@
-//! A client for etcd. It stays with one server until a call fails.
+//! A client for etcd. It stays with one server until that one fails.
 //!
 //! etcd pays for each open stream, and counts a cancelled one as failed. So each call ends its stream in order, and one
 //! watch stays open for all waits.
 
+mod failure;
+mod login;
 mod messages;
+mod server;
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
@@ -13,34 +16,38 @@ use std::{
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use http::uri::PathAndQuery;
+use narad_core::units::secret::Secret;
 use prost::Message;
 use tokio::{
     sync::{Mutex, oneshot},
     time::timeout,
 };
 use tonic::{
-    Request, Response, Status, Streaming,
-    client::Grpc,
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
+    Request, Response, Status, Streaming, client::Grpc, metadata::MetadataValue, transport::Channel,
 };
 use tonic_prost::ProstCodec;
 
-use self::messages::{
-    Compare, LeaseRequest, LeaseResponse, MOD, PutRequest, Range, RangeResponse, RequestOp, TxnRequest,
-    TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+use self::{
+    failure::{Failure, Kind},
+    login::{Login, Token},
+    messages::{
+        Compare, LeaseRequest, LeaseResponse, MOD, PutRequest, Range, RangeResponse, RequestOp, TxnRequest,
+        TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+    },
+    server::{Server, TIMEOUT},
 };
-use crate::{Coordinator, Entry, Error, Listing, TlsFiles, Write, tls};
+use crate::{Coordinator, Entry, Error, Listing, TlsFiles, Write};
 
-/// How long a server may take to answer. Within one lease, each of three servers can be tried.
-const PATIENCE: Duration = Duration::from_millis(1200);
+const RANGE: &str = "/etcdserverpb.KV/Range";
 
 /// The etcd of a cluster.
 #[derive(Debug)]
 pub struct Etcd {
-    servers: Vec<(String, Channel)>,
+    servers: Vec<Server>,
     current: AtomicUsize,
     /// All keys of the cluster begin with this. It ends with a slash.
     prefix: String,
+    login: Option<Login>,
     watch: Mutex<Option<Watch>>,
 }
 
@@ -56,25 +63,21 @@ struct Watch {
 
 impl Etcd {
     /// Creates a client for the cluster called `name`. `urls` are separated by commas. A server behind `https://` gets the
-    /// certificate in `tls`, and is checked with its authorities and those of the system. Sends no request.
+    /// certificate in `tls`, and is checked with its authorities and those of the system. A login in a URL is ignored.
+    /// Sends no request.
     ///
     /// # Errors
     /// A URL or a file cannot be used.
     pub fn new(urls: &str, name: &str, tls: Option<&TlsFiles>) -> Result<Self, Error> {
-        let server = |url: &str| {
-            let failed = |error: tonic::transport::Error| format!("{url}: {}", narad_tls::innermost(&error));
-            let mut endpoint =
-                Endpoint::from_shared(url.to_owned()).map_err(failed)?.connect_timeout(PATIENCE);
-            if url.starts_with("https://") {
-                endpoint = endpoint.tls_config(tls_config(tls)?).map_err(failed)?;
-            }
-            // A connection whose server has vanished would be used for minutes.
-            let endpoint = endpoint.http2_keep_alive_interval(PATIENCE * 5).keep_alive_timeout(PATIENCE * 2);
-            Ok((url.to_owned(), endpoint.connect_lazy()))
-        };
-        let servers: Result<_, String> = urls.split(',').map(str::trim).map(server).collect();
+        let servers: Result<_, String> = urls.split(',').map(|url| Server::new(url.trim(), tls)).collect();
         let servers = servers.map_err(|reason| Error::Setting { key: "cluster.etcd", reason })?;
-        Ok(Self { servers, current: 0.into(), prefix: format!("/{name}/"), watch: Mutex::default() })
+        Ok(Self {
+            servers,
+            current: 0.into(),
+            prefix: format!("/{name}/"),
+            login: None,
+            watch: Mutex::default(),
+        })
     }
 
     fn all_keys(&self) -> Range {
@@ -82,77 +85,119 @@ impl Etcd {
         Range { key: self.prefix.clone(), range_end: format!("{}0", self.prefix.trim_end_matches('/')) }
     }
 
-    /// Runs `call` at the current server. After a failure, the next server is the current one.
-    async fn call<A, F>(&self, call: impl FnOnce(Grpc<Channel>) -> F) -> Result<A, String>
+    /// Runs `call` at the current server. If that one fails, the next becomes the current one.
+    async fn call<A, F>(&self, call: impl Fn(Grpc<Channel>, Token) -> F) -> Result<A, Failure>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let index = self.current.load(Relaxed);
-        let (url, channel) =
-            self.servers.get(index % self.servers.len().max(1)).ok_or("there is no server")?;
-        let call = async {
-            let mut grpc = Grpc::new(channel.clone());
-            grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            call(grpc).await
-        };
-        let reason = match timeout(PATIENCE, call).await {
-            Ok(Ok(answer)) => return Ok(answer.into_inner()),
-            Ok(Err(status)) => match std::error::Error::source(&status) {
-                Some(source) => narad_tls::innermost(source).to_string(),
-                None => status.message().to_owned(),
-            },
-            Err(_) => "no answer".to_owned(),
-        };
-        _ = self.current.compare_exchange(index, index.wrapping_add(1), Relaxed, Relaxed);
-        Err(format!("{url}: {reason}"))
+        let none = || Failure { kind: Kind::Away, reason: "there is no server".to_owned() };
+        let server = self.servers.get(index % self.servers.len().max(1)).ok_or_else(none)?;
+        self.call_at(server, call).await.map_err(|Failure { kind, reason }| {
+            if matches!(kind, Kind::Silent | Kind::Away) {
+                _ = self.current.compare_exchange(index, index.wrapping_add(1), Relaxed, Relaxed);
+            }
+            Failure { kind, reason: format!("{}: {reason}", server.url) }
+        })
+    }
+
+    /// Runs `call` at `server`, and once more after a new login if etcd refuses the token.
+    async fn call_at<A, F>(
+        &self,
+        server: &Server,
+        call: impl Fn(Grpc<Channel>, Token) -> F,
+    ) -> Result<A, Failure>
+    where
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let mut may_repeat = true;
+        loop {
+            let token = match &self.login {
+                Some(login) => login.token(server).await?,
+                None => None,
+            };
+            let answer = async { call(server.client().await?, token.clone()).await };
+            let failure = match timeout(TIMEOUT, answer).await {
+                Ok(Ok(answer)) => return Ok(answer.into_inner()),
+                Ok(Err(status)) => status.into(),
+                Err(_) => Failure::silence(),
+            };
+            let is_refused = self.login.as_ref().is_some_and(|login| login.doubt(&token, failure.kind));
+            if !(is_refused && std::mem::take(&mut may_repeat)) {
+                return Err(failure);
+            }
+        }
     }
 
     /// Sends one request, and reads its response and the end of the stream.
+    async fn try_unary<A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        content: impl Message + Clone + 'static,
+    ) -> Result<A, Failure> {
+        self.call(|mut grpc, token| {
+            let request = request(content.clone(), token);
+            async move { grpc.unary(request, PathAndQuery::from_static(path), ProstCodec::default()).await }
+        })
+        .await
+    }
+
+    /// Like [`try_unary`](Self::try_unary), with the error of a [`Coordinator`].
     async fn unary<A: Message + Default + 'static>(
         &self,
         path: &'static str,
-        request: impl Message + 'static,
+        content: impl Message + Clone + 'static,
     ) -> Result<A, String> {
-        let path = PathAndQuery::from_static(path);
-        self.call(
-            |mut grpc| async move { grpc.unary(with_leader(request), path, ProstCodec::default()).await },
-        )
-        .await
+        self.try_unary(path, content).await.map_err(|failure| failure.reason)
     }
 
     /// Opens a watch for the changes after `revision`.
     async fn watch_after(&self, revision: i64) -> Result<Watch, String> {
         let server = self.current.load(Relaxed);
-        let Range { key, range_end } = self.all_keys();
-        let create = Some(WatchCreateRequest { key, range_end, start_revision: revision.saturating_add(1) });
-        let (open, dropped) = oneshot::channel();
-        let requests = stream::iter([WatchRequest { create }]).chain(stream::pending()).take_until(dropped);
-        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-        let changes = self.call(|mut grpc| async move {
-            grpc.streaming(with_leader(requests), path, ProstCodec::default()).await
+        let watch = self.call(|mut grpc, token| async move {
+            let Range { key, range_end } = self.all_keys();
+            let create =
+                Some(WatchCreateRequest { key, range_end, start_revision: revision.saturating_add(1) });
+            let (open, dropped) = oneshot::channel();
+            let requests =
+                stream::iter([WatchRequest { create }]).chain(stream::pending()).take_until(dropped);
+            let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+            let response = grpc.streaming(request(requests, token), path, ProstCodec::default()).await?;
+            Ok(response.map(|changes| Watch { server, changes, _open: open }))
         });
-        Ok(Watch { server, changes: changes.await?, _open: open })
+        watch.await.map_err(|failure| failure.reason)
     }
 }
 
-/// Returns a request that a server refuses while it is cut off from the others.
-fn with_leader<T>(content: T) -> Request<T> {
-    let mut request = Request::new(content);
-    request.metadata_mut().insert("hasleader", tonic::metadata::MetadataValue::from_static("true"));
-    request
+/// Returns `etcd` with a login. It is used whenever etcd has authentication turned on.
+pub fn with_login(etcd: Etcd, user: &str, password: &Secret) -> Etcd {
+    Etcd { login: Some(Login::new(user.to_owned(), password.clone())), ..etcd }
 }
 
-fn tls_config(files: Option<&TlsFiles>) -> Result<ClientTlsConfig, String> {
-    let config = ClientTlsConfig::new().with_enabled_roots();
-    let Some(TlsFiles { cert, key, ca }) = files else { return Ok(config) };
-    let pem = |path| tls::read(path, |pem| Ok(pem.to_vec()));
-    Ok(config
-        .ca_certificate(Certificate::from_pem(pem(ca)?))
-        .identity(Identity::from_pem(pem(cert)?, pem(key)?)))
+/// Returns a request that a server refuses while it is cut off from the others.
+fn request<T>(content: T, token: Token) -> Request<T> {
+    let mut request = Request::new(content);
+    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+    if let Some(token) = token {
+        request.metadata_mut().insert("token", token);
+    }
+    request
 }
 
 #[async_trait]
 impl Coordinator for Etcd {
+    async fn why_denied(&self) -> Option<String> {
+        let failure = self.try_unary::<RangeResponse>(RANGE, self.all_keys()).await.err()?;
+        let prefix = &self.prefix;
+        let advice = match &self.login {
+            Some(Login { user, .. }) => format!(
+                "Check NARAD_CLUSTER_ETCD_PASSWORD, and that the user {user} may read and write the keys below {prefix}"
+            ),
+            None => format!("Name a user that may read and write the keys below {prefix}"),
+        };
+        (failure.kind == Kind::Denied).then(|| format!("{}. {advice}", failure.reason))
+    }
+
     async fn grant(&self, time: Duration) -> Result<i64, String> {
         let request = LeaseRequest { number: i64::try_from(time.as_secs()).unwrap_or(i64::MAX) };
         Ok(self.unary::<LeaseResponse>("/etcdserverpb.Lease/LeaseGrant", request).await?.id)
@@ -171,7 +216,7 @@ impl Coordinator for Etcd {
     }
 
     async fn list(&self) -> Result<Listing, String> {
-        let RangeResponse { header, kvs } = self.unary("/etcdserverpb.KV/Range", self.all_keys()).await?;
+        let RangeResponse { header, kvs } = self.unary(RANGE, self.all_keys()).await?;
         let entries = kvs.into_iter().filter_map(|found| {
             let key = found.key.strip_prefix(&self.prefix)?.to_owned();
             Some(Entry { key, value: found.value, lease: found.lease, revision: found.mod_revision })

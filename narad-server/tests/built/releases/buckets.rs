@@ -2,12 +2,11 @@
 
 use std::{
     fs,
-    process::{Child, Stdio},
     time::{Duration, Instant},
 };
 
 use super::{RELEASES, Stored, store};
-use crate::{clean_env, real_broker::free_port};
+use crate::{clean_env, real_broker::free_port, real_etcd::RealEtcd};
 
 impl Stored {
     /// Unpacks a folder into a new store, which brokers get as their bucket.
@@ -28,40 +27,6 @@ impl Stored {
         stored.manifest.variables.extend(variables);
         stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
         stored
-    }
-}
-
-/// An empty etcd. Killed when dropped.
-struct Etcd {
-    child: Child,
-    url: String,
-    _dir: tempfile::TempDir,
-}
-
-impl Etcd {
-    /// Returns `None` if etcd is not installed.
-    async fn start() -> Option<Self> {
-        let dir = tempfile::tempdir().unwrap();
-        let url = format!("http://127.0.0.1:{}", free_port());
-        let mut command = clean_env::command("etcd");
-        command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
-        command.args(["--listen-peer-urls", "http://127.0.0.1:0"]);
-        let child = command.current_dir(dir.path()).stderr(Stdio::null()).spawn().ok()?;
-        let etcd = Self { child, url, _dir: dir };
-        let began = Instant::now();
-        let health = || clean_env::client().get(format!("{}/health", etcd.url)).send();
-        while !health().await.is_ok_and(|answer| answer.status() == 200) {
-            assert!(began.elapsed() < Duration::from_secs(60), "etcd does not start");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        Some(etcd)
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        _ = self.child.kill();
-        _ = self.child.wait();
     }
 }
 
@@ -90,9 +55,7 @@ async fn a_single_broker_serves_the_cluster_of_a_release_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_serves_the_cluster_of_a_release_whole() {
     for release in &RELEASES[2..] {
-        let Some(etcd) = Etcd::start().await else {
-            return eprintln!("notice: etcd is not here; no node reads the bucket of a release");
-        };
+        let Some(etcd) = RealEtcd::start(&[]).await else { return };
         let mut stored = Stored::upload(release, "cluster").await;
         let variables = [
             ("NARAD_CLUSTER_ETCD", etcd.url.clone()),
