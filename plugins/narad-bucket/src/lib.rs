@@ -86,6 +86,6 @@ pub use take_over::Entries;
 pub mod internal {
     pub use crate::{
         addresses::{Addresses, SLOW_LOOK_UP},
-        disk::check_copy,
+        disk::{Opening, begin_hand_over, check_copy, finish_hand_over},
     };
 }

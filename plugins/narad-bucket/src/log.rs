@@ -21,7 +21,7 @@ use crate::{
     names::Names,
     refusal::describe,
     store,
-    take_over::{Entries, TakeOver, list_log},
+    take_over::{Entries, Survey, TakeOver, list_log},
 };
 
 /// The content of the final heartbeat of a session that ended cleanly.
@@ -164,7 +164,9 @@ impl SharedLog {
         prefix: &Path,
         options: Options,
     ) -> Result<(Self, Entries), Error> {
-        let (log, mut take_over) = TakeOver::begin(store, Names::new(prefix), &options).await?;
+        let names = Names::new(prefix);
+        let survey = Survey::of(&*store, &names, options.patience).await?;
+        let (log, mut take_over) = TakeOver::begin(store, names, survey, &options).await?;
         let entries = take_over.finish(&log).await?;
         Ok((log, entries))
     }
@@ -230,11 +232,20 @@ impl SharedLog {
     /// # Errors
     /// As [`append`](Self::append). The next process then waits as if this one had died.
     pub async fn end(&self) -> Result<(), Error> {
-        {
-            let mut writer = self.writer.lock().await;
-            self.write_content(&mut writer, Bytes::new()).await?;
-            writer.is_replaced = true;
-        }
+        self.put_fence().await?;
+        self.say_ended().await
+    }
+
+    /// Puts a fence behind the last entry, which saves the next owner from doing it.
+    pub(crate) async fn put_fence(&self) -> Result<(), Error> {
+        let mut writer = self.writer.lock().await;
+        self.write_content(&mut writer, Bytes::new()).await?;
+        writer.is_replaced = true;
+        Ok(())
+    }
+
+    /// Writes the last heartbeat. The next start on this machine takes it to mean that the bucket has all changes.
+    pub(crate) async fn say_ended(&self) -> Result<(), Error> {
         let mut beats = self.beats.lock().await;
         *beats = None;
         // Repeated, because some stores refuse a write that follows the last heartbeat within a second.

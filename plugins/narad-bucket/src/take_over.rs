@@ -63,6 +63,16 @@ struct Reader {
     patience: Duration,
 }
 
+/// What a process must know of the log before it begins a session.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    objects: Objects,
+    /// See [`TakeOver::first`].
+    first: Position,
+    /// The number of the next session.
+    session: u64,
+}
+
 /// A session that has begun, and does not own the log yet.
 #[derive(Debug)]
 pub(crate) struct TakeOver {
@@ -115,26 +125,36 @@ pub(crate) async fn look(
     Ok((SharedLog { writer, beats, ..SharedLog::new(store, names, session, patience) }, entries))
 }
 
+impl Survey {
+    /// Lists the log, and writes nothing. So a process that cannot list it stops no owner.
+    pub(crate) async fn of(
+        store: &dyn ObjectStore,
+        names: &Names,
+        patience: Duration,
+    ) -> Result<Self, Error> {
+        let first = first_needed(store, names, patience).await?;
+        let known = Some(first.session).filter(|session| *session > 0);
+        let (objects, newest) = tokio::join!(
+            list_log(store, names, first, patience),
+            newest_session(store, names, known, patience)
+        );
+        let (objects, newest) = (objects?, newest.map_err(Error::Unavailable)?);
+        // If the bucket has lost the object of a session, its number must not be used again.
+        let newest = newest.max(objects.keys().next_back().map(|last| last.session));
+        Ok(Self { objects, first, session: newest.map_or(1, |newest| newest.saturating_add(1)) })
+    }
+}
+
 impl TakeOver {
     /// Creates the next session, which stops the old owner. Of several processes that do so at the same time, one
     /// succeeds. The log that it returns must not be appended to before [`finish`](Self::finish).
     pub(crate) async fn begin(
         store: Arc<dyn ObjectStore>,
         names: Names,
+        Survey { objects, first, session }: Survey,
         Options { owner, patience, .. }: &Options,
     ) -> Result<(SharedLog, Self), Error> {
         let patience = *patience;
-        let first = first_needed(&*store, &names, patience).await?;
-        // List first, so that a process that cannot do that stops no owner.
-        let known = Some(first.session).filter(|session| *session > 0);
-        let (objects, newest) = tokio::join!(
-            list_log(&*store, &names, first, patience),
-            newest_session(&*store, &names, known, patience)
-        );
-        let (objects, newest) = (objects?, newest.map_err(Error::Unavailable)?);
-        // If the bucket has lost the object of a session, its number must not be used again.
-        let newest = newest.max(objects.keys().next_back().map(|last| last.session));
-        let session = newest.map_or(1, |newest| newest.saturating_add(1));
         // The random number distinguishes this process from another one with the same name.
         let content = Bytes::from(format!("{:016x} {owner}\n", store::token().map_err(Error::Unavailable)?));
         let created =

@@ -181,6 +181,7 @@ impl Shared {
         if let Some(known) = self.with_file(file, FileState::clone).filter(|known| known.copy.is_none()) {
             let path = self.dir.join(format!("{}{UNFINISHED}", known.path));
             fetched = self.copy(file, &known, &path).await;
+            self.fewer_copies_missing.notify_one();
             if let Err(error) = &fetched {
                 _ = self.local.remove_file(&path);
                 tracing::warn!(path = known.path, %error, "a file could not be copied from the bucket");

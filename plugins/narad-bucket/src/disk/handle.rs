@@ -114,12 +114,15 @@ impl BucketDisk {
         prefix: &object_store::path::Path,
         options: Options,
     ) -> Result<Self, Error> {
-        let shared = Shared::take_over(local, store, prefix, options).await?;
+        restore::Opening::prepare(local, store, prefix, options).await?.finish().await
+    }
+
+    pub(super) fn start(shared: Arc<Shared>) -> Self {
         let tasks = vec![
             tokio::spawn(Arc::clone(&shared).keep_sending()),
             tokio::spawn(Arc::clone(&shared).keep_up()),
         ];
-        Ok(Self { shared, tasks })
+        Self { shared, tasks }
     }
 
     /// The log of changes.
@@ -263,8 +266,12 @@ impl Disk for BucketDisk {
         let Some(name) = shared.name_of(path)? else { return shared.local.remove_file(path) };
         let _names = shared.names.lock();
         shared.take_inventory();
-        self.unless_copy_is_missing(&name, shared.local.remove_file(path))?;
-        shared.record(Kind::Remove(name))
+        let copy = self.unless_copy_is_missing(&name, shared.local.remove_file(path))?;
+        shared.record(Kind::Remove(name))?;
+        if copy.is_none() {
+            shared.fewer_copies_missing.notify_one();
+        }
+        Ok(())
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {

@@ -95,7 +95,7 @@ impl Shared {
     }
 
     /// Makes the copies that the start has left out, if every segment has one by now. Nothing else may ever open these
-    /// files. Returns false if the caller should try again later.
+    /// files. Returns false if the caller should try again after the next fetch.
     pub(super) async fn complete_copies(self: &Arc<Self>) -> bool {
         let (segments, others): (Vec<_>, Vec<_>) = {
             let tree = &self.state.lock().tree;

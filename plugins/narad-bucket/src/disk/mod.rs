@@ -36,6 +36,7 @@ mod extents;
 mod figures;
 mod file;
 mod found;
+mod hand_over;
 mod handle;
 mod held;
 mod inventory;
@@ -60,7 +61,8 @@ mod window;
 use self::handle::id_of;
 pub use self::{
     figures::Figures,
+    hand_over::{begin_hand_over, finish_hand_over},
     handle::{BucketDisk, Local},
-    restore::check_copy,
+    restore::{Opening, check_copy},
     snapshot::BucketSnapshot,
 };

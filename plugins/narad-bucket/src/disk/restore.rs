@@ -7,7 +7,7 @@ use object_store::ObjectStore;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Local, excluded,
+    BucketDisk, Local, excluded,
     found::Found,
     held::Held,
     inventory::boot_of,
@@ -24,7 +24,7 @@ use crate::{
     names::Names,
     progress::has_reached,
     store,
-    take_over::{TakeOver, list_log, look},
+    take_over::{Survey, TakeOver, list_log, look},
 };
 
 /// The pause after a failure.
@@ -33,6 +33,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const LEAST_ROOM: u64 = 256 << 10;
 
 /// How the local directory relates to the bucket.
+#[derive(Debug)]
 enum LocalFiles {
     /// The local directory is new, or a copy of the bucket since the session of this note.
     CopySince(Note),
@@ -49,19 +50,66 @@ struct Read {
     keep: Option<Keep>,
 }
 
+/// The first half of [`BucketDisk::open`]. It has locked the directory and written nothing to the bucket, so the caller
+/// can make checks of its own meanwhile.
+#[derive(Debug)]
+pub struct Opening {
+    local: Local,
+    store: Arc<dyn ObjectStore>,
+    names: Names,
+    options: Options,
+    note: Box<dyn File>,
+    files: LocalFiles,
+    survey: Survey,
+}
+
+impl Opening {
+    /// Checks that the directory fits the bucket, so that a mismatch does not stop the old owner.
+    ///
+    /// # Errors
+    /// As [`BucketDisk::open`].
+    pub async fn prepare(
+        local: Local,
+        store: Arc<dyn ObjectStore>,
+        prefix: &object_store::path::Path,
+        options: Options,
+    ) -> Result<Self, Error> {
+        let Local { disk, dir } = &local;
+        let note = lock(&**disk, dir).map_err(|source| Error::Directory { path: dir.clone(), source })?;
+        let names = Names::new(prefix);
+        let (files, survey) = tokio::try_join!(
+            Box::pin(compare(&**disk, dir, &*note, &*store, prefix, options.patience)),
+            Box::pin(Survey::of(&*store, &names, options.patience))
+        )?;
+        Ok(Self { local, store, names, options, note, files, survey })
+    }
+
+    /// Takes the directory over.
+    ///
+    /// # Errors
+    /// As [`BucketDisk::open`]. `Replaced` if the bucket has got another owner since [`prepare`](Self::prepare).
+    pub async fn finish(self) -> Result<BucketDisk, Error> {
+        Shared::open(self).await.map(BucketDisk::start)
+    }
+}
+
 impl Shared {
+    /// Like [`BucketDisk::open`], but the test sends the changes and makes the checkpoints.
+    #[cfg(test)]
     pub(super) async fn take_over(
         local: Local,
         store: Arc<dyn ObjectStore>,
         prefix: &object_store::path::Path,
         options: Options,
     ) -> Result<Arc<Self>, Error> {
+        Self::open(Opening::prepare(local, store, prefix, options).await?).await
+    }
+
+    async fn open(opening: Opening) -> Result<Arc<Self>, Error> {
+        let Opening { local, store, names, options, note, files, survey } = opening;
         let Local { disk, dir } = local.clone();
         let local_error = |source| Error::Directory { path: dir.clone(), source };
-        let note = lock(&*disk, &dir).map_err(local_error)?;
-        // Check this first, so that a mismatch does not stop the old owner.
-        let files = compare(&*disk, &dir, &*note, &*store, prefix, options.patience).await?;
-        let (log, take_over) = TakeOver::begin(store, Names::new(prefix), &options).await?;
+        let (log, take_over) = TakeOver::begin(store, names, survey, &options).await?;
         let log = Arc::new(log);
         let (Read { mut found, bucket, keep }, heartbeat) =
             read_patiently(&log, take_over, &local, &files, &options).await?;
@@ -173,7 +221,7 @@ fn lock(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn File>> {
     })
 }
 
-/// See [`BucketDisk::check`](super::BucketDisk::check).
+/// See [`BucketDisk::check`].
 pub(super) async fn check(
     Local { disk, dir }: &Local,
     store: &dyn ObjectStore,
@@ -186,7 +234,7 @@ pub(super) async fn check(
 /// Checks that the bucket has all that a local copy has, before that is removed. Takes no lock.
 ///
 /// # Errors
-/// As [`BucketDisk::check`](super::BucketDisk::check). `Damaged` and `Replaced` if an object is missing, or the owner
+/// As [`BucketDisk::check`]. `Damaged` and `Replaced` if an object is missing, or the owner
 /// has just deleted it.
 pub async fn check_copy(
     Local { disk, dir }: &Local,

@@ -81,6 +81,8 @@ pub(super) struct Shared {
     pub(super) wake: Notify,
     /// Wakes the task that makes checkpoints.
     pub(super) log_is_long: Notify,
+    /// Wakes the task that completes the copies: a fetch has ended, or a file without a copy was removed.
+    pub(super) fewer_copies_missing: Notify,
     pub(super) sending: tokio::sync::Mutex<()>,
     pub(super) checkpointing: tokio::sync::Mutex<()>,
     pub(super) objects: Mutex<Objects>,
@@ -213,6 +215,7 @@ impl Shared {
             stored: watch::Sender::new(Some(state.promised)),
             wake: Notify::new(),
             log_is_long: Notify::new(),
+            fewer_copies_missing: Notify::new(),
             sending: Default::default(),
             checkpointing: Default::default(),
             objects: Mutex::new(Objects::new(log.session)),

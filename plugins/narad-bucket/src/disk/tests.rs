@@ -3,6 +3,7 @@
 mod checkpoint;
 mod costs;
 mod grouping;
+mod hand_overs;
 mod histories;
 mod local_copies;
 mod losses;

@@ -130,10 +130,12 @@ impl Shared {
     /// Completes the directory of an owner that began without its segments. Never returns.
     async fn keep_completing(self: &Arc<Self>) {
         while self.keeps_inventory() {
+            // Each attempt looks at all files, so many fetches share one.
             sleep(LOOK).await;
             if Box::pin(self.complete_copies()).await {
                 break;
             }
+            self.fewer_copies_missing.notified().await;
         }
         pending().await
     }
@@ -153,14 +155,21 @@ impl Shared {
         u32::try_from(self.objects.lock().count() / PAGE_OBJECTS + 1).unwrap_or(u32::MAX)
     }
 
-    /// Makes the checkpoint of a close. This is the last chance to repair a loss, so a small bucket is audited meanwhile.
+    /// Audits a small bucket. A close is the last chance to repair a loss.
+    pub(super) async fn last_audit(&self) {
+        if self.audit_pages() == 1 && self.log.loss().is_none() {
+            _ = self.audit().await;
+        }
+    }
+
+    /// Makes the checkpoint of a close.
     pub(super) async fn last_checkpoint(self: &Arc<Self>) -> Result<(), Error> {
-        let audit = async {
-            if self.audit_pages() == 1 && self.log.loss().is_none() {
-                _ = self.audit().await;
-            }
-        };
-        tokio::join!(self.checkpoint(), audit).0?;
+        tokio::join!(self.checkpoint(), self.last_audit()).0?;
+        self.repair_loss().await
+    }
+
+    /// Makes a checkpoint if the bucket has lost an object.
+    pub(super) async fn repair_loss(self: &Arc<Self>) -> Result<(), Error> {
         if self.log.loss().is_some() {
             self.checkpoint().await?;
         }

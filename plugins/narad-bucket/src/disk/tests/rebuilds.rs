@@ -193,6 +193,21 @@ async fn sh_13_an_owner_that_began_empty_can_repair_once_it_has_fetched_every_se
 }
 
 #[tokio::test(start_paused = true)]
+async fn sh_13_the_copies_are_completed_when_the_last_segment_without_one_is_removed() {
+    let (disk, bucket) = (machine(1), SimBucket::new(0, Faults::default()));
+    drop(with_files(&machine(0), &bucket).await);
+    let owned = open(&disk, &bucket).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+
+    for name in ["0.log", "1.log", "2.log", "3.log"] {
+        owned.remove_file(&path(name)).unwrap();
+    }
+    sleep(Duration::from_secs(2)).await;
+
+    assert_eq!(disk.contents(path("state")).unwrap(), b"state");
+}
+
+#[tokio::test(start_paused = true)]
 async fn sh_13_a_repair_stops_the_old_owner() {
     let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
     let old = with_files(&disk, &bucket).await;
