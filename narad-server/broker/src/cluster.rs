@@ -68,6 +68,9 @@ pub struct View {
     pub local_shards: BTreeMap<u32, LocalShard>,
     /// The epoch of each shard, while its owner serves it.
     pub epochs: Vec<Option<u64>>,
+    /// The shards that their owner gives away, or has been given and does not serve yet. Not promised.
+    #[doc(hidden)]
+    pub hand_overs: Vec<u32>,
     /// True if all members read the parked messages of a produce log. Those of 6e924cd7 do not. Not promised.
     #[doc(hidden)]
     pub know_parked_messages: bool,

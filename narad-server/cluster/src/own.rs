@@ -10,7 +10,9 @@ use std::{
 
 use narad_broker::{BrokerError, Leave, ShardHost};
 use narad_bucket::{
-    BucketDisk, BucketSnapshot, Local, internal::check_copy, last_owner, shards, wait_for_turn,
+    BucketDisk, BucketSnapshot, Local,
+    internal::{Opening, begin_hand_over, check_copy, finish_hand_over},
+    last_owner, shards, wait_for_turn,
 };
 use narad_core::disk::{Disk, FileKind, Replica};
 use narad_meta::TopicName;
@@ -27,10 +29,10 @@ use crate::{
     lease::Stamp,
     plan,
     shared::{Serving, Shared},
-    state::{Phase, State, owner_key},
+    state::{Phase, Report, State, owner_key},
 };
 
-/// How long the bucket gets for the last changes and the checkpoint of a shard that is given away.
+/// How long the bucket gets for the last changes of a shard that is given away.
 const GIVING_UP: Duration = Duration::from_secs(4);
 /// How long the leader keeps shard 0 for shards that other nodes are opening.
 const OPENING: Duration = Duration::from_secs(3);
@@ -142,7 +144,9 @@ impl Ownership {
     async fn fence(&self) -> Result<BucketDisk, narad_bucket::Error> {
         let Shared { services, options, .. } = &*self.shared;
         let (store, prefix) = (&services.store, shards::prefix_of(&services.prefix, self.shard));
-        if last_owner(&**store, &prefix).await?.is_some_and(|owner| !owner.starts_with(shards::NODE)) {
+        let (owner, mut opening) = tokio::join!(last_owner(&**store, &prefix), self.prepare(&prefix));
+        if owner?.is_some_and(|owner| !owner.starts_with(shards::NODE)) {
+            drop(opening);
             let local_topics = local_topics(store, &prefix).await?;
             let on_wait = |active: &str| {
                 // Say it while the broker can still change them.
@@ -156,7 +160,14 @@ impl Ownership {
                 self.say_failing(format!("this node is a standby; the single broker {active} is active"))
             };
             wait_for_turn(&**store, &prefix, None, options.takeover_after, on_wait).await;
+            opening = self.prepare(&prefix).await;
         }
+        opening?.finish().await
+    }
+
+    /// Looks at the shard in the bucket, and does not disturb its owner.
+    async fn prepare(&self, prefix: &object_store::path::Path) -> Result<Opening, narad_bucket::Error> {
+        let Shared { services, options, .. } = &*self.shared;
         let mut bucket = options.bucket.clone();
         (bucket.owner, bucket.sends_heartbeats) =
             (format!("{}{} at {}", shards::NODE, options.name, options.addr), false);
@@ -166,7 +177,7 @@ impl Ownership {
         };
         bucket.keep_local_bytes /= all.div_ceil(members.max(1)).max(1);
         let local = Local { disk: Arc::clone(&services.disk), dir: self.host.dir_of(self.shard) };
-        BucketDisk::open(local, Arc::clone(store), &prefix, bucket).await
+        Opening::prepare(local, Arc::clone(&services.store), prefix, bucket).await
     }
 
     /// Serves the shard, and closes it in the end. Returns the wish to give it away, or `None` if it was lost.
@@ -190,7 +201,12 @@ impl Ownership {
                 Leave::Lost
             }
         };
-        let mut close = pin!(self.host.close(shard, why));
+        let mut close = pin!(async {
+            match why {
+                Leave::HandOver => tokio::join!(begin_hand_over(&disk), self.host.close(shard, why)).1,
+                Leave::Stop | Leave::Lost => self.host.close(shard, why).await,
+            }
+        });
         // The close waits for the bucket. If only this node misses that, the next owner does better.
         let bucket_is_away = async {
             while disk.figures().away_for < GIVING_UP {
@@ -206,10 +222,12 @@ impl Ownership {
         };
         let closed = closed.map_err(|error| error.to_string());
         shared.serving.lock().remove(&shard);
-        if why != Leave::Lost
-            && let Err(error) =
-                closed.and(disk.close_within(GIVING_UP).await.map_err(|error| error.to_string()))
-        {
+        let given_up = match why {
+            Leave::HandOver => finish_hand_over(&disk, GIVING_UP).await,
+            Leave::Stop => disk.close_within(GIVING_UP).await,
+            Leave::Lost => return None,
+        };
+        if let Err(error) = closed.and(given_up.map_err(|error| error.to_string())) {
             tracing::warn!(shard, error, "a shard was not closed cleanly; its next owner recovers it");
         }
         wish
@@ -254,7 +272,9 @@ impl Ownership {
                 None if *shared.phase.borrow() == Phase::Leaving => Write::Delete(owner_key(shard)),
                 None => return Err("no other node takes it".to_owned()),
             };
-            if shared.write(unchanged, vec![write]).await? {
+            // The supervisor may not have announced the hand-over yet.
+            let report = Report { epoch: None, ..state.last_report(shard) };
+            if shared.write(unchanged, vec![write, report.write(shard)]).await? {
                 return Ok(next.map(|(next, _)| next.clone()));
             }
         }

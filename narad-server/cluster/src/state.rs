@@ -17,7 +17,7 @@ use narad_broker::cluster::{Member, View};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Entry, Listing,
+    Entry, Listing, Write,
     fitness::{Checkup, Standing},
 };
 
@@ -41,7 +41,7 @@ pub(crate) fn place_key(shard: u32) -> String {
     format!("place/{shard}")
 }
 
-pub(crate) fn report_key(shard: u32) -> String {
+fn report_key(shard: u32) -> String {
     format!("report/{shard}")
 }
 
@@ -97,6 +97,13 @@ pub(crate) struct Report {
     pub(crate) partitions: u64,
     /// True if the owner has had it for `Options::rest`.
     pub(crate) is_rested: bool,
+}
+
+impl Report {
+    /// Returns the write that makes this the report on `shard`.
+    pub(crate) fn write(self, shard: u32) -> Write {
+        Write::Put(report_key(shard), serde_json::to_string(&self).unwrap_or_default(), 0)
+    }
 }
 
 /// A value with the lease and the revision of its key.
@@ -203,6 +210,10 @@ impl State {
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
         view.epochs = (0..).take(view.owners.len()).map(|shard| self.served(shard)?.epoch).collect();
+        // An owner that has died leaves its epoch in the report.
+        let given_away = self.reports.iter().filter(|(_, report)| report.value.epoch.is_none());
+        view.hand_overs =
+            given_away.map(|(&shard, _)| shard).filter(|&shard| self.owner(shard).is_some()).collect();
         view
     }
 }

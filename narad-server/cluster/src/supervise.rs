@@ -20,7 +20,7 @@ use crate::{
     own::{GiveAway, Ownership, remove_copy},
     plan,
     shared::Shared,
-    state::{BUCKET, BUCKET_ID, Phase, Report, SHARDS, State, member_key, owner_key, report_key},
+    state::{BUCKET, BUCKET_ID, Phase, Report, SHARDS, State, member_key, owner_key},
     writes::MOST_WRITES,
 };
 
@@ -141,11 +141,7 @@ impl Supervisor {
             if is_owner && own != state.served(shard) && writes.len() < MOST_WRITES {
                 let report = own.unwrap_or(Report { epoch: None, ..state.last_report(shard) });
                 unchanged.push(state.owner_unchanged(shard));
-                writes.push(Write::Put(
-                    report_key(shard),
-                    serde_json::to_string(&report).unwrap_or_default(),
-                    0,
-                ));
+                writes.push(report.write(shard));
             }
         }
         if !writes.is_empty() {

@@ -36,6 +36,9 @@ pub(crate) struct Reply<T> {
     /// Without an outcome: the owner of the shard, as far as the node knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) owner: Option<Arc<str>>,
+    /// Without an outcome: true if the shard is being handed over, or a move has paused it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_planned: bool,
 }
 
 /// The name of [`Ping`].
@@ -137,6 +140,7 @@ pub(crate) fn not_understood(error: BrokerError) -> Bytes {
         time: NodeTime::default(),
         outcome: Some(Err(error.into())),
         owner: None,
+        is_planned: false,
     })
 }
 

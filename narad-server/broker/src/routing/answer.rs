@@ -10,7 +10,7 @@ use tracing::Instrument;
 
 use super::{
     Shards,
-    call::{At, Call, CallBack, End},
+    call::{At, Call, CallBack, End, PLANNED},
     changes, holds, keys, leader, leases, local, metadata, queues, reads, reports,
     served::Served,
     settle, snapshots, writes,
@@ -57,7 +57,9 @@ impl Shards {
             .shard
             .filter(|_| outcome.is_none())
             .and_then(|shard| Some(Arc::clone(&link.view.borrow().owner(shard)?.id)));
-        wire::reply(&Reply { version: self.version(), time: link.clocks.now(), outcome, owner })
+        let is_planned =
+            outcome.is_none() && header.shard.is_some_and(|shard| self.is_away_as_planned(shard));
+        wire::reply(&Reply { version: self.version(), time: link.clocks.now(), outcome, owner, is_planned })
     }
 
     /// Returns the shard that a call is for. Waits briefly if this node is opening it.
@@ -71,7 +73,15 @@ impl Shards {
             _ = view.wait_for(|view| view.owner(shard).is_none_or(|owner| *owner.id != *self.node_id())) => None,
             // If the process ended under the call, its caller could not know that nothing was done.
             _ = is_stopped.wait_for(|&is_stopped| is_stopped) => None,
-            () = sleep(OPENING) => None,
+            () = self.until_caller_should_retry(shard) => None,
+        }
+    }
+
+    /// A caller of 6e924cd7 gives a hand-over only 3 s, but waits for as long as its call is not answered.
+    async fn until_caller_should_retry(&self, shard: u32) {
+        sleep(OPENING).await;
+        if self.view().is_some_and(|view| !view.know_parked_messages && view.hand_overs.contains(&shard)) {
+            sleep(PLANNED / 2).await;
         }
     }
 }

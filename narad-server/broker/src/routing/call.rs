@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::future::{BoxFuture, OptionFuture, join_all};
+use futures_util::future::{BoxFuture, OptionFuture, join_all, select_ok};
 use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -23,8 +23,10 @@ use crate::{
     shard::{Hosted, Shard},
 };
 
-/// How long a request waits for a shard that is away. A hand-over takes less.
+/// How long a request waits for a shard that is away, unless that is [planned](PLANNED).
 pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
+/// How long such a request waits while a living owner hands the shard over, or has paused it for a move.
+pub(super) const PLANNED: Duration = Duration::from_secs(10);
 /// How long a request waits that has nowhere else to go. A takeover takes less.
 pub(crate) const TAKEOVER: Duration = Duration::from_secs(12);
 /// The pause before an owner is asked again.
@@ -238,7 +240,8 @@ impl Call for CallBack {
 }
 
 impl Shards {
-    /// Runs `call` at a shard. Waits for up to `patience` until a node serves it.
+    /// Runs `call` at a shard. Waits for up to `patience` until a node serves it. A patience of [`HAND_OVER`] begins
+    /// anew with each sign of planned work, for up to [`PLANNED`].
     ///
     /// # Errors
     /// Those of the call; `Away` if it did not run; `InDoubt` if it may have.
@@ -272,6 +275,19 @@ impl Shards {
     ) -> Vec<Result<C::Answer, BrokerError>> {
         let calls: Vec<_> = shards.iter().map(|&shard| self.call(shard, call.clone(), patience)).collect();
         join_all(calls).await
+    }
+
+    /// Waits as a call does, until one of `shards` is served. Returns how long that took.
+    pub(super) async fn until_any_is_served(
+        self: &Arc<Self>,
+        shards: &[u32],
+    ) -> Result<Duration, BrokerError> {
+        let begun = Instant::now();
+        let pings: Vec<_> = shards.iter().map(|&shard| self.call(shard, Ping {}, HAND_OVER)).collect();
+        if !pings.is_empty() {
+            select_ok(pings).await.map(drop)?;
+        }
+        Ok(begun.elapsed())
     }
 
     /// Runs a call at each shard of `topic`. Begins again if a partition has moved meanwhile, because both of its shards
@@ -314,7 +330,8 @@ impl Shards {
         call: C,
         patience: Duration,
     ) -> (u64, Result<C::Answer, BrokerError>) {
-        let until = Instant::now() + patience;
+        let begun = Instant::now();
+        let mut until = begun + patience;
         let (mut here, mut view) =
             (self.served.subscribe(), self.link.as_ref().map(|link| link.view.clone()));
         loop {
@@ -330,6 +347,7 @@ impl Shards {
             }
             let owner =
                 view.as_mut().and_then(|view| Some(Arc::clone(&view.borrow_and_update().owner(shard)?.id)));
+            let mut is_planned = false;
             let why = match (&self.link, &owner) {
                 (Some(link), Some(owner)) if **owner != *self.node_id() => {
                     if owners::must_stay(&call) {
@@ -345,10 +363,14 @@ impl Shards {
                         Ok(Reply { version, outcome: Some(outcome), .. }) => {
                             return (version, outcome.map_err(Into::into));
                         }
-                        Ok(Reply { owner: Some(next), .. }) if next != *owner => {
-                            format!("node {owner} says that node {next} owns it")
+                        Ok(reply) => {
+                            // A node of 6e924cd7 does not say it.
+                            is_planned = reply.is_planned || self.is_away_as_planned(shard);
+                            match reply.owner.filter(|next| next != owner) {
+                                Some(next) => format!("node {owner} says that node {next} owns it"),
+                                None => format!("node {owner} does not serve it yet"),
+                            }
                         }
-                        Ok(_) => format!("node {owner} does not serve it yet"),
                         Err(CallError::Lost(why)) if !C::CAN_REPEAT => {
                             let text = format!("node {owner} did not answer, and may have done it: {why}");
                             return (0, Err(BrokerError::InDoubt(text)));
@@ -357,13 +379,25 @@ impl Shards {
                     }
                 }
                 (Some(_), None) => "no node owns it".to_owned(),
-                _ => "it is not open".to_owned(),
+                _ => {
+                    is_planned = self.is_away_as_planned(shard);
+                    "it is not open".to_owned()
+                }
             };
+            if is_planned && patience == HAND_OVER {
+                until = (Instant::now() + HAND_OVER).min(begun + PLANNED);
+            }
             let changed = next_chance(&mut here, view.as_mut(), owner.is_some());
             if Instant::now() >= until || timeout_at(until, changed).await.is_err() {
                 return (0, Err(Box::pin(self.away(shard, &why)).await));
             }
         }
+    }
+
+    /// Returns true if a shard is being handed over, or if a move has paused it at this node.
+    pub(super) fn is_away_as_planned(&self, shard: u32) -> bool {
+        self.view().is_some_and(|view| view.hand_overs.contains(&shard))
+            || self.served.borrow().get(&shard).is_some_and(|served| served.is_paused())
     }
 }
 

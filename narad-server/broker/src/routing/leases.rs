@@ -109,9 +109,14 @@ impl Shards {
             shards.rotate_left(first);
             let visibility = Duration::from_millis(hosted.topic.settings.visibility_timeout_ms);
             let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
+            let mut patience = HAND_OVER;
             let mut leased = loop {
                 match self.ask_in_turn(&shards, &queue, request, to_fill).await {
-                    Err(BrokerError::Away(_)) if begun.elapsed() < HAND_OVER => sleep(RETRY).await,
+                    Err(BrokerError::Away(_)) if begun.elapsed() < patience => {
+                        // The target of a move can open later than its source, so this wait does not count.
+                        patience += self.until_any_is_served(&shards).await?;
+                        sleep(RETRY).await;
+                    }
                     asked => break asked?,
                 }
             };
