@@ -221,8 +221,6 @@ impl History {
         if topic.moves.iter().all(|one| one.partition != partition) {
             self.note(format!("move {name}/{partition} to shard {to}"));
             session.move_partition(name, partition, to).await.unwrap();
-            // Idempotency keys stay in the old shard, so a repeat may be stored again.
-            self.model.topic(name).remembered.values_mut().for_each(|until_ms| *until_ms = 0);
         }
     }
 

@@ -204,6 +204,7 @@ fn cl_19_cl_06_a_repeat_after_a_move_stores_the_part_that_was_missing() {
 
         stored(&cluster).await;
         assert_eq!(contents(&session, "t", missing).await, ["missing"]);
+        assert_eq!(contents(&session, "t", present).await, ["present"]);
     });
 }
 

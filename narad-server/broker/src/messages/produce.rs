@@ -1,7 +1,7 @@
 //! Produces messages. A single message is a batch of one, and every batch takes the same three steps: it is staged,
 //! admitted and written.
 
-use std::{collections::BTreeSet, ops::Range, pin::pin, sync::Arc};
+use std::{ops::Range, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId};
@@ -83,8 +83,8 @@ impl Messages {
         let turn = key.partition(partitions);
         let may_split_anew = messages.len() > 1 && messages.iter().any(|message| message.partition.is_none());
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
-        let used: BTreeSet<_> =
-            messages.iter().map(|message| message.partition(partitions, || turn)).collect();
+        let places = messages.iter().map(|message| (message.partition(partitions, || turn), &*message.key));
+        let used = key.shares(&entry.topic, places);
         let (admitted, staged) = match self.stage(entry, messages, Some(turn)) {
             Ok((staged, _)) => (self.try_admit(entry, &staged, payer).await, staged),
             Err(refusal) => (Err(refusal), Vec::new()),

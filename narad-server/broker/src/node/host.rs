@@ -157,4 +157,4 @@ impl ShardHost {
     }
 }
 
-calls!(moves::ListFiles, moves::ReadFile, moves::Freeze, status::Status, status::EtcdKeys);
+calls!(moves::ListFiles, moves::ReadFile, moves::ReadKeys, moves::Freeze, status::Status, status::EtcdKeys);

@@ -1,10 +1,6 @@
 //! Splits messages by shard and stores each part. A message that may go to any partition avoids shards that are away.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::{format::Offset, identity::PartitionId};
@@ -21,7 +17,7 @@ use super::{
 use crate::{
     BrokerError,
     link::wire::Ping,
-    shard::{FirstRun, Hosted, IdempotencyKey, Parcel},
+    shard::{FirstRun, Hosted, IdempotencyKey, Parcel, Share},
     tasks::run_to_completion,
 };
 
@@ -123,7 +119,8 @@ impl Shards {
                 let shards: Vec<u32> = parts.keys().copied().collect();
                 let refusal = match key {
                     Some(key) => {
-                        let used = parts.values().flatten().map(|parcel| parcel.partition).collect();
+                        let used =
+                            key.shares(topic, parts.values().flatten().map(|one| (one.partition, &*one.key)));
                         let mut errors =
                             self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
                         errors.find(|error| !matches!(error, BrokerError::Moved(_)))
@@ -222,30 +219,31 @@ impl Shards {
         }
     }
 
-    /// Returns true if each shard has stored its part of the request with this key, which is for `partitions`.
+    /// Returns true if each shard has stored its part of the request with this key and these `shares`.
     pub(crate) async fn is_stored(
         self: &Arc<Self>,
         hosted: &Hosted,
-        partitions: BTreeSet<PartitionId>,
+        shares: Vec<Share>,
         key: &IdempotencyKey,
     ) -> bool {
-        let answers = self.ask_stored(&hosted.topic, partitions, key).await;
+        let answers = self.ask_stored(&hosted.topic, shares, key).await;
         !answers.is_empty() && answers.iter().all(|answer| matches!(answer, Ok(true)))
     }
 
     async fn ask_stored(
         self: &Arc<Self>,
         topic: &Topic,
-        partitions: BTreeSet<PartitionId>,
+        shares: Vec<Share>,
         key: &IdempotencyKey,
     ) -> Vec<Result<bool, BrokerError>> {
-        let mut parts: BTreeMap<u32, Vec<PartitionId>> = BTreeMap::new();
-        for partition in partitions {
-            parts.entry(topic.shard_of(partition)).or_default().push(partition);
+        let mut parts: BTreeMap<u32, Vec<Share>> = BTreeMap::new();
+        for share in shares {
+            parts.entry(topic.shard_of(share.partition)).or_default().push(share);
         }
         let mut calls = Vec::new();
-        for (shard, partitions) in parts {
-            let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), partitions };
+        for (shard, shares) in parts {
+            let partitions = shares.iter().map(|share| share.partition).collect();
+            let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), partitions, shares };
             calls.push(self.call(shard, call, HAND_OVER));
         }
         join_all(calls).await
@@ -358,18 +356,19 @@ impl Call for Store {
     const CAN_REPEAT: bool = false;
     type Answer = bool;
 
-    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+    async fn run(mut self, at: &At) -> Result<bool, BrokerError> {
         if self.has_alternative && at.shard().misses_bucket() {
             return Err(BrokerError::ReplicaAway);
         }
         let hosted = at.topic(&self.topic).await?;
-        let partitions = self.parcels.iter().map(|parcel| parcel.partition);
-        check_not_moved(at, &hosted.topic, partitions.clone())?;
-        let Some(key) = self.key.map(|key| key.for_part(&hosted.topic, partitions)) else {
+        check_not_moved(at, &hosted.topic, self.parcels.iter().map(|parcel| parcel.partition))?;
+        let Some(key) = self.key else {
             let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
             return at.shard().store(&hosted, staged, Vec::new()).await.map(|()| true);
         };
-        let Some(first_run) = at.shard().first_run(&hosted, &key).await? else { return Ok(false) };
+        let Some(first_run) = at.shard().first_run_of_part(&hosted, key, &mut self.parcels).await? else {
+            return Ok(false);
+        };
         let (staged, _) = admit(at, &hosted, self.parcels, self.origin).await?;
         let (shard, patience) = (Arc::clone(at.shard()), at.shard().patience());
         // It runs to its end, or a repeat could be stored too.
@@ -384,6 +383,9 @@ pub(super) struct IsStored {
     key: IdempotencyKey,
     #[serde(default)]
     partitions: Vec<PartitionId>,
+    /// Empty in a call from 6e924cd7.
+    #[serde(default)]
+    shares: Vec<Share>,
 }
 
 impl Call for IsStored {
@@ -393,7 +395,12 @@ impl Call for IsStored {
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
         let (hosted, partitions) = (at.topic(&self.topic).await?, self.partitions.iter().copied());
         check_not_moved(at, &hosted.topic, partitions.clone())?;
-        Ok(at.shard().first_run(&hosted, &self.key.for_part(&hosted.topic, partitions)).await?.is_none())
+        let first_run = if self.shares.is_empty() {
+            at.shard().first_run(&hosted, &self.key.for_part(&hosted.topic, partitions)).await?
+        } else {
+            at.shard().first_run_of_shares(&hosted, self.key, self.shares).await?
+        };
+        Ok(first_run.is_none())
     }
 }
 

@@ -48,7 +48,11 @@ pub(crate) use self::{
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
-    repeats::{idempotency::FirstRun, once::PURGE},
+    repeats::{
+        idempotency::FirstRun,
+        once::PURGE,
+        shares::{Bookmark, Share, Travelling},
+    },
     reports::{
         partition_gauges::{GroupGauges, PartitionGauges},
         stats::{Usage, total_lag},

@@ -1,6 +1,6 @@
 //! Moves a partition to another shard. The topic's record has the move, and the owner of the target carries it out.
 //!
-//! 1. The target copies the partition's files while the source serves it (`copy.rs`).
+//! 1. The target copies the partition's files (`copy.rs`) and idempotency keys while the source serves it.
 //! 2. The leader notes that this attempt is switching.
 //! 3. The source closes its shard as for a hand-over, and proves that it still owns it (`source.rs`).
 //! 4. The target copies the rest, closes its shard, installs the files, and proves the same (`target.rs`).
@@ -20,6 +20,6 @@ mod target;
 pub(crate) use self::orders::{abort_move, moves, order_move, spread};
 pub(super) use self::{
     pause::end_switches,
-    source::{Freeze, ListFiles, ReadFile},
+    source::{Freeze, ListFiles, ReadFile, ReadKeys},
     target::take_moves,
 };

@@ -12,7 +12,7 @@ use super::pause::{Attempt, Pause, ended, on_files, served_in, while_owned};
 use crate::{
     BrokerError,
     routing::{At, Call, HAND_OVER, TopicRef},
-    shard::{Hosted, Listed},
+    shard::{Bookmark, Hosted, Listed, Travelling},
 };
 
 /// Files are compared and sent in parts of this size.
@@ -88,6 +88,32 @@ impl Call for ReadFile {
     }
 }
 
+/// Returns a page of the partition's idempotency keys.
+#[derive(Serialize, Deserialize)]
+pub(in crate::node) struct ReadKeys {
+    pub(super) topic: TopicRef,
+    pub(super) partition: PartitionId,
+    pub(super) from: Bookmark,
+    /// True after [`Freeze`].
+    pub(super) is_frozen: bool,
+}
+
+impl Call for ReadKeys {
+    const NAME: &'static str = "move_keys";
+    type Answer = Travelling;
+
+    fn needs_partitions(&self) -> bool {
+        !self.is_frozen
+    }
+
+    async fn run(self, at: &At) -> Result<Travelling, BrokerError> {
+        if !self.is_frozen {
+            at.topic(&self.topic).await?;
+        }
+        at.shard().keys_of((&self.topic.name, self.topic.id), self.partition, self.from).await
+    }
+}
+
 /// Closes the shard until the attempt has ended, and lists the partition's final files.
 #[derive(Serialize, Deserialize)]
 pub(in crate::node) struct Freeze {
@@ -144,6 +170,7 @@ impl Freeze {
         let at = At { served: served_in(&at.shards, number, &at.served.tenure)?, ..at };
         let hosted = at.topic(&self.attempt.topic).await?;
         at.shard().check_may_leave(&hosted, self.partition).await?;
+        at.shard().load_keys().await?;
         let pause = Pause::begin(&at.shards, number, &at.served.tenure).await?;
         Ok((At { served: Arc::clone(&pause.served), ..at }, hosted, pause))
     }

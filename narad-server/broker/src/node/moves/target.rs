@@ -9,12 +9,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     copy::Copy,
     pause::{Attempt, Pause, ended, on_files, served_in, while_owned},
-    source::{CHUNK, Freeze, Frozen, LONGEST_PAUSE, ListFiles},
+    source::{CHUNK, Freeze, Frozen, LONGEST_PAUSE, ListFiles, ReadKeys},
 };
 use crate::{
     BrokerError,
     routing::{HAND_OVER, Lock, Served, Shards, Tenure, TopicRef},
-    shard::{Hosted, ShardFiles},
+    shard::{Bookmark, Hosted, ShardFiles},
 };
 
 /// The pause between two looks at the metadata. It is also the least time between two moves to a shard.
@@ -150,27 +150,27 @@ impl Job<'_> {
         let Target { shards, number, tenure, .. } = self.target;
         let prepare = async {
             let copy = copy.as_mut().ok_or_else(ended)?;
-            tokio::select! {
-                caught_up = self.catch_up(copy) => caught_up?,
-                cancelled = self.until_cancelled() => cancelled?,
-            }
+            let keys = tokio::select! {
+                keys = self.catch_up(copy) => keys?,
+                Err(cancelled) = self.until_cancelled() => return Err(cancelled),
+            };
             served_in(shards, *number, tenure)?.check_no_backup()?;
             // No backup begins from now on, no other move switches, and no group or child looks for its start.
             let held = shards.hold_at_leader(Lock::NoChanges).await?;
             self.attempt.step(&shards.meta, MoveStep::Switch { attempt: self.attempt.number }).await?;
-            Ok(held)
+            Ok((held, keys))
         };
-        let _held = while_owned(tenure, prepare).await?;
+        let (_held, keys) = while_owned(tenure, prepare).await?;
         let pause = Pause::begin(shards, *number, tenure).await?;
-        let outcome = self.switch(&pause.served, copy).await;
+        let outcome = self.switch(&pause.served, copy, keys).await;
         pause
             .resume(&self.attempt, &outcome.as_ref().err().map(ToString::to_string).unwrap_or_default())
             .await;
         outcome
     }
 
-    /// Copies the partition while it is served, until little is left.
-    async fn catch_up(&self, copy: &mut Copy) -> Result<(), BrokerError> {
+    /// Copies the partition while it is served, until little is left. Returns how far its keys are copied.
+    async fn catch_up(&self, copy: &mut Copy) -> Result<Bookmark, BrokerError> {
         let shards = &self.target.shards;
         // A partition that was given up arrives empty.
         let passes = if self.topic.is_forgotten(self.from) { 0 } else { PASSES };
@@ -182,7 +182,28 @@ impl Job<'_> {
         }
         // A move that is sure to fail pauses nothing.
         let (staging, topic) = (copy.staging.clone(), Arc::clone(&self.hosted));
-        on_files(&copy.files, move |files| files.new_plugin_files(&staging, &topic)).await.map(drop)
+        on_files(&copy.files, move |files| files.new_plugin_files(&staging, &topic)).await?;
+        self.copy_keys(Bookmark::default(), false).await
+    }
+
+    /// Copies the partition's idempotency keys from a bookmark on, and returns the next bookmark.
+    async fn copy_keys(&self, mut from: Bookmark, is_frozen: bool) -> Result<Bookmark, BrokerError> {
+        let Target { shards, number, tenure, .. } = self.target;
+        // A source of 6e924cd7 does not know the call.
+        let is_known = shards.view().is_some_and(|view| view.know_parked_messages);
+        let mut is_done = !is_known || self.topic.is_forgotten(self.from);
+        while !is_done {
+            let read = ReadKeys {
+                topic: self.attempt.topic.clone(),
+                partition: self.one.partition,
+                from,
+                is_frozen,
+            };
+            let page = shards.call(self.from, read, HAND_OVER).await?;
+            (from, is_done) = (page.next, page.is_last);
+            served_in(shards, *number, tenure)?.shard.take_keys(page).await?;
+        }
+        Ok(from)
     }
 
     /// Fails once the move is cancelled, or its topic deleted.
@@ -193,7 +214,12 @@ impl Job<'_> {
         Err(ended())
     }
 
-    async fn switch(&self, served: &Served, copy: &mut Option<Copy>) -> Result<(), BrokerError> {
+    async fn switch(
+        &self,
+        served: &Served,
+        copy: &mut Option<Copy>,
+        keys: Bookmark,
+    ) -> Result<(), BrokerError> {
         let (Target { shards, tenure, .. }, partition) = (self.target, self.one.partition);
         let rest = async {
             if self.topic.is_forgotten(self.from) {
@@ -202,10 +228,12 @@ impl Job<'_> {
             let freeze = Freeze { attempt: self.attempt.clone(), partition };
             let Frozen { listing, has_default_group } = shards.call(self.from, freeze, HAND_OVER).await?;
             copy.as_mut().ok_or_else(ended)?.pass(shards, listing, true).await?;
+            self.copy_keys(keys, true).await?;
             Ok(has_default_group)
         };
         let late = |_| BrokerError::Away("the last part of the copy takes too long".to_owned());
-        let has_default_group = timeout(LONGEST_PAUSE, while_owned(tenure, rest)).await.map_err(late)??;
+        let rest = timeout(LONGEST_PAUSE, while_owned(tenure, rest));
+        let has_default_group = served.shard.in_a_hurry(Box::pin(rest).as_mut()).await.map_err(late)??;
 
         served.pause().await;
         served.check_no_backup()?;

@@ -34,7 +34,10 @@ use tokio::{
     time::timeout,
 };
 
-use super::reach::{Reach, Reached};
+use super::{
+    reach::{Reach, Reached},
+    shares::{Share, Shares},
+};
 use crate::{
     BrokerError,
     shard::{Hosted, Shard, files::durability, topics::reused_offsets::lost_ends},
@@ -115,6 +118,11 @@ impl IdempotencyKey {
         self
     }
 
+    /// Returns the name of the request as a whole, however it is split.
+    pub(super) fn whole_name(&self, topic: &Topic) -> u128 {
+        Self { part: Vec::new(), partitions: 0, ..self.clone() }.name(topic)
+    }
+
     fn name(&self, topic: &Topic) -> u128 {
         let adoption = topic.adoption.to_be_bytes();
         let adoption = (topic.adoption != 0).then_some(adoption.as_slice());
@@ -137,22 +145,46 @@ pub(in crate::shard) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) ->
 }
 
 /// The stored record of a request whose messages were accepted.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Note {
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Note {
     /// The hash of the topic and the key.
-    name: u128,
-    content: u128,
-    at_ms: i64,
+    pub(super) name: u128,
+    pub(super) content: u128,
+    pub(super) at_ms: i64,
     #[serde(default)]
-    place: Place,
+    pub(super) place: Place,
     /// The reach of the first message's partition, and of all that the messages can be in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    reach: Option<[Reach; 2]>,
+    pub(super) reach: Option<[Reach; 2]>,
+    /// The names that travel with their partitions. One of them can be `name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) shares: Vec<Share>,
+}
+
+impl Note {
+    /// Returns the note as a message for its log.
+    pub(super) fn staged(&self, is_local: bool) -> Result<Staged, BrokerError> {
+        let payload = serde_json::to_vec(self)
+            .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;
+        Ok(Staged {
+            topic: if is_local { LOCAL_NOTES } else { NOTES }.into(),
+            id: ID,
+            partition: PartitionId(0),
+            pinned: true,
+            encrypt_for: None,
+            key: Bytes::new(),
+            payload: payload.into(),
+            headers: Headers::default(),
+            created_at_ms: None,
+            null_key: false,
+            null_payload: false,
+        })
+    }
 }
 
 /// Where the messages of a request are stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Place {
+pub(super) struct Place {
     /// `None` if they can be in any partition.
     partition: Option<u32>,
     /// The sum of the offsets at which the logs of these partitions began, and of [`lost_ends`]. Each loss changes it.
@@ -160,7 +192,7 @@ struct Place {
 }
 
 impl Place {
-    fn now(entry: &Hosted, partition: Option<u32>) -> Self {
+    pub(super) fn now(entry: &Hosted, partition: Option<u32>) -> Self {
         let starts = match partition {
             Some(partition) => entry.history.of(PartitionId(partition)).start.get(),
             None => entry.history.all().iter().map(|one| one.start.get()).fold(0, u64::wrapping_add),
@@ -168,7 +200,7 @@ impl Place {
         Self { partition, starts: starts.wrapping_add(lost_ends(&entry.topic)) }
     }
 
-    fn is_lost(self, entry: &Hosted) -> bool {
+    pub(super) fn is_lost(self, entry: &Hosted) -> bool {
         self != Self::now(entry, self.partition)
     }
 }
@@ -176,7 +208,7 @@ impl Place {
 /// The recent requests.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Requests {
-    known: Mutex<Known>,
+    pub(super) known: Mutex<Known>,
     loaded: OnceCell<Reached>,
 }
 
@@ -188,14 +220,15 @@ pub(in crate::shard) fn sweep_periodically(shard: &Arc<Shard>) {
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    by_name: HashMap<u128, Request>,
+pub(super) struct Known {
+    pub(super) by_name: HashMap<u128, Request>,
     /// The accepted ones, oldest first. Times in memory are milliseconds of the monotonic clock.
     by_age: VecDeque<(i64, u128)>,
+    pub(super) shares: Shares,
 }
 
 #[derive(Debug)]
-enum Request {
+pub(super) enum Request {
     /// The request is still running. The channel closes when it finishes.
     Running(watch::Receiver<()>),
     Accepted {
@@ -206,9 +239,13 @@ enum Request {
 }
 
 impl Known {
-    fn accept(&mut self, note: Note, at_ms: i64) {
-        self.by_name.insert(note.name, Request::Accepted { content: note.content, at_ms, place: note.place });
-        self.by_age.push_back((at_ms, note.name));
+    fn accept(&mut self, note: &Note, at_ms: i64) {
+        let others = note.shares.iter().map(|share| share.name).filter(|&name| name != note.name);
+        for name in others.chain([note.name]) {
+            self.by_name.insert(name, Request::Accepted { content: note.content, at_ms, place: note.place });
+            self.by_age.push_back((at_ms, name));
+        }
+        self.shares.add(&note.shares, at_ms);
     }
 
     /// Forgets old requests, and frees the room that a burst has left.
@@ -216,10 +253,12 @@ impl Known {
         self.forget_old(now_ms);
         self.by_name.shrink_to(2 * self.by_name.len());
         self.by_age.shrink_to(2 * self.by_age.len());
+        self.shares.shrink();
     }
 
     fn forget_old(&mut self, now_ms: i64) {
         let is_old = |at_ms: i64| now_ms.saturating_sub(at_ms) >= KEPT.as_millis() as i64;
+        self.shares.forget(is_old);
         while let Some((_, name)) = self.by_age.pop_front_if(|(at_ms, _)| is_old(*at_ms)) {
             if matches!(self.by_name.get(&name), Some(Request::Accepted { at_ms, .. }) if is_old(*at_ms)) {
                 self.by_name.remove(&name);
@@ -232,7 +271,9 @@ impl Known {
 /// same key runs as a first attempt.
 pub(crate) struct FirstRun {
     requests: Arc<Requests>,
-    note: Note,
+    pub(super) note: Note,
+    /// The claims of the shares that have names of their own.
+    pub(super) claims: Vec<Self>,
     _ended: watch::Sender<()>,
 }
 
@@ -260,26 +301,12 @@ impl FirstRun {
             }
             [Reach::of(shard, entry, first.partition, 0), Reach::of_all(shard, entry, staged.len())]
         });
-        let payload = serde_json::to_vec(&self.note)
-            .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;
-        Ok(Staged {
-            topic: if is_local { LOCAL_NOTES } else { NOTES }.into(),
-            id: ID,
-            partition: PartitionId(0),
-            pinned: true,
-            encrypt_for: None,
-            key: Bytes::new(),
-            payload: payload.into(),
-            headers: Headers::default(),
-            created_at_ms: None,
-            null_key: false,
-            null_payload: false,
-        })
+        self.note.staged(is_local)
     }
 
     /// Called once the messages and the note are stored.
     pub(in crate::shard) fn accepted(self, clock: &dyn Clock) {
-        self.requests.known.lock().accept(self.note, millis(clock.monotonic()));
+        self.requests.known.lock().accept(&self.note, millis(clock.monotonic()));
     }
 }
 
@@ -303,14 +330,31 @@ impl Shard {
         entry: &Hosted,
         request: &IdempotencyKey,
     ) -> Result<Option<Box<FirstRun>>, BrokerError> {
-        match claim(self, entry, request.name(&entry.topic), request.content, KEPT).await? {
-            Claim::First(first_run) => Ok(Some(first_run)),
-            Claim::Before(content) if content != request.content => {
-                Err(BrokerError::KeyReused(request.key.clone()))
-            }
+        let first_run = self.claim_for(entry, request, request.name(&entry.topic)).await?;
+        if first_run.is_none() {
             // The first answer may have failed because the bucket did not confirm the messages.
-            Claim::Before(_) => self.bucket.settled().await.map(|()| None),
+            self.bucket.settled().await?;
         }
+        Ok(first_run)
+    }
+
+    /// Claims one of the names of `request`. Returns `None` if the request was stored under it.
+    pub(super) async fn claim_for(
+        &self,
+        entry: &Hosted,
+        request: &IdempotencyKey,
+        name: u128,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        match claim(self, entry, name, request.content, KEPT).await? {
+            Claim::First(first_run) => Ok(Some(first_run)),
+            Claim::Before(content) if content == request.content => Ok(None),
+            Claim::Before(_) => Err(BrokerError::KeyReused(request.key.clone())),
+        }
+    }
+
+    /// Reads the notes of earlier processes, unless that is done.
+    pub(crate) async fn load_keys(&self) -> Result<(), BrokerError> {
+        self.requests.loaded.get_or_try_init(|| load(self)).await.map(drop)
     }
 }
 
@@ -349,10 +393,14 @@ pub(super) async fn claim(
                 Some(Request::Accepted { .. }) | None => {
                     let (ending, ended) = watch::channel(());
                     known.by_name.insert(name, Request::Running(ended));
-                    let note =
-                        Note { name, content, at_ms: clock.unix_ms(), place: Place::default(), reach: None };
+                    let note = Note { name, content, at_ms: clock.unix_ms(), ..Note::default() };
                     let requests = Arc::clone(&shard.requests);
-                    return Ok(Claim::First(Box::new(FirstRun { requests, note, _ended: ending })));
+                    return Ok(Claim::First(Box::new(FirstRun {
+                        requests,
+                        note,
+                        claims: Vec::new(),
+                        _ended: ending,
+                    })));
                 }
             }
         };
@@ -413,7 +461,7 @@ async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
     for note in notes {
         note.reach.into_iter().flatten().for_each(|reach| reached.add(reach));
         let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
-        known.accept(note, now_ms.saturating_sub(age_ms));
+        known.accept(&note, now_ms.saturating_sub(age_ms));
     }
     known.forget_old(now_ms);
     Ok(reached)
@@ -469,9 +517,9 @@ mod tests {
     #[test]
     fn ms_70_a_sweep_frees_the_memory_of_old_keys() {
         let mut known = Known::default();
-        let note = |name| Note { name, content: 0, at_ms: 0, place: Place::default(), reach: None };
-        (0..1000).for_each(|name| known.accept(note(name), 0));
-        known.accept(note(1000), 1);
+        let note = |name| Note { name, ..Note::default() };
+        (0..1000).for_each(|name| known.accept(&note(name), 0));
+        known.accept(&note(1000), 1);
 
         known.sweep(millis(KEPT));
 

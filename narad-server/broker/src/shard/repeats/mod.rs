@@ -3,3 +3,4 @@
 pub(super) mod idempotency;
 pub(super) mod once;
 pub(super) mod reach;
+pub(super) mod shares;

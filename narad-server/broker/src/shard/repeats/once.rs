@@ -6,7 +6,10 @@ use narad_meta::Topic;
 use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 
-use super::idempotency::{Claim, claim, digest};
+use super::{
+    idempotency::{Claim, claim, digest},
+    shares::Share,
+};
 use crate::{
     BrokerError,
     shard::{Hosted, Shard},
@@ -61,7 +64,10 @@ impl Shard {
         for (name, (own, indexes)) in names {
             let (mark, new) = match claim(self, hosted, name, own, WINDOW).await? {
                 Claim::Before(mark) => (mark, 0),
-                Claim::First(first_run) => {
+                Claim::First(mut first_run) => {
+                    let first = indexes.first().and_then(|&index| messages.get(index));
+                    let share = |partition| Share { topic: hosted.topic.id, partition, name };
+                    first_run.note.shares.extend(first.map(|(staged, _)| share(staged.partition)));
                     first_runs.push(*first_run);
                     (own, 1)
                 }

@@ -1,0 +1,192 @@
+//! Lets idempotency keys move with their partitions.
+//!
+//! The messages that a request has for one partition are a share, and each share has a name of its own. That name means
+//! the same in every shard. So a move copies the names of its partition to the target, and a copy does no harm if the
+//! move fails.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use narad_core::{
+    identity::{Incarnation, PartitionId},
+    units::duration::millis,
+};
+use narad_meta::Topic;
+use serde::{Deserialize, Serialize};
+
+use super::idempotency::{FirstRun, IdempotencyKey, Note, Place, Request, digest};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Parcel, Shard},
+};
+
+/// The most shares that one page returns, and that it looks at.
+const PAGE: usize = 1000;
+const SEARCHED: usize = 100_000;
+
+/// Names the messages that a request has for one partition.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Share {
+    pub(super) topic: Incarnation,
+    pub(crate) partition: PartitionId,
+    pub(super) name: u128,
+}
+
+impl IdempotencyKey {
+    /// Returns the shares of this request by partition, given the partition and the key of each message.
+    ///
+    /// With more partitions, a repeat can bring a partition other messages. Their keys then give the share another name.
+    pub(crate) fn shares<'a>(
+        &self,
+        topic: &Topic,
+        messages: impl IntoIterator<Item = (PartitionId, &'a [u8])>,
+    ) -> Vec<Share> {
+        let mut keys: BTreeMap<PartitionId, Vec<&[u8]>> = BTreeMap::new();
+        for (partition, key) in messages {
+            keys.entry(partition).or_default().push(key);
+        }
+        let whole = self.whole_name(topic).to_be_bytes();
+        let share = |(partition, keys): (PartitionId, Vec<&[u8]>)| {
+            let number = partition.0.to_be_bytes();
+            let name = digest([whole.as_slice(), &number].into_iter().chain(keys.iter().copied()));
+            Share { topic: topic.id, partition, name }
+        };
+        keys.into_iter().map(share).collect()
+    }
+}
+
+/// The shares that a shard knows, oldest first, each with the time at which it was accepted.
+#[derive(Debug)]
+pub(super) struct Shares {
+    recent: VecDeque<(i64, Share)>,
+    /// The place of the oldest one.
+    first: Bookmark,
+}
+
+/// A place among the shares of one opening of a shard. The default is the beginning.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Bookmark {
+    opening: u64,
+    index: usize,
+}
+
+impl Default for Shares {
+    fn default() -> Self {
+        Self { recent: VecDeque::new(), first: Bookmark { opening: rand::random(), index: 0 } }
+    }
+}
+
+impl Shares {
+    pub(super) fn add(&mut self, shares: &[Share], at_ms: i64) {
+        self.recent.extend(shares.iter().map(|&share| (at_ms, share)));
+    }
+
+    pub(super) fn forget(&mut self, is_old: impl Fn(i64) -> bool) {
+        while self.recent.pop_front_if(|(at_ms, _)| is_old(*at_ms)).is_some() {
+            self.first.index += 1;
+        }
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.recent.shrink_to(2 * self.recent.len());
+    }
+}
+
+/// One page of the shares of a partition, on its way to another shard.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Travelling {
+    /// Their `at_ms` counts from now, because the clocks of two nodes differ.
+    notes: Vec<Note>,
+    pub(crate) next: Bookmark,
+    pub(crate) is_last: bool,
+}
+
+impl Shard {
+    /// Like [`first_run`](Self::first_run), for the part of a request that this shard gets. Removes the parcels that were
+    /// stored before, here or in the shard that their partition has left.
+    pub(crate) async fn first_run_of_part(
+        &self,
+        hosted: &Hosted,
+        request: IdempotencyKey,
+        parcels: &mut Vec<Parcel>,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        let shares = request.shares(&hosted.topic, parcels.iter().map(|one| (one.partition, &*one.key)));
+        let first_run = self.first_run_of_shares(hosted, request, shares).await?;
+        let new = first_run.as_ref().map(|first_run| first_run.note.shares.as_slice()).unwrap_or_default();
+        parcels.retain(|parcel| new.binary_search_by_key(&parcel.partition, |share| share.partition).is_ok());
+        Ok(first_run)
+    }
+
+    /// Claims the shares that are new. Returns `None` if there are none.
+    pub(crate) async fn first_run_of_shares(
+        &self,
+        hosted: &Hosted,
+        request: IdempotencyKey,
+        shares: Vec<Share>,
+    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        let (mut new, mut claims) = (Vec::new(), Vec::new());
+        // They are in the order of their partitions, so two repeats never wait for each other.
+        for share in shares {
+            if let Some(claim) = self.claim_for(hosted, &request, share.name).await? {
+                new.push(share);
+                claims.push(*claim);
+            }
+        }
+        if new.is_empty() {
+            // The first answer may have failed because the bucket did not confirm the messages.
+            return self.bucket.settled().await.map(|()| None);
+        }
+        let part = request.for_part(&hosted.topic, new.iter().map(|share| share.partition));
+        let Some(mut first_run) = self.first_run(hosted, &part).await? else { return Ok(None) };
+        first_run.note.shares = new;
+        first_run.claims = claims;
+        Ok(Some(first_run))
+    }
+
+    /// Returns the shares of a partition from a bookmark on. Works in a closed shard too, after
+    /// [`load_keys`](Self::load_keys).
+    pub(crate) async fn keys_of(
+        &self,
+        (name, id): (&str, Incarnation),
+        partition: PartitionId,
+        from: Bookmark,
+    ) -> Result<Travelling, BrokerError> {
+        self.load_keys().await?;
+        let hosted = self.catalog.cached(name, id).ok_or_else(|| BrokerError::NoTopic(name.to_owned()))?;
+        let now_ms = millis(self.runtime.clock().monotonic());
+        let known = self.requests.known.lock();
+        let Shares { recent, first } = &known.shares;
+        let mut passed =
+            if from.opening == first.opening { from.index.saturating_sub(first.index) } else { 0 };
+        let mut notes = BTreeMap::new();
+        for &(_, share) in recent.iter().skip(passed).take(SEARCHED) {
+            passed += 1;
+            if (share.topic, share.partition) == (id, partition)
+                && let Some(&Request::Accepted { content, at_ms, place }) = known.by_name.get(&share.name)
+                && !place.is_lost(&hosted)
+            {
+                let place = Place::now(&hosted, Some(partition.0));
+                let at_ms = at_ms.saturating_sub(now_ms);
+                let note = Note { name: share.name, content, at_ms, place, reach: None, shares: vec![share] };
+                // A partition that has come back has some of its shares twice.
+                notes.insert(share.name, note);
+            }
+            if notes.len() == PAGE {
+                break;
+            }
+        }
+        let next = Bookmark { index: first.index + passed, ..*first };
+        Ok(Travelling { notes: notes.into_values().collect(), next, is_last: passed >= recent.len() })
+    }
+
+    /// Stores the shares of a partition that is about to arrive. They count from the shard's next opening on. This does
+    /// not wait for the bucket.
+    pub(crate) async fn take_keys(&self, page: Travelling) -> Result<(), BrokerError> {
+        let now_ms = self.runtime.clock().unix_ms();
+        let stage = |note: Note| Note { at_ms: now_ms.saturating_add(note.at_ms), ..note }.staged(false);
+        let staged = page.notes.into_iter().map(stage).collect::<Result<Vec<_>, _>>()?;
+        if !staged.is_empty() {
+            self.produce_logs.main.produce(staged).await?;
+        }
+        Ok(())
+    }
+}
