@@ -126,6 +126,10 @@ impl Machine {
         (cluster.adjust, cluster.backups) = (sweep_often, self.backups.clone());
         cluster.plugins = plugins;
         cluster.etcd.keep_leases();
+        if self.seed % 4 == 2 {
+            // A history runs in real time. These are long enough to change the order of events.
+            cluster.set_distance(Duration::from_millis(4), Duration::from_millis(10));
+        }
         cluster
     }
 

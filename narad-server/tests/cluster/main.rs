@@ -16,6 +16,7 @@ mod copies;
 mod cuts;
 mod etcd_client;
 mod etcd_limits;
+mod distant_store;
 mod fitness;
 mod joining;
 mod keys;
@@ -28,6 +29,7 @@ mod many_leases;
 mod metadata;
 mod move_aborts;
 mod move_faults;
+mod move_keys;
 mod move_races;
 mod moves;
 mod one_broker;
@@ -35,6 +37,7 @@ mod owners;
 mod ownership;
 #[path = "../real_etcd/mod.rs"]
 mod real_etcd;
+mod planned_waits;
 mod retention;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]

@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use narad_bucket::testkit::SimBucket;
+use narad_bucket::testkit::{Limits, SimBucket};
 use narad_cluster::{
     Error, Node, Options, Services,
     testkit::{Cable, SimEtcd, SimNetwork},
@@ -105,6 +105,13 @@ impl SimCluster {
             seed,
             clock,
         }
+    }
+
+    /// Makes each request to the bucket take `latency`. Nodes that start from now on have this `bucket.write_interval`.
+    pub(crate) fn set_distance(&mut self, latency: Duration, write_interval: Duration) {
+        self.bucket.set_limits(Limits::of_a_cloud(latency));
+        self.options.bucket.write_interval = write_interval;
+        self.options.bucket.delays_only_commits = true;
     }
 
     /// Starts nodes, all at once. Each has the disk that it had before.

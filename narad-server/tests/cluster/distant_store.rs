@@ -1,0 +1,144 @@
+//! Hand-overs, moves and takeovers with the default lease and shards, on a bucket that is as far away as S3.
+
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use narad_server::broker::{Consume, NewTopic, PartitionId, Session, Settle};
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::sim_cluster::{SimCluster, simulate};
+use crate::support::{NODES, empty, payload, produce, request, until, until_moved};
+
+const SHARDS: u32 = 6;
+/// What the default `http.shutdown_grace` leaves a node for its hand-overs.
+const TO_LEAVE: Duration = Duration::from_millis(7500);
+
+/// Starts three nodes, with a topic `t` that has a partition in each shard.
+async fn start(latency_ms: u64, write_interval_ms: u64) -> SimCluster {
+    let mut cluster = empty();
+    cluster.options.lease = Duration::from_secs(5);
+    cluster.options.shards = SHARDS;
+    cluster.set_distance(Duration::from_millis(latency_ms), Duration::from_millis(write_interval_ms));
+    cluster.start(&NODES).await;
+    cluster.settle().await;
+    let settings = json!({"partitions": SHARDS, "visibility_timeout_ms": 600_000});
+    let topic = NewTopic {
+        name: "t".to_owned(),
+        settings: serde_json::from_value(settings).unwrap(),
+        ..NewTopic::default()
+    };
+    let topic = cluster.session("a").create_topic(topic).await.unwrap();
+    assert_eq!(topic.shards().len(), SHARDS as usize);
+    cluster
+}
+
+/// Produces to each partition, consumes and acks while `work` runs. No request may fail, and each message comes once.
+async fn under_load(session: Session, work: impl Future<Output = ()>) {
+    let is_over = Cell::new(false);
+    let load = async |partition: PartitionId| {
+        let (consumer, accepted) = (session.consumer("t").unwrap(), RefCell::new(Vec::new()));
+        let has_stopped = Cell::new(false);
+        let producer = async {
+            for number in (0_u32..).take_while(|_| !is_over.get()) {
+                produce(&session, number, Some(partition)).await.unwrap();
+                accepted.borrow_mut().push(number.to_string());
+                sleep(Duration::from_millis(300)).await;
+            }
+            has_stopped.set(true);
+        };
+        let mut delivered = Vec::new();
+        let consumer = async {
+            while !has_stopped.get() || delivered.len() < accepted.borrow().len() {
+                let request = Consume { partition: Some(partition), ..request(Duration::from_secs(1)) };
+                for delivery in consumer.consume(request).await.unwrap() {
+                    consumer.settle(delivery.receipt, Settle::Ack).await.unwrap();
+                    delivered.push(payload(&delivery));
+                }
+            }
+        };
+        tokio::join!(producer, consumer);
+        assert_eq!(delivered, accepted.take(), "partition {partition}");
+    };
+    let work = async {
+        sleep(Duration::from_secs(2)).await;
+        work.await;
+        is_over.set(true);
+    };
+    let all = async { tokio::join!(join_all((0..SHARDS).map(PartitionId).map(load)), work) };
+    timeout(Duration::from_secs(300), all).await.expect("a message never came");
+}
+
+async fn restart_all_nodes_in_turn(latency_ms: u64, write_interval_ms: u64) {
+    let mut cluster = start(latency_ms, write_interval_ms).await;
+    for (node, client) in [("a", "b"), ("b", "c"), ("c", "a")] {
+        let session = cluster.session(client);
+        let restart = async {
+            let begun = Instant::now();
+            cluster.stop(node).await;
+            assert!(begun.elapsed() < TO_LEAVE, "{node} took {:?} to stop", begun.elapsed());
+            cluster.start(&[node]).await;
+            cluster.settle().await;
+        };
+        under_load(session, restart).await;
+    }
+}
+
+#[test]
+fn cl_13_a_restart_of_all_nodes_refuses_nothing_at_100_ms() {
+    simulate(restart_all_nodes_in_turn(100, 0));
+}
+
+#[test]
+fn cl_13_a_restart_of_all_nodes_refuses_nothing_at_200_ms_with_a_write_interval() {
+    simulate(restart_all_nodes_in_turn(200, 1000));
+}
+
+#[test]
+fn cl_19_a_move_refuses_nothing_at_200_ms_with_a_write_interval() {
+    simulate(async {
+        let cluster = start(200, 1000).await;
+        let session = cluster.session("a");
+        let to = session.topic("t").await.unwrap().shard_of(PartitionId(1));
+
+        let moving = async {
+            session.move_partition("t", PartitionId(0), to).await.unwrap();
+            until_moved(&cluster, "t", PartitionId(0), to).await;
+        };
+
+        under_load(session.clone(), moving).await;
+    });
+}
+
+#[test]
+fn cl_12_a_takeover_takes_8_s_in_the_median_at_100_ms() {
+    simulate(async {
+        let mut cluster = start(100, 0).await;
+        let mut times = Vec::new();
+
+        for (node, client) in [("a", "b"), ("b", "c"), ("c", "a")] {
+            let session = cluster.session(client);
+            let takes_a_message = async |partition| {
+                let is_taken =
+                    async || produce(&session, "message", Some(PartitionId(partition))).await.is_ok();
+                until("the partition takes a message", is_taken).await;
+            };
+            // The next owners have to read these entries.
+            for _ in 0..20 {
+                join_all((0..SHARDS).map(takes_a_message)).await;
+            }
+            let begun = Instant::now();
+            cluster.kill(node);
+            join_all((0..SHARDS).map(takes_a_message)).await;
+            times.push(begun.elapsed());
+            cluster.start(&[node]).await;
+            cluster.settle().await;
+        }
+
+        times.sort();
+        assert!(times[1] <= Duration::from_secs(8), "{times:?}");
+    });
+}
