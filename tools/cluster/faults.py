@@ -2,7 +2,7 @@
 
 A single broker grows into three nodes. Under load, they meet each failure below. In the end they are backed up, and shrink to one
 broker. Every message that was answered 202 must be delivered, and no offset may have two contents. The load runs for SECONDS (2)
-before the first failure.
+before the first failure. Each request of a node to the store takes 100 ms, except while the cluster gets ready for the next failure.
 """
 
 import contextlib
@@ -25,7 +25,7 @@ from rig import BUCKET, Failure, Node, Process, Rig, refuses, require, rig, wait
 
 WARM_UP = float(sys.argv[2]) if len(sys.argv) > 2 else 2
 TAKEOVERS: list[float] = []
-RELAYS = Relays()
+RELAYS = Relays(latency=0.1)
 
 
 def owner_of(cluster: Rig, shard: int) -> Node:
@@ -190,7 +190,8 @@ def restart_all_nodes_in_turn(cluster: Rig, meanwhile: Callable[[Node], None] = 
 
 
 def restart_all_nodes_behind_relays(cluster: Rig) -> None:
-    restart_all_nodes_in_turn(cluster, lambda node: RELAYS.put_around(cluster, node))
+    with RELAYS.without_latency():
+        restart_all_nodes_in_turn(cluster, lambda node: RELAYS.put_around(cluster, node))
 
 
 def partition_at(node: Node) -> int:
@@ -258,7 +259,7 @@ FAILURES = [
     delete_and_create_a_topic_while_its_node_is_away,
     freeze_the_bucket,
     kill_the_leader,
-    # The relays slow everything down, so these come last.
+    # These relays slow everything down, so these come last.
     restart_all_nodes_behind_relays,
     cut_a_node_off_from_etcd,
     cut_a_node_off_from_the_bucket,
@@ -269,7 +270,8 @@ FAILURES = [
 def try_one(cluster: Rig, load: Load, disturb: Callable[[Rig], None]) -> None:
     begun, load.failures, load.repeats, load.slowest = time.monotonic(), [], 0, 0
     disturb(cluster)
-    cluster.settle()
+    with contextlib.nullcontext() if disturb in UNNOTICED else RELAYS.without_latency():
+        cluster.settle()
     accepted = len(load.accepted)
     wait_until("messages are accepted again", lambda: len(load.accepted) > accepted + 10)
     name, took = disturb.__name__.replace("_", " "), time.monotonic() - begun
@@ -385,6 +387,8 @@ def shrink(cluster: Rig, load: Load) -> None:
 def main() -> None:
     with rig(sys.argv[1], etcd_servers=3) as cluster:
         exports = collect_traces(cluster)
+        for node in cluster.nodes:
+            RELAYS.put_before_the_store(node)
         grow(cluster)
         trace(cluster, exports)
         load = Load(cluster, pause=0.05)

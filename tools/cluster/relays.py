@@ -1,9 +1,13 @@
-"""Puts TCP relays between the processes of a rig, so that one node can be cut off. Needs Linux. All relays listen on loopback."""
+"""Puts TCP relays between the processes of a rig, so that the store is far away, or one node is cut off.
+
+Needs Linux. All relays listen on loopback.
+"""
 
 import contextlib
 import functools
 import os
 import pathlib
+import re
 import socket
 import threading
 import time
@@ -15,17 +19,23 @@ from rig import Node, Rig, free_port
 HIDDEN = "127.0.0.2"
 # Says whether the bytes of one connection are held back now.
 IsHeld = Callable[[], bool]
+# Returns how many seconds a request is delayed now.
+Latency = Callable[[], float]
+# The first line of a request. A client sends the next request on a connection only after the answer, so a read begins with it.
+REQUEST = re.compile(rb"(GET|HEAD|PUT|POST|DELETE) /\S* HTTP/1\.1\r\n")
 
 
 def spawn(work: Callable[[], None]) -> None:
     threading.Thread(target=work, daemon=True).start()
 
 
-def pump(source: socket.socket, sink: socket.socket, is_held: IsHeld) -> None:
-    """Passes bytes on until `source` ends. Like a broken network, a cut delays them and closes nothing."""
+def pump(source: socket.socket, sink: socket.socket, is_held: IsHeld, latency: Latency = lambda: 0) -> None:
+    """Passes bytes on until `source` ends, and each HTTP request after its latency. Like a broken network, a cut closes nothing."""
     with contextlib.suppress(OSError):
         sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(1 << 16):
+            if latency() and REQUEST.match(data):
+                time.sleep(latency())
             while is_held():
                 time.sleep(0.05)
             sink.sendall(data)
@@ -33,7 +43,7 @@ def pump(source: socket.socket, sink: socket.socket, is_held: IsHeld) -> None:
         sink.shutdown(socket.SHUT_RDWR)
 
 
-def relay(port: int, target: tuple[str, int], watch: Callable[[int], IsHeld]) -> None:
+def relay(port: int, target: tuple[str, int], watch: Callable[[int], IsHeld], latency: Latency = lambda: 0) -> None:
     """Passes the connections to `port` on to `target`. `watch` gets the port of each caller."""
     listener = socket.create_server(("127.0.0.1", port), backlog=512)
 
@@ -41,7 +51,7 @@ def relay(port: int, target: tuple[str, int], watch: Callable[[int], IsHeld]) ->
         with contextlib.suppress(OSError), caller, socket.create_connection(target) as callee:
             back = threading.Thread(target=pump, args=(callee, caller, is_held), daemon=True)
             back.start()
-            pump(caller, callee, is_held)
+            pump(caller, callee, is_held, latency)
             back.join()
 
     def accept() -> None:
@@ -67,21 +77,26 @@ def has_connection(node: Node, ports: tuple[int, int]) -> bool | None:
 class Relays:
     """The relays of all nodes of a rig."""
 
-    def __init__(self) -> None:
+    def __init__(self, latency: float) -> None:
+        """Each request to the store takes `latency` seconds longer."""
+        self.latency = latency
         # The node that is cut off, and from what: "etcd", "bucket" or "nodes".
         self.now_cut: tuple[Node, str] | None = None
 
+    def put_before_the_store(self, node: Node) -> None:
+        """Sends the requests of a stopped node to the store through a relay, from its next start on."""
+        node.env["AWS_ENDPOINT_URL"] = self.way_to(node.env["AWS_ENDPOINT_URL"], node, "bucket", lambda: self.latency)
+
     def put_around(self, rig: Rig, node: Node) -> None:
-        """Sends all connections of a stopped node through relays from its next start on, except those of its clients."""
+        """Sends the connections of a stopped node to etcd and from other nodes through relays, from its next start on."""
         node.command[node.command.index("--etcd") + 1] = ",".join(self.way_to(url, node, "etcd") for url in rig.etcd_urls)
-        node.env["AWS_ENDPOINT_URL"] = self.way_to(node.env["AWS_ENDPOINT_URL"], node, "bucket")
         port = int(node.env["NARAD_CLUSTER_ADDR"].rpartition(":")[2])
         node.env["NARAD_CLUSTER_ADDR"] = f"{HIDDEN}:{port}"
         relay(port, (HIDDEN, port), lambda caller: self.watch_call(node, (caller, port)))
 
-    def way_to(self, url: str, node: Node, what: str) -> str:
+    def way_to(self, url: str, node: Node, what: str, latency: Latency = lambda: 0) -> str:
         port = free_port()
-        relay(port, ("127.0.0.1", int(url.rpartition(":")[2])), lambda _: lambda: self.now_cut == (node, what))
+        relay(port, ("127.0.0.1", int(url.rpartition(":")[2])), lambda _: lambda: self.now_cut == (node, what), latency)
         return f"http://127.0.0.1:{port}"
 
     def watch_call(self, callee: Node, ports: tuple[int, int]) -> IsHeld:
@@ -95,6 +110,14 @@ class Relays:
             return what == "nodes" and (node is callee or is_caller[node] is not False)
 
         return is_held
+
+    @contextlib.contextmanager
+    def without_latency(self) -> Iterator[None]:
+        before, self.latency = self.latency, 0
+        try:
+            yield
+        finally:
+            self.latency = before
 
     @contextlib.contextmanager
     def cut(self, node: Node, what: str) -> Iterator[None]:
