@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use redb::{ReadTransaction, ReadableTable, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable};
 
 use crate::{
     failure::Failure,
     tables::{COORDINATORS, open_if_there},
+    writing::Writing,
 };
 
 pub(super) fn all(transaction: &ReadTransaction) -> Result<BTreeMap<u32, u32>, Failure> {
@@ -21,8 +22,8 @@ pub(super) fn all(transaction: &ReadTransaction) -> Result<BTreeMap<u32, u32>, F
 }
 
 /// Gives `slot` to `shard`, unless it has one. Returns the shard that it has.
-pub(super) fn pick(transaction: &WriteTransaction, slot: u32, shard: u32) -> Result<u32, Failure> {
-    let mut table = transaction.open_table(COORDINATORS)?;
+pub(super) fn pick(transaction: &Writing<'_>, slot: u32, shard: u32) -> Result<u32, Failure> {
+    let mut table = transaction.coordinators()?;
     let shard = table.get(slot)?.map_or(shard, |picked| picked.value());
     table.insert(slot, shard)?;
     Ok(shard)

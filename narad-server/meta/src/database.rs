@@ -3,6 +3,7 @@
 //! Every transaction runs on tokio's blocking threads, and each write is synced before it is answered.
 
 use std::{
+    hash::{BuildHasher, RandomState},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -14,11 +15,12 @@ use std::{
 
 use narad_core::{disk::Disk, identity::Incarnation};
 use parking_lot::{Mutex, RwLock};
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
+use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError};
 use tokio::sync::watch;
 
 use crate::{
-    MetaError, MetaStore, Topic, failure::Failure, file, lookups::Lookups, reserve::Reserve, tables::NUMBERS,
+    MetaError, MetaStore, Topic, deleted::DeletedNames, failure::Failure, file, journal::Journal,
+    lookups::Lookups, reserve::Reserve, tables::NUMBERS, writing::Writing,
 };
 
 /// How often to try to refill a reserve that was used up.
@@ -43,6 +45,10 @@ struct Inner {
     turn: tokio::sync::Mutex<()>,
     lookups: Lookups,
     version: watch::Sender<u64>,
+    journal: Arc<Journal>,
+    /// A random number that tells this opening from all others.
+    opening: u64,
+    deleted_names: Mutex<DeletedNames>,
     closed: AtomicBool,
 }
 
@@ -75,7 +81,6 @@ impl RedbMetaStore {
             Ok((database, version))
         };
         let (database, version) = open().map_err(|failure: Failure| failure.of_open(&path))?;
-        let (version, _) = watch::channel(version);
         let reserve = Reserve::new(Arc::clone(&disk), dir);
         let _ = reserve.fill();
         Ok(Self(Arc::new(Inner {
@@ -87,7 +92,10 @@ impl RedbMetaStore {
             writer: Mutex::new(()),
             turn: tokio::sync::Mutex::default(),
             lookups: Lookups::default(),
-            version,
+            version: watch::Sender::new(version),
+            journal: Arc::new(Journal::after(version)),
+            opening: RandomState::new().hash_one(version),
+            deleted_names: Mutex::default(),
             closed: AtomicBool::new(false),
         })))
     }
@@ -115,7 +123,7 @@ impl RedbMetaStore {
     /// Runs `work` in its own write transaction, syncs it, and advances the version. `work` receives the new version.
     pub(super) async fn writing<T: Send + 'static>(
         &self,
-        work: impl Fn(&WriteTransaction, u64) -> Result<T, Failure> + Send + Sync + 'static,
+        work: impl Fn(&Writing<'_>, u64) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
         self.writing_once(Arc::new(work)).await
     }
@@ -123,7 +131,7 @@ impl RedbMetaStore {
     /// Like [`writing`](Self::writing), for changes that free space. On a full disk, they use the reserved space.
     pub(super) async fn making_room<T: Send + 'static>(
         &self,
-        work: impl Fn(&WriteTransaction, u64) -> Result<T, Failure> + Send + Sync + 'static,
+        work: impl Fn(&Writing<'_>, u64) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
         let work = Arc::new(work);
         loop {
@@ -184,7 +192,7 @@ impl RedbMetaStore {
 
     async fn writing_once<T: Send + 'static>(
         &self,
-        work: Arc<impl Fn(&WriteTransaction, u64) -> Result<T, Failure> + Send + Sync + 'static>,
+        work: Arc<impl Fn(&Writing<'_>, u64) -> Result<T, Failure> + Send + Sync + 'static>,
     ) -> Result<T, MetaError> {
         self.on_database(move |inner, database| {
             let _one_at_a_time = inner.writer.lock();
@@ -195,7 +203,7 @@ impl RedbMetaStore {
                 numbers.insert("version", version)?;
                 version
             };
-            let answer = work(&transaction, version)?;
+            let answer = work(&Writing::new(&transaction, &inner.journal, version), version)?;
             transaction.commit()?;
             inner.version.send_replace(version);
             Ok(answer)
@@ -205,6 +213,18 @@ impl RedbMetaStore {
 
     pub(super) fn watch_version(&self) -> watch::Receiver<u64> {
         self.0.version.subscribe()
+    }
+
+    pub(super) fn journal(&self) -> Arc<Journal> {
+        Arc::clone(&self.0.journal)
+    }
+
+    pub(super) fn opening(&self) -> u64 {
+        self.0.opening
+    }
+
+    pub(super) fn deleted_names(&self) -> &Mutex<DeletedNames> {
+        &self.0.deleted_names
     }
 
     /// Closes the file once running transactions have ended.

@@ -10,25 +10,33 @@ use std::{
 
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
-use redb::{ReadableTable, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable};
 use tokio::sync::watch;
 
 use crate::{
     Group, Learned, Link, Linked, MetaError, MetaStore, MoveStep, NewLink, RedbMetaStore, SchemaVersion,
     TableChange, TableRefusal, Topic, TopicChange, User, UserChange, coordinators,
+    deleted::is_deleted,
     failure::Failure,
     group, history,
+    journal::Changed,
     link::check_retention,
     linking::{self, expect_topic, put},
     moves, record, schemas,
-    tables::{DELETED, FOLDED, TOPICS, USERS, open_if_there},
+    tables::{DELETED, TOPICS, USERS},
     users,
+    writing::{Topics, Writing},
 };
 
+pub(super) fn find_topic(transaction: &ReadTransaction, name: &str) -> Result<Option<Topic>, Failure> {
+    let stored = transaction.open_table(TOPICS)?.get(name)?;
+    Ok(stored.map(|bytes| record::decode(name, bytes.value())).transpose()?)
+}
+
 /// Reserves the name of a topic that is about to be added.
-fn take_name(transaction: &WriteTransaction, topic: &Topic) -> Result<(), Failure> {
+fn take_name(transaction: &Writing<'_>, topic: &Topic) -> Result<(), Failure> {
     let folded_name = topic.name.to_ascii_lowercase();
-    let mut folded = transaction.open_table(FOLDED)?;
+    let mut folded = transaction.folded()?;
     if let Some(existing) = folded.get(folded_name.as_str())? {
         return Err(Failure::Refused(MetaError::Exists {
             existing: existing.value().into(),
@@ -37,19 +45,18 @@ fn take_name(transaction: &WriteTransaction, topic: &Topic) -> Result<(), Failur
     }
     if let Some(owner) = &topic.owner {
         // The owner may have been deleted since the request. A later user of that name must not own this topic.
-        users::expect(&transaction.open_table(USERS)?, owner)?;
+        users::expect(&transaction.read(USERS)?, owner)?;
     }
     folded.insert(folded_name.as_str(), &*topic.name)?;
-    transaction.open_table(DELETED)?.remove(topic.id.to_string().as_str())?;
+    let id = topic.id.to_string();
+    if transaction.read(DELETED)?.get(id.as_str())?.is_some() {
+        transaction.deletion_of(topic.id)?.remove(id.as_str())?;
+    }
     Ok(())
 }
 
 /// Stores the first schema version of a topic that is about to be added.
-fn first_schema(
-    transaction: &WriteTransaction,
-    topic: &mut Topic,
-    schema: Option<&str>,
-) -> Result<(), Failure> {
+fn first_schema(transaction: &Writing<'_>, topic: &mut Topic, schema: Option<&str>) -> Result<(), Failure> {
     if let Some(text) = schema {
         topic.schema_version = 1;
         schemas::put(transaction, topic.id, 1, text)?;
@@ -63,8 +70,8 @@ fn adds_schema(change: &TopicChange) -> bool {
 
 /// Stores `topic` with `change`, and passes on what its children share.
 fn update(
-    transaction: &WriteTransaction,
-    topics: &mut redb::Table<'_, &'static str, &'static [u8]>,
+    transaction: &Writing<'_>,
+    topics: &mut Topics<'_>,
     mut topic: Topic,
     change: &TopicChange,
     version: u64,
@@ -87,27 +94,14 @@ fn update(
     Ok(topic)
 }
 
-impl RedbMetaStore {
-    /// Returns true if a topic of this name was ever deleted. Reads the names of all deleted topics.
-    #[doc(hidden)]
-    pub async fn was_deleted(&self, name: Arc<str>) -> Result<bool, MetaError> {
-        self.reading(move |transaction| {
-            let Some(deleted) = open_if_there(transaction, DELETED)? else { return Ok(false) };
-            for entry in deleted.iter()? {
-                if entry?.1.value() == &*name {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        })
-        .await
-    }
-}
-
 #[async_trait]
 impl MetaStore for RedbMetaStore {
     fn version(&self) -> watch::Receiver<u64> {
         self.watch_version()
+    }
+
+    fn changed_since(&self, version: u64) -> Option<Changed> {
+        self.journal().since(version)
     }
 
     async fn create_topic_with_schema(
@@ -129,7 +123,7 @@ impl MetaStore for RedbMetaStore {
             let mut topic = topic.clone();
             take_name(transaction, &topic)?;
             first_schema(transaction, &mut topic, schema.as_deref())?;
-            put(&mut transaction.open_table(TOPICS)?, &mut topic, version)?;
+            put(&mut transaction.topics()?, &mut topic, version)?;
             for group in &groups {
                 group::create(transaction, &topic.name, group.clone(), version)?;
             }
@@ -157,7 +151,7 @@ impl MetaStore for RedbMetaStore {
     async fn attach(&self, child: &str, child_id: Incarnation, link: NewLink) -> Result<Linked, MetaError> {
         let child = child.to_owned();
         self.writing(move |transaction, version| {
-            let child = expect_topic(&transaction.open_table(TOPICS)?, &child, child_id)?;
+            let child = expect_topic(&transaction.topics()?, &child, child_id)?;
             linking::attach(transaction, child, &link, version)
         })
         .await
@@ -184,11 +178,7 @@ impl MetaStore for RedbMetaStore {
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>, MetaError> {
         let name = name.to_owned();
-        self.looking_up(move |transaction| {
-            let stored = transaction.open_table(TOPICS)?.get(name.as_str())?;
-            Ok(stored.map(|bytes| record::decode(&name, bytes.value())).transpose()?)
-        })
-        .await
+        self.looking_up(move |transaction| find_topic(transaction, &name)).await
     }
 
     async fn topics(&self, after: Option<&str>, limit: usize) -> Result<Vec<Topic>, MetaError> {
@@ -224,8 +214,8 @@ impl MetaStore for RedbMetaStore {
         }
         let name = name.to_owned();
         let takes_room = adds_schema(&change);
-        let work = move |transaction: &WriteTransaction, version| {
-            let mut topics = transaction.open_table(TOPICS)?;
+        let work = move |transaction: &Writing<'_>, version| {
+            let mut topics = transaction.topics()?;
             let topic = expect_topic(&topics, &name, id)?;
             update(transaction, &mut topics, topic, &change, version)
         };
@@ -242,8 +232,8 @@ impl MetaStore for RedbMetaStore {
         let name = name.to_owned();
         // A full disk refuses only a new schema. A purge changes the table, and must work.
         let takes_room = adds_schema(&change);
-        let work = move |transaction: &WriteTransaction, version| {
-            let mut topics = transaction.open_table(TOPICS)?;
+        let work = move |transaction: &Writing<'_>, version| {
+            let mut topics = transaction.topics()?;
             let topic = expect_topic(&topics, &name, id)?;
             match table.applied_to(&topic.table) {
                 Ok(table) => {
@@ -261,8 +251,8 @@ impl MetaStore for RedbMetaStore {
             return Ok(());
         }
         let name = name.to_owned();
-        self.making_room(move |transaction: &WriteTransaction, version| {
-            let mut topics = transaction.open_table(TOPICS)?;
+        self.making_room(move |transaction: &Writing<'_>, version| {
+            let mut topics = transaction.topics()?;
             let mut topic = Topic { has_default_group: true, ..expect_topic(&topics, &name, id)? };
             put(&mut topics, &mut topic, version)
         })
@@ -284,7 +274,7 @@ impl MetaStore for RedbMetaStore {
         let name = name.to_owned();
         let was_there = AtomicBool::new(false);
         self.making_room(move |transaction, version| {
-            let mut topics = transaction.open_table(TOPICS)?;
+            let mut topics = transaction.topics()?;
             let mut topic = match expect_topic(&topics, &name, id) {
                 Ok(topic) => topic,
                 // An earlier attempt took effect, although its last sync failed on a full disk.
@@ -300,8 +290,8 @@ impl MetaStore for RedbMetaStore {
             group::remove_all(transaction, id)?;
             linking::unlink(transaction, &mut topics, &mut topic, version)?;
             topics.remove(name.as_str())?;
-            transaction.open_table(FOLDED)?.remove(name.to_ascii_lowercase().as_str())?;
-            transaction.open_table(DELETED)?.insert(id.to_string().as_str(), name.as_str())?;
+            transaction.folded()?.remove(name.to_ascii_lowercase().as_str())?;
+            transaction.deletion_of(id)?.insert(id.to_string().as_str(), name.as_str())?;
             Ok(())
         })
         .await
@@ -345,11 +335,7 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
-        self.reading(move |transaction| {
-            let Some(deleted) = open_if_there(transaction, DELETED)? else { return Ok(false) };
-            Ok(deleted.get(id.to_string().as_str())?.is_some())
-        })
-        .await
+        self.reading(move |transaction| is_deleted(transaction, id)).await
     }
 
     async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError> {

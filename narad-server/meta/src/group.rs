@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::{format::Offset, identity::Incarnation};
-use redb::{ReadTransaction, ReadableTable, Table, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable, Table};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,9 @@ use crate::{
     failure::Failure,
     linking::expect_topic,
     names::is_name,
-    tables::{GROUPS, TOPICS, open_if_there},
+    reads,
+    tables::{GROUPS, open_if_there},
+    writing::Writing,
 };
 
 /// The maximum number of groups per topic.
@@ -73,6 +75,7 @@ fn encode(group: &Group) -> Result<Vec<u8>, Failure> {
 }
 
 fn decode(topic: &str, name: &str, bytes: &[u8]) -> Result<Group, Failure> {
+    reads::count(1);
     let stored: Stored =
         serde_json::from_slice(bytes).map_err(|error| unreadable(name, error.to_string()))?;
     Ok(Group {
@@ -95,13 +98,13 @@ fn unreadable(name: &str, reason: String) -> Failure {
 
 /// Adds a group to the topic called `topic`. Returns the existing one if the topic has a group of this name.
 pub(super) fn create(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     topic: &str,
     mut group: Group,
     version: u64,
 ) -> Result<Group, Failure> {
-    expect_topic(&transaction.open_table(TOPICS)?, topic, group.topic)?;
-    let mut groups = transaction.open_table(GROUPS)?;
+    expect_topic(&transaction.topics()?, topic, group.topic)?;
+    let mut groups = transaction.groups_of(group.topic)?;
     let id = group.topic.to_string();
     if let Some(existing) = groups.get((id.as_str(), &*group.name))? {
         return decode(&id, &group.name, existing.value());
@@ -146,9 +149,9 @@ pub(super) fn of_topic(transaction: &ReadTransaction, topic: Incarnation) -> Res
 }
 
 /// Stores when the groups were last used. Skips groups that no longer exist.
-pub(super) fn touch(transaction: &WriteTransaction, used: &[Group]) -> Result<(), Failure> {
-    let mut groups = transaction.open_table(GROUPS)?;
+pub(super) fn touch(transaction: &Writing<'_>, used: &[Group]) -> Result<(), Failure> {
     for group in used {
+        let mut groups = transaction.groups_of(group.topic)?;
         if is_there(&groups, group)? {
             groups.insert((&*group.topic.to_string(), &*group.name), encode(group)?.as_slice())?;
         }
@@ -165,8 +168,8 @@ fn is_there(groups: &Table<'_, (&str, &str), &[u8]>, group: &Group) -> Result<bo
 }
 
 /// Removes a group. Does nothing if it no longer exists.
-pub(super) fn delete(transaction: &WriteTransaction, group: &Group) -> Result<(), Failure> {
-    let mut groups = transaction.open_table(GROUPS)?;
+pub(super) fn delete(transaction: &Writing<'_>, group: &Group) -> Result<(), Failure> {
+    let mut groups = transaction.groups_of(group.topic)?;
     if is_there(&groups, group)? {
         groups.remove((&*group.topic.to_string(), &*group.name))?;
     }
@@ -174,8 +177,8 @@ pub(super) fn delete(transaction: &WriteTransaction, group: &Group) -> Result<()
 }
 
 /// Removes all groups of a topic.
-pub(super) fn remove_all(transaction: &WriteTransaction, topic: Incarnation) -> Result<(), Failure> {
-    transaction.open_table(GROUPS)?.retain_in(all_of(&topic.to_string()), |_, _| false)?;
+pub(super) fn remove_all(transaction: &Writing<'_>, topic: Incarnation) -> Result<(), Failure> {
+    transaction.groups_of(topic)?.retain_in(all_of(&topic.to_string()), |_, _| false)?;
     Ok(())
 }
 

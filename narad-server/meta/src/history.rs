@@ -7,13 +7,12 @@ use narad_core::{
     identity::{Incarnation, PartitionId},
     store::{PartitionHistory, TopicHistory},
 };
-use redb::WriteTransaction;
 
 use crate::{
     MetaError,
     failure::Failure,
     linking::{expect_topic, put},
-    tables::TOPICS,
+    writing::Writing,
 };
 
 /// New facts about the partitions of a topic.
@@ -31,8 +30,8 @@ pub struct Learned {
 }
 
 /// Merges new facts into the topics' records. Their settings and versions do not change.
-pub(super) fn remember(transaction: &WriteTransaction, learned: &[Learned]) -> Result<(), Failure> {
-    let mut topics = transaction.open_table(TOPICS)?;
+pub(super) fn remember(transaction: &Writing<'_>, learned: &[Learned]) -> Result<(), Failure> {
+    let mut topics = transaction.topics()?;
     for found in learned {
         let mut topic = match expect_topic(&topics, &found.topic, found.id) {
             Ok(topic) => topic,

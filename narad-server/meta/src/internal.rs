@@ -1,7 +1,15 @@
 //! For Narad's own crates. Not promised: any release can change or remove these items.
 
 use crate::Topic;
-pub use crate::copy::change::Recorded;
+pub use crate::{
+    copy::{
+        change::Recorded,
+        image::{Position, image_after},
+        store::position_of,
+    },
+    journal::{Changed, Key},
+    reads::records_read,
+};
 
 /// Sends a topic or a user as its [record](Recorded). Name it in `#[serde(with)]`.
 pub mod as_record {

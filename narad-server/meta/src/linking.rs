@@ -4,7 +4,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use narad_core::identity::Incarnation;
-use redb::{ReadTransaction, ReadableTable, Table, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable};
 
 use crate::{
     Link, Linked, MetaError, NewLink, SchemaChange, Topic,
@@ -12,16 +12,11 @@ use crate::{
     link::{ChildLink, ParentLink, check_link},
     record, schemas,
     tables::{LINKS, TOPICS, open_if_there},
+    writing::{Topics, Writing},
 };
 
-type Topics<'txn> = Table<'txn, &'static str, &'static [u8]>;
-
 /// Returns the topic `name` if its incarnation is `id`.
-pub(super) fn expect_topic(
-    topics: &impl ReadableTable<&'static str, &'static [u8]>,
-    name: &str,
-    id: Incarnation,
-) -> Result<Topic, Failure> {
+pub(super) fn expect_topic(topics: &Topics<'_>, name: &str, id: Incarnation) -> Result<Topic, Failure> {
     let stored = topics.get(name)?.map(|bytes| record::decode(name, bytes.value())).transpose()?;
     stored
         .filter(|topic| topic.id == id)
@@ -31,19 +26,18 @@ pub(super) fn expect_topic(
 /// Writes a record that was changed at `version`.
 pub(super) fn put(topics: &mut Topics<'_>, topic: &mut Topic, version: u64) -> Result<(), Failure> {
     topic.version = version;
-    topics.insert(&*topic.name, record::encode(topic)?.as_slice())?;
-    Ok(())
+    topics.insert(topic)
 }
 
 /// Links `child` to the parent that `link` names, and writes both records. The version becomes the link's epoch,
 /// because no version is used twice.
 pub(super) fn attach(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     mut child: Topic,
     link: &NewLink,
     version: u64,
 ) -> Result<Linked, Failure> {
-    let mut topics = transaction.open_table(TOPICS)?;
+    let mut topics = transaction.topics()?;
     let mut parent = expect_topic(&topics, &link.parent, link.parent_id)?;
     check_link(&parent, &child, link.delay_ms).map_err(MetaError::Link)?;
     if child.schema_version == 0 {
@@ -63,18 +57,18 @@ pub(super) fn attach(
     parent.children.sort_by(|one, other| one.name.cmp(&other.name));
     put(&mut topics, &mut parent, version)?;
     put(&mut topics, &mut child, version)?;
-    transaction.open_table(LINKS)?.insert(&*child.name, &*parent.name)?;
+    transaction.links()?.insert(&*child.name, &*parent.name)?;
     Ok(Linked { parent, child })
 }
 
 /// Removes the link of `child` with this `epoch`.
 pub(super) fn detach(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     child: &str,
     epoch: u64,
     version: u64,
 ) -> Result<(), Failure> {
-    let mut topics = transaction.open_table(TOPICS)?;
+    let mut topics = transaction.topics()?;
     let stored = topics.get(child)?.map(|bytes| record::decode(child, bytes.value())).transpose()?;
     let linked = stored.filter(|topic| topic.parent.as_ref().is_some_and(|link| link.epoch == epoch));
     let Some(mut child) = linked else {
@@ -82,13 +76,13 @@ pub(super) fn detach(
     };
     leave_parent(&mut topics, &mut child, version)?;
     put(&mut topics, &mut child, version)?;
-    transaction.open_table(LINKS)?.remove(&*child.name)?;
+    transaction.links()?.remove(&*child.name)?;
     Ok(())
 }
 
 /// Removes every link of a topic that is about to be deleted.
 pub(super) fn unlink(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     topics: &mut Topics<'_>,
     topic: &mut Topic,
     version: u64,
@@ -97,7 +91,7 @@ pub(super) fn unlink(
         return Ok(());
     }
     leave_parent(topics, topic, version)?;
-    let mut links = transaction.open_table(LINKS)?;
+    let mut links = transaction.links()?;
     links.remove(&*topic.name)?;
     for link in std::mem::take(&mut topic.children) {
         let mut child = expect_topic(topics, &link.name, link.id)?;
@@ -111,7 +105,7 @@ pub(super) fn unlink(
 /// Makes a change of the schema in the topic's children too, if their current schema is the topic's. A child with a
 /// schema of its own keeps it.
 pub(super) fn pass_schema_on(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     topics: &mut Topics<'_>,
     topic: &Topic,
     schema: &SchemaChange,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use narad_core::identity::{Incarnation, PartitionId};
-use redb::{ReadableTable, WriteTransaction};
+use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     failure::Failure,
     linking::{expect_topic, put},
     local, record,
-    tables::TOPICS,
+    writing::Writing,
 };
 
 /// How many moves may be copying or switching at a time.
@@ -91,12 +91,12 @@ pub enum MoveStep {
 
 /// Takes a step. Returns false if it is refused.
 pub(super) fn step(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     (name, id): (&str, Incarnation),
     step: &MoveStep,
     version: u64,
 ) -> Result<bool, Failure> {
-    let mut topics = transaction.open_table(TOPICS)?;
+    let mut topics = transaction.topics()?;
     let mut topic = expect_topic(&topics, name, id)?;
     let mut running = 0;
     if matches!(step, MoveStep::Begin { .. }) {

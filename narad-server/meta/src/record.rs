@@ -8,7 +8,7 @@ use narad_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{ChildLink, LocalPlace, MetaError, Move, ParentLink, Table, Topic, TopicSettings};
+use crate::{ChildLink, LocalPlace, MetaError, Move, ParentLink, Table, Topic, TopicSettings, reads};
 
 /// The newest layout that this program reads: a topic with local shards. Programs that do not know them would look for
 /// them in the bucket.
@@ -104,6 +104,7 @@ struct Layout {
 
 /// Decodes `bytes` if their layout is at most `newest`. Otherwise returns what is wrong.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8], newest: u32) -> Result<T, String> {
+    reads::count(1);
     let Layout { layout } = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     if layout > newest {
         return Err(format!("its layout is {layout}, and this program knows those up to {newest}"));

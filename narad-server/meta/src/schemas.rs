@@ -3,28 +3,29 @@
 use std::sync::Arc;
 
 use narad_core::identity::Incarnation;
-use redb::{ReadTransaction, ReadableTable, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable};
 
 use crate::{
     SchemaChange, SchemaVersion,
     failure::Failure,
     tables::{SCHEMAS, open_if_there},
+    writing::Writing,
 };
 
 /// Writes one version.
 pub(super) fn put(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     id: Incarnation,
     version: u32,
     text: &str,
 ) -> Result<(), Failure> {
-    transaction.open_table(SCHEMAS)?.insert((id.to_string().as_str(), version), text)?;
+    transaction.schemas_of(id)?.insert((id.to_string().as_str(), version), text)?;
     Ok(())
 }
 
 /// Writes the new version, or removes all versions.
 pub(super) fn apply(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     id: Incarnation,
     change: &SchemaChange,
 ) -> Result<(), Failure> {
@@ -37,7 +38,7 @@ pub(super) fn apply(
 
 /// Copies another topic's versions, up to `version`, to a topic without a schema.
 pub(super) fn copy(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     from: Incarnation,
     version: u32,
     to: Incarnation,
@@ -45,7 +46,7 @@ pub(super) fn copy(
     if version == 0 {
         return Ok(());
     }
-    let mut table = transaction.open_table(SCHEMAS)?;
+    let mut table = transaction.schemas_of(to)?;
     let (from, to) = (from.to_string(), to.to_string());
     for version in 1..=version {
         let text = table.get((from.as_str(), version))?.map(|text| text.value().to_owned());
@@ -58,7 +59,7 @@ pub(super) fn copy(
 
 /// Returns true if both topics have the same text for `version`.
 pub(super) fn same(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     one: Incarnation,
     other: Incarnation,
     version: u32,
@@ -66,16 +67,17 @@ pub(super) fn same(
     if version == 0 {
         return Ok(true);
     }
-    let table = transaction.open_table(SCHEMAS)?;
+    let table = transaction.read(SCHEMAS)?;
     let one = table.get((one.to_string().as_str(), version))?;
     let other = table.get((other.to_string().as_str(), version))?;
     Ok(one.zip(other).is_some_and(|(one, other)| one.value() == other.value()))
 }
 
 /// Removes all versions of a topic.
-pub(super) fn remove(transaction: &WriteTransaction, id: Incarnation) -> Result<(), Failure> {
+pub(super) fn remove(transaction: &Writing<'_>, id: Incarnation) -> Result<(), Failure> {
+    let mut table = transaction.schemas_of(id)?;
     let id = id.to_string();
-    transaction.open_table(SCHEMAS)?.retain_in((id.as_str(), 0)..=(id.as_str(), u32::MAX), |_, _| false)?;
+    table.retain_in((id.as_str(), 0)..=(id.as_str(), u32::MAX), |_, _| false)?;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::{
     Group, Learned, Link, Linked, MetaError, MoveStep, NewLink, SchemaVersion, TableChange, TableRefusal,
-    Topic, TopicChange, User, UserChange,
+    Topic, TopicChange, User, UserChange, journal::Changed,
 };
 
 /// Keeps a broker's metadata.
@@ -24,6 +24,14 @@ use crate::{
 pub trait MetaStore: Debug + Send + Sync + 'static {
     /// Watches the version of all metadata. Every change advances it, and it may advance without one.
     fn version(&self) -> watch::Receiver<u64>;
+
+    /// Returns the parts that the versions after `version` may have changed. Read [`version`](Self::version) first: the
+    /// answer covers at least that one. `None`, the default, means that anything may have changed.
+    #[doc(hidden)]
+    fn changed_since(&self, version: u64) -> Option<Changed> {
+        _ = version;
+        None
+    }
 
     /// Adds a topic and returns it with its version.
     ///

@@ -1,18 +1,19 @@
 //! Operations on users inside a transaction of the embedded metastore.
 
-use redb::{ReadTransaction, ReadableTable, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable};
 
 use crate::{
     MetaError, PasswordHash, User, UserChange,
     failure::Failure,
     linking::put,
     record,
-    tables::{TOPICS, USERS, open_if_there},
+    tables::{USERS, open_if_there},
     user_record,
+    writing::Writing,
 };
 
-pub(super) fn create(transaction: &WriteTransaction, user: &User, version: u64) -> Result<User, Failure> {
-    let mut users = transaction.open_table(USERS)?;
+pub(super) fn create(transaction: &Writing<'_>, user: &User, version: u64) -> Result<User, Failure> {
+    let mut users = transaction.user(&user.name)?;
     if users.get(&*user.name)?.is_some() {
         return Err(Failure::Refused(MetaError::UserExists { name: user.name.as_ref().to_owned() }));
     }
@@ -39,12 +40,12 @@ pub(super) fn all(transaction: &ReadTransaction) -> Result<Vec<User>, Failure> {
 }
 
 pub(super) fn update(
-    transaction: &WriteTransaction,
+    transaction: &Writing<'_>,
     name: &str,
     change: &UserChange,
     version: u64,
 ) -> Result<User, Failure> {
-    let mut users = transaction.open_table(USERS)?;
+    let mut users = transaction.user(name)?;
     let mut user = expect(&users, name)?;
     // An earlier attempt may have taken effect, although its last sync failed on a full disk.
     let is_as_expected = |expected: &PasswordHash| {
@@ -60,11 +61,11 @@ pub(super) fn update(
 }
 
 /// Deletes the user, and removes it as the owner of its topics.
-pub(super) fn delete(transaction: &WriteTransaction, name: &str, version: u64) -> Result<(), Failure> {
-    let mut users = transaction.open_table(USERS)?;
+pub(super) fn delete(transaction: &Writing<'_>, name: &str, version: u64) -> Result<(), Failure> {
+    let mut users = transaction.user(name)?;
     expect(&users, name)?;
     users.remove(name)?;
-    let mut topics = transaction.open_table(TOPICS)?;
+    let mut topics = transaction.topics()?;
     let mut owned = Vec::new();
     for entry in topics.iter()? {
         let (topic, bytes) = entry?;

@@ -1,4 +1,4 @@
-//! All metadata at one version.
+//! The metadata at one version, on their way to a copy: all of them, or the parts that have changed.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -9,19 +9,38 @@ use narad_core::identity::Incarnation;
 use redb::{ReadTransaction, ReadableTable};
 use serde::{Deserialize, Serialize};
 
-use super::change::{Recorded, decode, encode};
+use super::change::{Recorded, encode};
 use crate::{
     Group, MetaError, RedbMetaStore, Topic, User, coordinators,
     database::stored_version,
+    deleted::is_deleted,
+    embedded::find_topic,
     failure::Failure,
-    group, record, schemas,
+    group,
+    journal::{Changed, Key},
+    record, schemas,
     tables::{DELETED, TOPICS, open_if_there},
     users,
 };
 
+/// What a copy has loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// The opening of the metastore from which it came. Changes build only on an image of the same opening, so a copy
+    /// keeps nothing that a former leader had and the next one lacks.
+    pub(super) opening: Option<u64>,
+    pub(super) version: u64,
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Image {
     pub(super) version: u64,
+    /// `None` in the result of [`RedbMetaStore::image`]. Only that has the ids of all deleted topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) opening: Option<u64>,
+    /// `None` if the image is whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) only: Option<Parts>,
     pub(super) topics: BTreeMap<Arc<str>, Recorded<Topic>>,
     pub(super) users: BTreeMap<Arc<str>, Recorded<User>>,
     pub(super) groups: Vec<Group>,
@@ -32,8 +51,17 @@ pub(super) struct Image {
     pub(super) deleted: HashSet<String>,
 }
 
+/// The parts that an image replaces. Those for which it has no record are gone.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Parts {
+    /// The other parts have not changed since this version.
+    pub(super) since: u64,
+    pub(super) changed: Changed,
+}
+
 impl Image {
-    fn read(transaction: &ReadTransaction) -> Result<Self, Failure> {
+    /// Reads everything but the ids of deleted topics.
+    fn whole(transaction: &ReadTransaction) -> Result<Self, Failure> {
         let mut image = Self {
             version: stored_version(transaction)?,
             groups: group::all(transaction)?,
@@ -43,23 +71,42 @@ impl Image {
         for entry in transaction.open_table(TOPICS)?.iter()? {
             let (name, bytes) = entry?;
             let topic = record::decode(name.value(), bytes.value())?;
-            let schemas = schemas::all(transaction, topic.id)?.into_iter();
-            image.schemas.extend(schemas.map(|schema| (topic.id, schema.version, schema.text)));
+            image.add_schemas(transaction, topic.id)?;
             image.topics.insert(Arc::clone(&topic.name), Recorded(topic));
         }
         for user in users::all(transaction)? {
             image.users.insert(Arc::clone(&user.name), Recorded(user));
         }
-        if let Some(deleted) = open_if_there(transaction, DELETED)? {
-            for entry in deleted.iter()? {
-                image.deleted.insert(entry?.0.value().to_owned());
-            }
-        }
         Ok(image)
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, MetaError> {
-        decode(bytes)
+    fn of_parts(transaction: &ReadTransaction, parts: Parts) -> Result<Self, Failure> {
+        let mut image = Self { version: stored_version(transaction)?, ..Self::default() };
+        for key in parts.changed.keys() {
+            match key {
+                Key::Topic(name) => {
+                    let topic = find_topic(transaction, name)?;
+                    image.topics.extend(topic.map(|topic| (Arc::clone(name), Recorded(topic))));
+                }
+                Key::User(name) => {
+                    let user = users::find(transaction, name)?;
+                    image.users.extend(user.map(|user| (Arc::clone(name), Recorded(user))));
+                }
+                Key::Groups(id) => image.groups.extend(group::of_topic(transaction, *id)?),
+                Key::Schemas(id) => image.add_schemas(transaction, *id)?,
+                Key::Deleted(id) => {
+                    image.deleted.extend(is_deleted(transaction, *id)?.then(|| id.to_string()))
+                }
+                Key::Coordinators => image.coordinators = coordinators::all(transaction)?,
+            }
+        }
+        Ok(Self { only: Some(parts), ..image })
+    }
+
+    fn add_schemas(&mut self, transaction: &ReadTransaction, id: Incarnation) -> Result<(), Failure> {
+        let schemas = schemas::all(transaction, id)?.into_iter();
+        self.schemas.extend(schemas.map(|schema| (id, schema.version, schema.text)));
+        Ok(())
     }
 }
 
@@ -69,6 +116,33 @@ impl RedbMetaStore {
     /// # Errors
     /// As each read.
     pub async fn image(&self) -> Result<Vec<u8>, MetaError> {
-        self.reading(|transaction| Ok(encode(&Image::read(transaction)?)?)).await
+        self.reading(|transaction| {
+            let mut image = Image::whole(transaction)?;
+            if let Some(deleted) = open_if_there(transaction, DELETED)? {
+                for entry in deleted.iter()? {
+                    image.deleted.insert(entry?.0.value().to_owned());
+                }
+            }
+            Ok(encode(&image)?)
+        })
+        .await
     }
+}
+
+/// Returns what a copy at `position` must [`load`](super::MetaCopy::load) to equal `store`: the changed records if the
+/// journal knows them, and otherwise all.
+///
+/// # Errors
+/// As each read.
+pub async fn image_after(store: &RedbMetaStore, position: Position) -> Result<Vec<u8>, MetaError> {
+    let (opening, journal) = (Some(store.opening()), store.journal());
+    let read = move |transaction: &ReadTransaction| {
+        // The transaction has begun, so the journal names each change that it sees.
+        let image = match journal.since(position.version).filter(|_| position.opening == opening) {
+            Some(changed) => Image::of_parts(transaction, Parts { since: position.version, changed })?,
+            None => Image::whole(transaction)?,
+        };
+        Ok(encode(&Image { opening, ..image })?)
+    };
+    store.reading(read).await
 }

@@ -3,23 +3,27 @@
 use std::{
     collections::BTreeMap,
     fmt::Debug,
+    io,
     ops::Bound::{Excluded, Unbounded},
     sync::Arc,
 };
 
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
-use parking_lot::RwLock;
+use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::{
-    change::{Change, Recorded, encode, read_answer},
-    image::Image,
+    change::{Change, Recorded, decode, encode, read_answer},
+    image::{Image, Position},
+    records::Records,
 };
 use crate::{
     Group, Learned, Link, Linked, MetaError, MetaStore, MoveStep, NewLink, SchemaVersion, TableChange,
     TableRefusal, Topic, TopicChange, User, UserChange,
+    journal::{Changed, Journal},
+    reads,
 };
 
 /// The way to the node that has the metastore.
@@ -28,6 +32,14 @@ pub trait Leader: Debug + Send + Sync + 'static {
     /// Passes `change` to [`RedbMetaStore::answer`](crate::RedbMetaStore::answer) of the leader. Returns the answer once
     /// the copy has the change.
     async fn change(&self, change: Vec<u8>) -> Result<Vec<u8>, MetaError>;
+
+    /// Returns the leader's answer to [`MetaStore::is_deleted`]. A copy that has loaded
+    /// [`image`](crate::RedbMetaStore::image) never asks.
+    #[doc(hidden)]
+    async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
+        _ = id;
+        Err(MetaError::Unavailable { source: Arc::new(io::Error::from(io::ErrorKind::Unsupported)) })
+    }
 }
 
 /// A copy of the metadata in memory. It is empty until it has loaded an image.
@@ -36,7 +48,8 @@ pub trait Leader: Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct MetaCopy {
     /// `None` once it is closed.
-    image: RwLock<Option<Arc<Image>>>,
+    records: RwLock<Option<Records>>,
+    journal: Journal,
     version: watch::Sender<u64>,
     leader: Arc<dyn Leader>,
 }
@@ -44,7 +57,12 @@ pub struct MetaCopy {
 impl MetaCopy {
     /// Creates an empty copy.
     pub fn new(leader: Arc<dyn Leader>) -> Self {
-        Self { image: RwLock::new(Some(Arc::default())), version: watch::Sender::new(0), leader }
+        Self {
+            records: RwLock::new(Some(Records::default())),
+            journal: Journal::after(0),
+            version: watch::Sender::new(0),
+            leader,
+        }
     }
 
     /// Replaces the content with an [image](crate::RedbMetaStore::image), unless that is older.
@@ -52,22 +70,31 @@ impl MetaCopy {
     /// # Errors
     /// This version of the program cannot read the image.
     pub fn load(&self, image: &[u8]) -> Result<(), MetaError> {
-        let new = Arc::new(Image::decode(image)?);
-        let mut current = self.image.write();
-        if let Some(image) = current.as_mut().filter(|image| image.version < new.version) {
-            *image = new;
-            // A reader that sees this version waits for the lock, and then gets the new image.
-            self.version.send_replace(image.version);
+        let image: Image = decode(image)?;
+        let mut records = self.records.write();
+        let Some(records) = records.as_mut().filter(|records| records.can_take(&image)) else {
+            return Ok(());
+        };
+        let version = image.version;
+        match &image.only {
+            Some(parts) => parts.changed.keys().for_each(|key| self.journal.note(version, key.clone())),
+            None => {
+                self.journal.restart_after(version);
+                *records = Records::default();
+            }
         }
+        records.take(image);
+        // A reader that sees this version waits for the lock, and then gets the new records.
+        self.version.send_replace(version);
         Ok(())
     }
 
-    fn image(&self) -> Result<Arc<Image>, MetaError> {
-        self.image.read().clone().ok_or(MetaError::Closed)
+    fn records(&self) -> Result<MappedRwLockReadGuard<'_, Records>, MetaError> {
+        RwLockReadGuard::try_map(self.records.read(), Option::as_ref).map_err(|_| MetaError::Closed)
     }
 
     async fn change<T: DeserializeOwned>(&self, change: Change) -> Result<T, MetaError> {
-        self.image()?;
+        drop(self.records()?);
         read_answer(&self.leader.change(encode(&change)?).await?)
     }
 
@@ -77,10 +104,25 @@ impl MetaCopy {
     }
 }
 
+/// Returns what `copy` has loaded, for [`image_after`](super::image::image_after).
+pub fn position_of(copy: &MetaCopy) -> Position {
+    copy.records().map_or_else(|_| Records::default().position(), |records| records.position())
+}
+
+fn listed<'a, T: Clone + 'a>(records: impl Iterator<Item = &'a T>) -> Vec<T> {
+    let list: Vec<T> = records.cloned().collect();
+    reads::count(list.len());
+    list
+}
+
 #[async_trait]
 impl MetaStore for MetaCopy {
     fn version(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
+    }
+
+    fn changed_since(&self, version: u64) -> Option<Changed> {
+        self.journal.since(version)
     }
 
     async fn create_topic_with_schema(
@@ -109,24 +151,26 @@ impl MetaStore for MetaCopy {
     }
 
     async fn links(&self) -> Result<Vec<Link>, MetaError> {
-        let image = self.image()?;
-        let link_of = |Recorded(child): &Recorded<Topic>| {
+        let records = self.records()?;
+        reads::count(records.topics.len());
+        let link_of = |child: &Topic| {
             let parent = child.parent.clone()?;
-            let Recorded(of) = image.topics.get(&parent.name).filter(|of| of.0.id == parent.id)?;
+            let of = records.topics.get(&parent.name).filter(|of| of.id == parent.id)?;
             let parent_partitions = of.settings.partitions;
             Some(Link { child: Arc::clone(&child.name), child_id: child.id, parent, parent_partitions })
         };
-        Ok(image.topics.values().filter_map(link_of).collect())
+        Ok(records.topics.values().filter_map(link_of).collect())
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>, MetaError> {
-        Ok(self.image()?.topics.get(name).map(|topic| topic.0.clone()))
+        reads::count(1);
+        Ok(self.records()?.topics.get(name).cloned())
     }
 
     async fn topics(&self, after: Option<&str>, limit: usize) -> Result<Vec<Topic>, MetaError> {
-        let (image, start) = (self.image()?, after.map_or(Unbounded, Excluded));
-        let page = image.topics.range::<str, _>((start, Unbounded)).take(limit);
-        Ok(page.map(|(_, topic)| topic.0.clone()).collect())
+        let (records, start) = (self.records()?, after.map_or(Unbounded, Excluded));
+        let page = records.topics.range::<str, _>((start, Unbounded)).take(limit);
+        Ok(listed(page.map(|(_, topic)| topic)))
     }
 
     async fn update_topic(
@@ -167,11 +211,7 @@ impl MetaStore for MetaCopy {
     }
 
     async fn schemas(&self, id: Incarnation) -> Result<Vec<SchemaVersion>, MetaError> {
-        let image = self.image()?;
-        let of_topic = image.schemas.iter().filter(|(topic, ..)| *topic == id);
-        Ok(of_topic
-            .map(|(_, version, text)| SchemaVersion { version: *version, text: Arc::clone(text) })
-            .collect())
+        Ok(self.records()?.schemas.get(&id).cloned().unwrap_or_default())
     }
 
     async fn schema(&self, id: Incarnation, version: u32) -> Result<Option<Arc<str>>, MetaError> {
@@ -188,11 +228,11 @@ impl MetaStore for MetaCopy {
     }
 
     async fn groups(&self) -> Result<Vec<Group>, MetaError> {
-        Ok(self.image()?.groups.clone())
+        Ok(listed(self.records()?.groups.values().flatten()))
     }
 
     async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError> {
-        Ok(self.image()?.groups.iter().filter(|group| group.topic == topic).cloned().collect())
+        Ok(listed(self.records()?.groups.get(&topic).into_iter().flatten()))
     }
 
     async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
@@ -204,11 +244,15 @@ impl MetaStore for MetaCopy {
     }
 
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
-        Ok(self.image()?.deleted.contains(&id.to_string()))
+        let known = self.records()?.is_deleted(id);
+        match known {
+            Some(is_deleted) => Ok(is_deleted),
+            None => self.leader.is_deleted(id).await,
+        }
     }
 
     async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError> {
-        Ok(self.image()?.coordinators.clone())
+        Ok(self.records()?.coordinators.clone())
     }
 
     async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
@@ -220,11 +264,12 @@ impl MetaStore for MetaCopy {
     }
 
     async fn user(&self, name: &str) -> Result<Option<User>, MetaError> {
-        Ok(self.image()?.users.get(name).map(|user| user.0.clone()))
+        reads::count(1);
+        Ok(self.records()?.users.get(name).cloned())
     }
 
     async fn users(&self) -> Result<Vec<User>, MetaError> {
-        Ok(self.image()?.users.values().map(|user| user.0.clone()).collect())
+        Ok(listed(self.records()?.users.values()))
     }
 
     async fn update_user(&self, name: &str, change: UserChange) -> Result<User, MetaError> {
@@ -236,6 +281,6 @@ impl MetaStore for MetaCopy {
     }
 
     async fn close(&self) {
-        *self.image.write() = None;
+        *self.records.write() = None;
     }
 }

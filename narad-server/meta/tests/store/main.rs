@@ -1,6 +1,7 @@
 //! Tests of the metastore: topics, links, schemas and users, and what survives a crash.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod copies;
 mod damage;
 mod default_bodies;
 mod every_call_fails;

@@ -96,6 +96,22 @@ async fn another_incarnation_is_not_touched() {
 }
 
 #[tokio::test]
+async fn the_names_of_deleted_topics_are_known_also_after_a_reopen() {
+    let disk = crate::support::disk(1);
+    let store = crate::support::open(&disk).unwrap();
+    for (id, name) in (1..).zip(["one", "other"]) {
+        let created = store.create_topic(topic(name, id)).await.unwrap();
+        assert!(!store.was_deleted(name.into()).await.unwrap());
+
+        store.delete_topic(name, created.id).await.unwrap();
+
+        assert!(store.was_deleted(name.into()).await.unwrap());
+    }
+    store.close().await;
+    assert!(crate::support::open(&disk).unwrap().was_deleted("one".into()).await.unwrap());
+}
+
+#[tokio::test]
 async fn pages_follow_in_name_order_over_a_deleted_name() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path()).unwrap();

@@ -1,0 +1,120 @@
+//! A write transaction of the embedded metastore. It notes in the journal each record that it lets its caller change.
+//!
+//! It must never hand out a table for writing without such a note: followers and other nodes would miss the change.
+
+use std::{ops::Deref, sync::Arc};
+
+use narad_core::identity::Incarnation;
+use redb::{ReadableTable, Table, TableDefinition, Value, WriteTransaction};
+
+use crate::{
+    Topic,
+    failure::Failure,
+    journal::{Journal, Key},
+    record,
+    tables::{COORDINATORS, DELETED, FOLDED, GROUPS, LINKS, SCHEMAS, TOPICS, USERS},
+};
+
+type Text = &'static str;
+type Record = &'static [u8];
+
+#[derive(Clone, Copy)]
+pub(super) struct Writing<'a> {
+    transaction: &'a WriteTransaction,
+    journal: &'a Journal,
+    version: u64,
+}
+
+impl<'a> Writing<'a> {
+    /// Wraps the transaction that makes `version`.
+    pub(super) fn new(transaction: &'a WriteTransaction, journal: &'a Journal, version: u64) -> Self {
+        Self { transaction, journal, version }
+    }
+
+    /// Opens a table only to read it.
+    pub(super) fn read<K: redb::Key + 'static, V: Value + 'static>(
+        &self,
+        table: TableDefinition<'_, K, V>,
+    ) -> Result<impl ReadableTable<K, V> + use<'a, K, V>, Failure> {
+        Ok(self.transaction.open_table(table)?)
+    }
+
+    pub(super) fn topics(&self) -> Result<Topics<'a>, Failure> {
+        Ok(Topics { table: self.transaction.open_table(TOPICS)?, writing: *self })
+    }
+
+    /// Opens the table in which the groups of `topic` are to change.
+    pub(super) fn groups_of(&self, topic: Incarnation) -> Result<Table<'a, (Text, Text), Record>, Failure> {
+        self.noting(Key::Groups(topic), GROUPS)
+    }
+
+    /// Opens the table in which the schemas of `topic` are to change.
+    pub(super) fn schemas_of(&self, topic: Incarnation) -> Result<Table<'a, (Text, u32), Text>, Failure> {
+        self.noting(Key::Schemas(topic), SCHEMAS)
+    }
+
+    /// Opens the table in which `topic` is to count as deleted, or no longer.
+    pub(super) fn deletion_of(&self, topic: Incarnation) -> Result<Table<'a, Text, Text>, Failure> {
+        self.noting(Key::Deleted(topic), DELETED)
+    }
+
+    /// Opens the table in which the user `name` is to change.
+    pub(super) fn user(&self, name: &str) -> Result<Table<'a, Text, Record>, Failure> {
+        self.noting(Key::User(name.into()), USERS)
+    }
+
+    pub(super) fn coordinators(&self) -> Result<Table<'a, u32, u32>, Failure> {
+        self.noting(Key::Coordinators, COORDINATORS)
+    }
+
+    /// Opens the index of names. It only repeats what the topics' records say.
+    pub(super) fn folded(&self) -> Result<Table<'a, Text, Text>, Failure> {
+        Ok(self.transaction.open_table(FOLDED)?)
+    }
+
+    /// Opens the index of links. It only repeats what the topics' records say.
+    pub(super) fn links(&self) -> Result<Table<'a, Text, Text>, Failure> {
+        Ok(self.transaction.open_table(LINKS)?)
+    }
+
+    fn noting<K: redb::Key + 'static, V: Value + 'static>(
+        &self,
+        key: Key,
+        table: TableDefinition<'_, K, V>,
+    ) -> Result<Table<'a, K, V>, Failure> {
+        self.note(key);
+        Ok(self.transaction.open_table(table)?)
+    }
+
+    fn note(&self, key: Key) {
+        self.journal.note(self.version, key);
+    }
+}
+
+/// The records of the topics, by name.
+pub(super) struct Topics<'a> {
+    table: Table<'a, Text, Record>,
+    writing: Writing<'a>,
+}
+
+impl<'a> Deref for Topics<'a> {
+    type Target = Table<'a, Text, Record>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.table
+    }
+}
+
+impl Topics<'_> {
+    pub(super) fn insert(&mut self, topic: &Topic) -> Result<(), Failure> {
+        self.writing.note(Key::Topic(Arc::clone(&topic.name)));
+        self.table.insert(&*topic.name, record::encode(topic)?.as_slice())?;
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, name: &str) -> Result<(), Failure> {
+        self.writing.note(Key::Topic(name.into()));
+        self.table.remove(name)?;
+        Ok(())
+    }
+}
