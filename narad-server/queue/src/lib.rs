@@ -10,7 +10,10 @@ pub mod leases;
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::{fanout::engine::parent_of, leases::backlog::backlog_since};
+    pub use crate::{
+        fanout::engine::{parent_of, set_links_of},
+        leases::backlog::backlog_since,
+    };
 }
 
 #[cfg(doctest)]

@@ -26,6 +26,7 @@ mod local_commands;
 mod local_faults;
 mod local_topics;
 mod many_leases;
+mod many_topics;
 mod metadata;
 mod move_aborts;
 mod move_faults;

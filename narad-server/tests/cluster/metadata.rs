@@ -1,12 +1,16 @@
 //! The copies of the metadata, also when they are out of date.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use narad_core::disk::Disk;
 use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, cluster::Order};
 use serde_json::json;
 
 use crate::{
+    local_topics::{has_files, kill, local_at, with_local_topic},
     sim_cluster::{Point, simulate},
     support::{
         NODES, calm, create, is_degraded, partition_at, produce, receive, shard_at, start, start_patient,
@@ -127,6 +131,31 @@ fn cl_21_a_topic_that_is_deleted_and_created_while_a_shard_is_away_has_none_of_t
             cluster.disks["c"].metadata(Path::new(&dir)).is_err()
         })
         .await;
+    });
+}
+
+#[test]
+fn cl_21_a_node_that_comes_back_removes_only_the_local_files_that_the_leader_has_deleted() {
+    simulate(async {
+        let (mut cluster, topic) = with_local_topic().await;
+        let partition = local_at(&cluster.session("a"), "c").await[0];
+        let disk = cluster.disks["c"].clone();
+        let is_marker = |path: &PathBuf| {
+            path.ends_with("topics/t/incarnation") && path.to_string_lossy().contains("local-")
+        };
+        let topics = disk.paths().into_iter().find(is_marker).unwrap().ancestors().nth(2).unwrap().to_owned();
+        kill(&mut cluster, "c").await;
+        // No metadata know this topic. Its name comes before `t`, so the shard judges it first.
+        let unknown = topics.join("a-stranger/incarnation");
+        disk.plant(&unknown, "00000000000000aa\n");
+        cluster.session("a").delete_topic(&topic).await.unwrap();
+        cluster.stop("a").await;
+        assert!(has_files(&cluster, "c", partition));
+
+        cluster.start(&["c"]).await;
+
+        until("the files of the deleted topic are gone", async || !has_files(&cluster, "c", partition)).await;
+        assert!(disk.metadata(&unknown).is_ok());
     });
 }
 

@@ -1,6 +1,9 @@
 //! Holds one call between nodes back, so that a test can act at exactly that step.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -27,6 +30,7 @@ type Break = (&'static str, oneshot::Sender<(String, Bytes)>);
 pub(crate) struct Snares {
     loops: Arc<Mutex<Vec<Loop>>>,
     breaks: Arc<Mutex<Option<Break>>>,
+    fetched_bytes: Arc<AtomicUsize>,
 }
 
 fn has(request: &[u8], text: &str) -> bool {
@@ -48,6 +52,11 @@ impl Snares {
         let (caught, call) = oneshot::channel();
         *self.breaks.lock().unwrap() = Some((text, caught));
         call
+    }
+
+    /// Returns the bytes of all answers that have brought metadata to a node.
+    pub(crate) fn fetched_bytes(&self) -> usize {
+        self.fetched_bytes.load(Ordering::Relaxed)
     }
 
     async fn pass(&self, request: &[u8], is_answered: bool) {
@@ -76,6 +85,9 @@ impl Network for Snared {
         snares.pass(&request, false).await;
         // Like the names of hosts, addresses ignore case.
         let answer = network.call(&addr.to_lowercase(), request.clone()).await;
+        if has(&request, "fetch_metadata") {
+            snares.fetched_bytes.fetch_add(answer.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+        }
         snares.pass(&request, true).await;
         answer
     }

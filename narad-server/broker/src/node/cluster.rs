@@ -3,14 +3,14 @@
 use crate::{
     BrokerError,
     cluster::{ClusterReport, Order, View},
-    routing::{Shards, loads},
+    routing::Shards,
 };
 
 pub(crate) async fn cluster_report(shards: &Shards) -> Result<ClusterReport, BrokerError> {
     let view = View::clone(&*shards.view().ok_or(BrokerError::NoCluster)?);
     let topics = shards.meta.all_topics().await?;
     Ok(ClusterReport {
-        partitions: loads(&topics, view.owners.len()),
+        partitions: shards.summary(|all| all.loads(view.owners.len())).await?,
         local: view.local_partitions(&topics),
         view,
     })

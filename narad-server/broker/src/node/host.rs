@@ -14,7 +14,7 @@ use super::{Node, moves, open::shards_in_use, status};
 use crate::{
     BrokerError,
     link::wire::{self, Header},
-    routing::{self, COPIES_WAIT, Call, CallBack, HAND_OVER, Served, Shards, calls},
+    routing::{self, COPIES_WAIT, Call, CallBack, HAND_OVER, Shards, calls},
     shard::OtherShards,
 };
 
@@ -126,13 +126,14 @@ impl ShardHost {
 
     /// Returns each shard of the bucket that this node serves: its number, how many calls it has had here, and its partitions.
     pub async fn loads(&self) -> Vec<(u32, u64, u64)> {
-        let Ok(topics) = self.0.shards.meta.all_topics().await else { return Vec::new() };
-        let load = |(&shard, served): (&u32, &Arc<Served>)| {
-            let partitions = topics.iter().map(|topic| topic.partitions_in(shard).count() as u64).sum();
-            (shard, served.tenure.call_count.load(Relaxed), partitions)
-        };
         let served = self.0.shards.served.borrow().clone();
-        served.iter().filter(|(shard, _)| !narad_meta::is_local_shard(**shard)).map(load).collect()
+        let in_bucket = served.iter().filter(|(shard, _)| !narad_meta::is_local_shard(**shard));
+        let calls = in_bucket.map(|(&shard, served)| (shard, served.tenure.call_count.load(Relaxed)));
+        let calls: Vec<_> = calls.collect();
+        let loads = self.0.shards.summary(|all| {
+            calls.into_iter().map(|(shard, calls)| (shard, calls, all.partitions_in(shard))).collect()
+        });
+        loads.await.unwrap_or_default()
     }
 
     /// Runs a call of another node, and returns the reply.

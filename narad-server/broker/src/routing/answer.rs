@@ -155,6 +155,7 @@ calls!(
     metadata::Fetch,
     metadata::Change,
     metadata::Confirm,
+    metadata::IsDeleted,
     reports::Stats,
     reports::LastUse,
     reports::Lags,

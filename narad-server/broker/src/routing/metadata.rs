@@ -8,9 +8,11 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
+use narad_core::identity::Incarnation;
 use narad_meta::{
     Group, MetaError, MetaStore, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
+    internal::{Position, image_after, position_of},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -97,6 +99,16 @@ impl Leader for ToLeader {
             .await
             .map_err(|error| MetaError::Failed { source: Arc::new(error) })?;
         Ok(answer.into())
+    }
+
+    async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
+        let shards = self.0.get().and_then(Weak::upgrade).ok_or(MetaError::Closed)?;
+        let answer = if shards.misses_leader() {
+            Err(BrokerError::Away("the leader does not answer".to_owned()))
+        } else {
+            shards.call(0, IsDeleted { id }, SPREAD).await
+        };
+        answer.map_err(|error| MetaError::Unavailable { source: Arc::new(error) })
     }
 }
 
@@ -227,7 +239,8 @@ impl Shards {
         let Some(following) = &self.following else { return Ok(()) };
         // After a failure, an answer at once shows that the leader is back.
         let waits = following.is_loaded() && following.trouble().is_none();
-        let call = Fetch { known: following.is_loaded().then(|| self.version()), waits };
+        let known = following.is_loaded().then(|| self.version());
+        let call = Fetch { known, waits, position: Some(position_of(&following.copy)) };
         let fetched = match timeout(LONG_POLL + HAND_OVER, self.route(0, call, SPREAD)).await {
             Ok((_, Ok(Some(image)))) => following.copy.load(&image).map_err(BrokerError::from),
             Ok((_, outcome)) => outcome.map(drop),
@@ -247,11 +260,14 @@ fn metastore(at: &At) -> Result<&RedbMetaStore, BrokerError> {
     at.shard().metastore().ok_or_else(|| BrokerError::invalid("shard", "only shard 0 has the metastore"))
 }
 
-/// Returns an image of the metadata, unless their version is `known`.
+/// Returns an image with what the caller's copy lacks, unless the version of the metadata is `known`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Fetch {
     known: Option<u64>,
     waits: bool,
+    /// A node of 6e924cd7 sends none, and gets all metadata. A leader of that release ignores it, and sends all.
+    #[serde(default)]
+    position: Option<Position>,
 }
 
 impl Call for Fetch {
@@ -275,7 +291,30 @@ impl Call for Fetch {
             () = at.served.leaves() => false,
             () = sleep(wait) => false,
         };
-        Ok(if is_newer { Some(store.image().await?.into()) } else { None })
+        Ok(match self.position {
+            _ if !is_newer => None,
+            Some(position) => Some(image_after(store, position).await?.into()),
+            None => Some(store.image().await?.into()),
+        })
+    }
+}
+
+/// Returns true if the leader has deleted a topic. A copy knows only the deletes since its last whole image.
+#[derive(Serialize, Deserialize)]
+pub(super) struct IsDeleted {
+    id: Incarnation,
+}
+
+impl Call for IsDeleted {
+    const NAME: &'static str = "is_deleted";
+    type Answer = bool;
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        Ok(metastore(at)?.is_deleted(self.id).await?)
     }
 }
 

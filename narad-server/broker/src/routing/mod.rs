@@ -27,6 +27,7 @@ mod settle;
 mod shards;
 mod snapshots;
 mod split;
+mod summary;
 mod writes;
 
 pub(crate) use self::{
@@ -35,10 +36,11 @@ pub(crate) use self::{
     holds::{Held, Lock},
     leader::Sessions,
     metadata::Following,
-    places::{loads, planned_places},
+    places::planned_places,
     reports::{Counts, TopicTotals},
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
     split::by_partition,
+    summary::Summary,
     writes::{KeyState, Origin},
 };

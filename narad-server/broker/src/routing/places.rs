@@ -16,7 +16,7 @@ impl Shards {
         if count <= 1 || topic.settings.is_local() {
             return Ok(Arc::default());
         }
-        let mut places = in_order(&loads(&self.meta.all_topics().await?, count), view.as_deref());
+        let mut places = in_order(&self.summary(|all| all.loads(count)).await?, view.as_deref());
         places.truncate(if is_spread { count } else { 1 });
         // In a cluster, the one place also tells `spread` to leave the topic alone.
         Ok(if places == [0] && view.is_none() { Arc::default() } else { places.into() })
@@ -36,12 +36,6 @@ pub(crate) fn planned_places(topic: &Topic) -> Vec<u32> {
         planned.map_or_else(|| topic.shard_of(partition), |one| one.to)
     };
     (0..topic.settings.partitions).map(PartitionId).map(place).collect()
-}
-
-/// Returns how many partitions each of `count` shards keeps.
-pub(crate) fn loads(topics: &[Topic], count: usize) -> Vec<u64> {
-    let load = |shard| topics.iter().map(|topic| topic.partitions_in(shard).count() as u64).sum();
-    (0..).take(count).map(load).collect()
 }
 
 /// Returns all shards in the order in which they get partitions: on as many nodes as possible, and there the emptiest

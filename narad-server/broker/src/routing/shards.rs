@@ -12,8 +12,8 @@ use narad_queue::leases::DeadLetters;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    Counts, Sessions, gather::Gathering, local::LocalShards, metadata::Following, owners::view_alone,
-    served::Served, snapshots::Parts,
+    Counts, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
+    owners::view_alone, served::Served, snapshots::Parts,
 };
 use crate::{
     cluster::{Cluster, View},
@@ -40,6 +40,7 @@ pub(crate) struct Shards {
     pub(crate) link: Option<Link>,
     pub(super) following: Option<Following>,
     pub(crate) local: LocalShards,
+    pub(super) summary: tokio::sync::RwLock<Summary>,
     pub(super) gathering: Gathering,
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
     pub(super) sessions: OnceLock<Weak<dyn Sessions>>,
@@ -87,6 +88,7 @@ impl Shards {
             link,
             following,
             local: LocalShards::default(),
+            summary: tokio::sync::RwLock::default(),
             gathering: Gathering::default(),
             counts: OnceLock::new(),
             sessions: OnceLock::new(),

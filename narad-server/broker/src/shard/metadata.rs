@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
-use narad_meta::{MetaError, MetaStore, Topic};
+use narad_meta::{MetaError, MetaStore, Topic, internal::Changed};
 
 use super::bucket::Bucket;
 use crate::{
@@ -12,8 +12,19 @@ use crate::{
 
 /// How many topics are read at a time.
 const PAGE: usize = 1000;
-/// The least time between two rounds of a follower. A round reads everything, and changes often come in bursts.
+/// The least time between two rounds of a follower. Changes often come in bursts.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+
+/// The version of the metadata that a follower has caught up with. By default it has seen nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Seen(Option<u64>);
+
+impl Seen {
+    /// Returns true if the follower has caught up with `version`.
+    pub(crate) fn covers(self, version: u64) -> bool {
+        self.0 >= Some(version)
+    }
+}
 
 /// The metadata of a broker. Cheap to clone.
 #[derive(Clone)]
@@ -52,6 +63,13 @@ impl Metadata {
         }
     }
 
+    /// Returns what may have changed since `seen`, or `None` if a follower must read everything. Also returns what it
+    /// has seen once it has read those records.
+    pub(crate) fn since(&self, seen: Seen) -> (Option<Changed>, Seen) {
+        let now = *self.version().borrow();
+        (seen.0.and_then(|version| self.changed_since(version)), Seen(Some(now)))
+    }
+
     /// Waits for the bucket to respond, then runs `work`, a change of topics or users. `work` runs to completion even
     /// if the caller disconnects.
     ///
@@ -74,20 +92,28 @@ impl Metadata {
         if self.bucket.is_long_away() { Err(BrokerError::ReplicaAway) } else { Ok(()) }
     }
 
-    /// Calls `catch_up` now, after the version of the metadata has advanced, and after `catch_up` has failed. Ends when
-    /// `follower` is dropped or the metadata are closed.
-    pub(crate) fn follow<T, F>(&self, follower: &Arc<T>, catch_up: impl Fn(Arc<T>) -> F + Send + 'static)
-    where
+    /// Calls `catch_up` now, after the version of the metadata has advanced, and after `catch_up` has failed. It gets
+    /// what has changed since its last call, or `None` if it must read everything. Ends when `follower` is dropped or the metadata are
+    /// closed.
+    pub(crate) fn follow<T, F>(
+        &self,
+        follower: &Arc<T>,
+        catch_up: impl Fn(Arc<T>, Option<Changed>) -> F + Send + 'static,
+    ) where
         T: Send + Sync + 'static,
         F: Future<Output = Result<(), MetaError>> + Send,
     {
         let (mut version, follower) = (self.version(), Arc::downgrade(follower));
+        // Weak, so that the metastore's file closes with its owner.
+        let store = Arc::downgrade(&self.store);
         tokio::spawn(async move {
+            let mut seen = None;
             while let Some(follower) = follower.upgrade() {
-                version.mark_unchanged();
-                let round = catch_up(follower);
+                let now = *version.borrow_and_update();
+                let changed = seen.take().and_then(|seen| store.upgrade()?.changed_since(seen));
+                let round = catch_up(follower, changed);
                 match round.await {
-                    Ok(()) => {}
+                    Ok(()) => seen = Some(now),
                     Err(MetaError::Closed) => return,
                     Err(error) => {
                         tracing::debug!(%error, "the metadata could not be read yet");

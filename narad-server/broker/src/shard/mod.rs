@@ -4,7 +4,7 @@
 //! or the store, so `routing` can pass them on to another node. A call for all partitions of a topic means those that
 //! lie in this shard.
 //!
-//! A shard checks no rights and no quotas. It is never told what has changed in the metadata: it follows them
+//! A shard checks no rights and no quotas. No caller tells it what has changed in the metadata: it follows them
 //! (`topics/follow.rs`).
 //!
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
@@ -44,7 +44,7 @@ pub use self::{
 pub(crate) use self::{
     files::transfer::{Listed, ShardFiles},
     leases::Outcomes,
-    metadata::Metadata,
+    metadata::{Metadata, Seen},
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,

@@ -223,7 +223,7 @@ impl Shard {
         self.queues.set_dead_letters(dead_letters);
         startup::open_partitions(self);
         group_expiry::sweep_periodically(self, group_expiry);
-        self.meta.follow(self, follow::everything);
+        self.meta.follow(self, follow::round);
         directories::tidy_periodically(self);
         idempotency::sweep_periodically(self);
     }

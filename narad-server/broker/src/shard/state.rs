@@ -13,7 +13,7 @@ use super::{
     repeats::idempotency::Requests,
     reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
     startup::Startup,
-    topics::{catalog::Catalog, follow, groups::Groups},
+    topics::{catalog::Catalog, follow, groups::Groups, links::Links},
 };
 use crate::{BrokerError, tasks::blocking};
 
@@ -38,7 +38,7 @@ pub(crate) struct Shard {
     /// See [`durability::correct_once`](super::files::durability::correct_once).
     pub(super) places_corrected: tokio::sync::OnceCell<()>,
     /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
-    pub(super) links: tokio::sync::Mutex<()>,
+    pub(super) links: tokio::sync::Mutex<Links>,
     pub(super) startup: Startup,
     pub(super) data_dir: DataDir,
     pub(super) partition_gauges: PartitionGaugeCache,

@@ -2,10 +2,15 @@
 //!
 //! A reader sees a change only when it is durable. Changes that wait meanwhile share the next sync.
 
-use std::{collections::BTreeMap, io, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io, mem,
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_core::identity::Incarnation;
-use narad_meta::{Table, TableChange, Topic};
+use narad_meta::{MetaError, Table, TableChange, Topic, internal};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, oneshot, watch},
@@ -13,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    Metadata, Shard, ShardFiles,
+    Metadata, Seen, Shard, ShardFiles,
     bucket::Bucket,
     table_file::{Edit, TableFile},
 };
@@ -69,7 +74,7 @@ struct Writer {
     /// The size of all tables, as [`size`] counts it.
     bytes: usize,
     /// The version of the metadata at which the tables of deleted topics were last dropped.
-    swept_at: Option<u64>,
+    swept_at: Seen,
 }
 
 fn size((name, scope): &Key, table: &Table) -> usize {
@@ -211,22 +216,31 @@ impl Tables {
 
     /// Drops the tables of deleted topics, and returns the others. The file keeps them until it is written anew.
     async fn sweep(&self, writer: &mut Writer) -> Result<&Mutex<BTreeMap<Key, Table>>, BrokerError> {
-        let (all, version) = (self.all().await?, Some(*self.meta.version().borrow()));
-        if writer.swept_at != version {
-            let mut is_deleted: BTreeMap<Scope, bool> =
-                all.lock().keys().map(|(_, scope)| (scope.clone(), false)).collect();
-            for (scope, is_deleted) in &mut is_deleted {
-                // A topic that the metadata only lack may be newer than they are.
-                if let Some(id) = scope.topic_id() {
-                    *is_deleted = self.meta.is_deleted(id).await?;
-                }
-            }
+        let all = self.all().await?;
+        let (changed, seen) = self.meta.since(writer.swept_at);
+        let is_delete = |key: &internal::Key| matches!(key, internal::Key::Deleted(_));
+        if changed.is_none_or(|changed| changed.keys().any(is_delete)) {
+            let topics = all.lock().keys().filter_map(|(_, scope)| scope.topic_id()).collect();
+            // Without the leader, the tables stay until a later commit.
+            let deleted = self.deleted_among(topics).await;
             let mut all = all.lock();
-            all.retain(|(_, scope), _| is_deleted.get(scope) != Some(&true));
-            (writer.bytes, writer.swept_at) =
-                (all.iter().map(|(key, table)| size(key, table)).sum(), version);
+            let is_deleted = |id| deleted.as_ref().is_ok_and(|deleted| deleted.contains(&id));
+            all.retain(|(_, scope), _| !scope.topic_id().is_some_and(is_deleted));
+            writer.bytes = all.iter().map(|(key, table)| size(key, table)).sum();
+            writer.swept_at = deleted.map_or(Seen::default(), |_| seen);
+        } else {
+            writer.swept_at = seen;
         }
         Ok(all)
+    }
+
+    /// A topic that the metadata only lack may be newer than they are, so it does not count.
+    async fn deleted_among(&self, topics: BTreeSet<Incarnation>) -> Result<BTreeSet<Incarnation>, MetaError> {
+        let mut deleted = BTreeSet::new();
+        for id in topics {
+            deleted.extend(self.meta.is_deleted(id).await?.then_some(id));
+        }
+        Ok(deleted)
     }
 
     async fn write(

@@ -122,14 +122,9 @@ impl Topics {
         }
         // With a bucket, the directory may be moved or copied. On a disk that ignores case, it could be another topic's.
         if self.shards.has_bucket()
-            && let Some(other) = self
-                .meta
-                .all_topics()
-                .await?
-                .into_iter()
-                .find(|other| other.name.eq_ignore_ascii_case(&topic.name))
+            && let Some(existing) = self.shards.summary(|all| all.name_like(&topic.name)).await?
         {
-            return Err(MetaError::Exists { existing: other.name, wanted: Arc::clone(&topic.name) }.into());
+            return Err(MetaError::Exists { existing, wanted: Arc::clone(&topic.name) }.into());
         }
         self.deletes.ended(&topic.name).await;
         self.shards.prepare(topic).await
@@ -140,9 +135,7 @@ impl Topics {
         let Some((user, limits)) = caller.limits().filter(|(_, limits)| limits.max_topics > 0) else {
             return Ok(());
         };
-        let topics = self.meta.all_topics().await?;
-        let owned = topics.iter().filter(|topic| topic.owner.as_ref() == Some(user)).count() as u64;
-        if owned < limits.max_topics {
+        if self.shards.summary(|all| all.owned_by(user)).await? < limits.max_topics {
             return Ok(());
         }
         Err(Exceeded::Topics { user: Arc::clone(user), most: limits.max_topics }.into())

@@ -87,11 +87,12 @@ impl Topics {
                 format!("dead letters of topic {child} come to {parent}, so messages would go in a circle");
             return Err(BrokerError::DeadLetterRoute(reason));
         }
-        let topics = if delay_ms > 0 { self.meta.all_topics().await? } else { Vec::new() };
-        match topics.iter().find(|topic| topic.settings.dead_letter.as_deref() == Some(child)) {
+        if delay_ms == 0 {
+            return Ok(());
+        }
+        match self.shards.summary(|all| all.dead_letter_senders(child).next()).await? {
             Some(sender) => Err(BrokerError::DeadLetterRoute(format!(
-                "topic {child} gets the dead letters of {}, so it cannot have a delay",
-                sender.name
+                "topic {child} gets the dead letters of {sender}, so it cannot have a delay"
             ))),
             None => Ok(()),
         }

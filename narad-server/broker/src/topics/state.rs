@@ -12,10 +12,7 @@ use narad_core::{
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{
-    TopicLife, counters::PartitionCounters, deletes::Deletes, schemas::Schemas, settings::Defaults,
-    table::Senders,
-};
+use super::{TopicLife, counters::PartitionCounters, deletes::Deletes, schemas::Schemas, settings::Defaults};
 use crate::{
     BrokerError,
     routing::Shards,
@@ -33,8 +30,6 @@ pub(crate) struct Topics {
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: Arc<tokio::sync::Mutex<()>>,
     pub(super) deletes: Deletes,
-    pub(super) version: tokio::sync::watch::Receiver<u64>,
-    pub(super) senders: tokio::sync::RwLock<Senders>,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
 }
 
@@ -85,8 +80,6 @@ impl Topics {
         Self {
             schemas: Schemas::new(runtime.clone(), meta.clone()),
             runtime: runtime.clone(),
-            version: meta.version(),
-            senders: tokio::sync::RwLock::default(),
             meta,
             shards,
             defaults: Defaults::of(settings),
@@ -136,10 +129,16 @@ impl Topics {
 
     /// From now on, also forgets the topics that other nodes delete.
     pub(crate) fn follow_deletes(self: &Arc<Self>) {
-        self.meta.follow(self, |topics| async move {
-            let known: Vec<_> = topics.entries.iter().map(|entry| Arc::clone(&entry.topic)).collect();
+        self.meta.follow(self, |topics, changed| async move {
+            let of_name = |name: &Arc<str>| topics.entries.get(name).map(|entry| Arc::clone(&entry.topic));
+            let known: Vec<_> = match changed {
+                Some(changed) => changed.topics().filter_map(of_name).collect(),
+                None => topics.entries.iter().map(|entry| Arc::clone(&entry.topic)).collect(),
+            };
             for topic in known {
                 if topics.meta.topic(&topic.name).await?.is_none_or(|now| now.id != topic.id) {
+                    // The shard must forget it first, or `all` would bring it back.
+                    _ = topics.shards.topic(&topic.name).await;
                     topics.forget(&topic);
                 }
             }

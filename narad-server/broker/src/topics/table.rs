@@ -1,6 +1,6 @@
 //! Changes the table of a topic, and finds the topics that send their dead letters to one.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use narad_meta::{TableChange, Topic, TopicChange};
 use narad_security::Caller;
@@ -10,13 +10,6 @@ use crate::BrokerError;
 
 /// The keys of a table that belong to the broker begin with this.
 const OWN: &str = "narad.";
-
-/// The names of the topics that have each dead-letter topic, at one version of the metadata.
-#[derive(Debug, Default)]
-pub(super) struct Senders {
-    version: Option<u64>,
-    by_target: HashMap<Arc<str>, Arc<[Arc<str>]>>,
-}
 
 /// Refuses a change of the broker's own keys.
 pub(super) fn check_keys(table: &TableChange) -> Result<(), BrokerError> {
@@ -50,23 +43,6 @@ impl Topics {
 
     /// Returns the names of the topics whose dead-letter topic is `target`, in order.
     pub(crate) async fn dead_letter_senders(&self, target: &str) -> Result<Arc<[Arc<str>]>, BrokerError> {
-        let version = Some(*self.version.borrow());
-        let of = |senders: &Senders| senders.by_target.get(target).cloned().unwrap_or_default();
-        // Every receive calls this, so the usual case takes only the read lock.
-        if let Some(current) = Some(self.senders.read().await).filter(|senders| senders.version >= version) {
-            return Ok(of(&current));
-        }
-        let mut senders = self.senders.write().await;
-        if senders.version < version {
-            let mut by_target: HashMap<_, Vec<_>> = HashMap::new();
-            for topic in self.meta.all_topics().await? {
-                if let Some(target) = topic.settings.dead_letter {
-                    by_target.entry(target).or_default().push(topic.name);
-                }
-            }
-            let by_target = by_target.into_iter().map(|(target, names)| (target, names.into())).collect();
-            *senders = Senders { version, by_target };
-        }
-        Ok(of(&senders))
+        Ok(self.shards.summary(|all| all.dead_letter_senders(target).collect()).await?)
     }
 }

@@ -25,20 +25,38 @@ impl Users {
 
     /// Gives the quotas the limits that the metadata have now, and forgets deleted users and root's former password.
     pub(crate) async fn catch_up(&self) -> Result<(), MetaError> {
-        let mut followed = self.followed.lock().await;
-        let users = self.meta.users().await?;
-        let users: HashMap<_, _> = users.into_iter().map(|user| (Arc::clone(&user.name), user)).collect();
-        for before in followed.values() {
-            match users.get(&before.name).filter(|now| now.created_at_ms == before.created_at_ms) {
-                None => self.quotas.forget(&before.name),
-                Some(now) if now.root && now.password != before.password => {
-                    self.forget_generated_password().await
-                }
-                Some(_) => {}
+        let (seen, followed) = &mut *self.followed.lock().await;
+        let (changed, now) = self.meta.since(*seen);
+        let mut users = HashMap::new();
+        if let Some(changed) = changed {
+            for name in changed.users() {
+                users.insert(Arc::clone(name), self.meta.user(name).await?);
             }
+        } else {
+            users.extend(followed.keys().map(|name| (Arc::clone(name), None)));
+            users.extend(
+                self.meta.users().await?.into_iter().map(|user| (Arc::clone(&user.name), Some(user))),
+            );
         }
-        users.values().for_each(|user| self.quotas.set_limits(&user.name, &user.limits));
-        *followed = users;
+        for (name, user) in users {
+            if let Some(before) = followed.get(&name) {
+                match user.as_ref().filter(|user| user.created_at_ms == before.created_at_ms) {
+                    None => self.quotas.forget(&name),
+                    Some(user) if user.root && user.password != before.password => {
+                        self.forget_generated_password().await
+                    }
+                    Some(_) => {}
+                }
+            }
+            match user {
+                Some(user) => {
+                    self.quotas.set_limits(&name, &user.limits);
+                    followed.insert(name, user)
+                }
+                None => followed.remove(&name),
+            };
+        }
+        *seen = now;
         Ok(())
     }
 }

@@ -10,7 +10,11 @@ use narad_security::{
 };
 use tokio::sync::Mutex;
 
-use crate::{routing::Shards, settings::BrokerSettings, shard::Metadata};
+use crate::{
+    routing::Shards,
+    settings::BrokerSettings,
+    shard::{Metadata, Seen},
+};
 
 /// The users of a broker.
 pub(crate) struct Users {
@@ -27,7 +31,7 @@ pub(crate) struct Users {
     /// Held while tokens are counted and changed.
     pub(super) token_changes: Mutex<()>,
     /// The users that `quotas` knows. Locked while they are read, so that stale limits never replace newer ones.
-    pub(super) followed: Mutex<HashMap<Arc<str>, User>>,
+    pub(super) followed: Mutex<(Seen, HashMap<Arc<str>, User>)>,
 }
 
 impl Users {
@@ -53,7 +57,7 @@ impl Users {
             followed: Mutex::default(),
         });
         users.catch_up().await?;
-        users.meta.follow(&users, |users| async move { users.catch_up().await });
+        users.meta.follow(&users, |users, _| async move { users.catch_up().await });
         Ok(users)
     }
 }

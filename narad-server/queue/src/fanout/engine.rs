@@ -89,12 +89,17 @@ impl Fanout {
     /// Replaces the set of links. When this returns, no more messages reach the child of a removed link,
     /// unless the disk hangs.
     pub async fn set_links(&self, links: Vec<Link>) {
+        let before = self.shared.links.read().by_epoch.keys().copied().collect();
+        self.replace(before, links).await;
+    }
+
+    /// Replaces the links with the epochs `before`. The others stay.
+    async fn replace(&self, before: Vec<u64>, links: Vec<Link>) {
         let shared = &self.shared;
         let epochs: HashSet<u64> = links.iter().map(|link| link.epoch).collect();
-        let ended: Vec<u64> =
-            shared.links.read().by_epoch.keys().copied().filter(|epoch| !epochs.contains(epoch)).collect();
+        let ended = before.into_iter().filter(|epoch| !epochs.contains(epoch));
         // In parallel, because each may wait a while for a slow disk.
-        join_all(ended.into_iter().map(|epoch| self.remove(epoch))).await;
+        join_all(ended.map(|epoch| self.remove(epoch))).await;
         let mut to_look_at = Vec::new();
         {
             let mut known = shared.links.write();
@@ -108,9 +113,9 @@ impl Fanout {
                 let sibling = known.by_parent.get(&link.parent_id).and_then(|children| children.first());
                 let active = Arc::new(ActiveLink::new(link, sibling, &shared.options, shared.now()));
                 to_look_at.push(Arc::clone(&active));
+                shared.signals.set_parent(active.link().parent_id, true);
                 known.add(active);
             }
-            shared.signals.set_parents(known.by_parent.keys().copied().collect());
         }
         shared.certainty.set_known(true);
         // Schedule the first passes last: from here on, the logs announce every commit.
@@ -125,8 +130,13 @@ impl Fanout {
     /// cursor file that cannot be deleted is ignored later.
     pub async fn remove(&self, epoch: u64) {
         let shared = &self.shared;
-        let Some(active) = shared.links.write().remove(epoch) else { return };
-        shared.signals.set_parents(shared.links.read().by_parent.keys().copied().collect());
+        let active = {
+            let mut known = shared.links.write();
+            let Some(active) = known.remove(epoch) else { return };
+            let parent = active.link().parent_id;
+            shared.signals.set_parent(parent, known.by_parent.contains_key(&parent));
+            active
+        };
         if !active.end(shared.options.patience).await {
             tracing::warn!(child = %active.link().child, "a link ended while a copy waits for the disk");
         }
@@ -179,6 +189,16 @@ impl Fanout {
             tracing::warn!("a copy to a child is still on its way, and may be made twice");
         }
     }
+}
+
+/// Like [`Fanout::set_links`], but replaces only the links of `parents`. All other links must be up to date.
+pub async fn set_links_of(fanout: &Fanout, parents: &[Incarnation], links: Vec<Link>) {
+    let before = {
+        let known = fanout.shared.links.read();
+        let active = parents.iter().filter_map(|parent| known.by_parent.get(parent)).flatten();
+        active.map(|active| active.epoch).collect()
+    };
+    fanout.replace(before, links).await;
 }
 
 /// Returns the parent of a link.

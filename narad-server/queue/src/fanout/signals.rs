@@ -47,8 +47,9 @@ pub(super) struct Ready {
 }
 
 impl Signals {
-    pub(super) fn set_parents(&self, parents: HashSet<Incarnation>) {
-        *self.parents.write() = parents;
+    pub(super) fn set_parent(&self, topic: Incarnation, has_children: bool) {
+        let mut parents = self.parents.write();
+        _ = if has_children { parents.insert(topic) } else { parents.remove(&topic) };
     }
 
     /// Schedules a pass for a cursor at the time `at`.

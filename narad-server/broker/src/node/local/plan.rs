@@ -7,13 +7,13 @@ use std::{
     sync::Arc,
 };
 
-use narad_meta::{LocalStep, Move, MoveState, MoveStep, Topic, is_local_shard};
+use narad_meta::{LocalPlace, LocalStep, Move, MoveState, MoveStep, Topic, is_local_shard};
 
 use crate::{
     BrokerError,
     cluster::View,
     routing::{
-        Shards,
+        Shards, Summary,
         local::{Known, Loads},
         planned_places,
     },
@@ -24,9 +24,21 @@ pub(super) async fn empty_local_shards(shards: &Shards) -> Result<(), BrokerErro
     let view =
         shards.view().filter(|view| view.owner(0).is_some_and(|leader| *leader.id == *shards.node_id()));
     match view {
-        Some(view) if !shards.known().await?.is_empty() => take_next_steps(shards, &view).await,
+        Some(view) if shards.summary(|all| may_have_steps(all, &view)).await? => {
+            take_next_steps(shards, &view).await
+        }
         _ => Ok(()),
     }
+}
+
+/// Returns false if no local shard has a new name, must be emptied, or takes part in a move.
+fn may_have_steps(all: &Summary, view: &View) -> bool {
+    let needs_steps = |(shard, place): (u32, LocalPlace)| {
+        let is_renamed = view.owner(shard).is_some_and(|owner| owner.id != place.node);
+        let is_drained = view.local_shards.get(&shard).is_some_and(|shard| shard.is_drained);
+        is_renamed || ((is_drained || place.is_forgotten) && all.partitions_in(shard) > 0)
+    };
+    all.local_places().any(needs_steps) || all.moving().iter().any(|topic| !topic.nodes.is_empty())
 }
 
 pub(super) async fn take_next_steps(shards: &Shards, view: &View) -> Result<(), BrokerError> {

@@ -8,13 +8,13 @@ use narad_meta::{MetaError, MoveStep, Topic, is_local_shard};
 use crate::{
     BrokerError,
     cluster::{PartitionMove, View},
-    routing::{Shards, TopicRef, planned_places},
+    routing::{Shards, Summary, TopicRef, planned_places},
 };
 
 /// Returns the moves that are not finished, by topic and partition.
 pub(crate) async fn moves(shards: &Shards) -> Result<Vec<PartitionMove>, BrokerError> {
     let view = shards.view().ok_or(BrokerError::NoCluster)?;
-    Ok(shards.meta.all_topics().await?.iter().flat_map(|topic| moves_of(topic, &view)).collect())
+    Ok(shards.summary(Summary::moving).await?.iter().flat_map(|topic| moves_of(topic, &view)).collect())
 }
 
 /// Orders a move. The partition's own shard cancels its move.

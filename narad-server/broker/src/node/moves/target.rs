@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{HAND_OVER, Lock, Served, Shards, Tenure, TopicRef},
+    routing::{HAND_OVER, Lock, Served, Shards, Summary, Tenure, TopicRef},
     shard::{Bookmark, Hosted, ShardFiles},
 };
 
@@ -80,7 +80,7 @@ impl Target {
 
     /// Removes what is left of moves, and tries the next one. Returns true if there is none.
     async fn round(&mut self) -> Result<bool, BrokerError> {
-        let topics = self.shards.meta.all_topics().await?;
+        let topics = self.shards.summary(Summary::moving).await?;
         let all = || topics.iter().flat_map(|topic| topic.moves.iter().map(move |one| (topic, one)));
         let own: Vec<_> = all().filter(|(_, one)| one.to == self.number).collect();
         self.tried.retain(|name, _| own.iter().any(|(_, one)| name_of(one) == *name));

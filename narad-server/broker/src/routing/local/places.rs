@@ -21,8 +21,6 @@ const NO_RECEIVER: &str = "no node takes local partitions now";
 /// What a process keeps about local shards.
 #[derive(Default)]
 pub(crate) struct LocalShards {
-    /// What the topics know of local shards, with the version of the metadata.
-    known: tokio::sync::Mutex<Option<(u64, Arc<Known>)>>,
     /// The membership in which this node has last caught up with the leader.
     pub(super) confirmed: Mutex<Option<i64>>,
     /// Why local shards of this node are not served.
@@ -42,15 +40,15 @@ pub(crate) struct Known(BTreeMap<u32, LocalPlace>);
 
 impl Known {
     pub(crate) fn of(topics: &[Topic]) -> Self {
+        Self::of_places(topics.iter().flat_map(|topic| topic.nodes.clone()))
+    }
+
+    fn of_places(places: impl Iterator<Item = (u32, LocalPlace)>) -> Self {
         let mut all = BTreeMap::new();
-        for (&shard, place) in topics.iter().flat_map(|topic| &topic.nodes) {
+        for (shard, place) in places {
             all.entry(shard).or_insert_with(|| place.clone()).is_forgotten |= place.is_forgotten;
         }
         Self(all)
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
     }
 
     /// Returns the node that had `shard` last.
@@ -104,15 +102,8 @@ impl Loads {
 
 impl Shards {
     /// Returns what the current metadata know of local shards.
-    pub(crate) async fn known(&self) -> Result<Arc<Known>, BrokerError> {
-        let mut cached = self.local.known.lock().await;
-        let version = self.version();
-        if let Some((_, known)) = cached.as_ref().filter(|(read_at, _)| *read_at == version) {
-            return Ok(Arc::clone(known));
-        }
-        let known = Arc::new(Known::of(&self.meta.all_topics().await?));
-        *cached = Some((version, Arc::clone(&known)));
-        Ok(known)
+    pub(crate) async fn known(&self) -> Result<Known, BrokerError> {
+        Ok(self.summary(|all| Known::of_places(all.local_places())).await?)
     }
 
     /// Gives a new topic its places. Unless it `is_spread`, one shard gets all partitions.
@@ -121,16 +112,15 @@ impl Shards {
             topic.places = self.places(topic, is_spread).await?;
             return Ok(());
         };
-        let topics = self.meta.all_topics().await?;
-        let mut receivers = Known::of(&topics).receivers(&view);
-        let mut ranked: Vec<_> = Loads::of(receivers.keys().copied(), &topics).0.into_iter().collect();
-        ranked.sort_by_key(|&(_, load)| load);
+        let mut receivers = self.known().await?.receivers(&view);
+        let mut ranked: Vec<u32> = receivers.keys().copied().collect();
+        self.summary(|all| ranked.sort_by_key(|&shard| all.planned_in(shard))).await?;
         // Each place must have a partition. Otherwise a later one could land on a node that has long been removed.
         ranked.truncate(if is_spread { topic.settings.partitions as usize } else { 1 });
         if ranked.is_empty() {
             return Err(BrokerError::Away(NO_RECEIVER.to_owned()));
         }
-        topic.places = ranked.into_iter().map(|(shard, _)| shard).collect();
+        topic.places = ranked.into();
         receivers.retain(|shard, _| topic.places.contains(shard));
         let place = |(shard, node)| (shard, LocalPlace { node, is_forgotten: false });
         topic.nodes = receivers.into_iter().map(place).collect();

@@ -248,7 +248,7 @@ async fn remove_missed(shard: &Arc<Shard>) {
     let store = shard.store.clone();
     let Ok(Ok(directories)) = blocking(move || store.directories()).await else { return };
     for directory in directories.into_iter().filter(|directory| !directory.quarantined) {
-        if let Some(id) = directory.incarnation
+        if let Some(id) = directory.incarnation.filter(|&id| id != idempotency::ID)
             && matches!(is_deleted(shard, id).await, Ok(true))
         {
             // A failure is logged.

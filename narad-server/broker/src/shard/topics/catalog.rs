@@ -4,7 +4,8 @@
 //! but not served: none of its files is opened. The produce logs and the fan-out find their partitions here.
 
 use std::{
-    io,
+    collections::BTreeSet,
+    io, mem,
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -26,6 +27,7 @@ use narad_produce_log::{
     ThreadLender,
     partitions::{Lookup, Partitions},
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
@@ -53,6 +55,10 @@ pub(in crate::shard) struct Catalog {
     store: Store,
     plugins: Arc<Plugins>,
     entries: DashMap<Arc<str>, Arc<Hosted>, RandomState>,
+    /// The keys of `entries`, by the id of their topic.
+    names: DashMap<Incarnation, Arc<str>, RandomState>,
+    /// See [`take_late`](Self::take_late).
+    late: Mutex<BTreeSet<Arc<str>>>,
     pub(in crate::shard) readers: Readers,
     pub(in crate::shard) first_messages: FirstMessages,
 }
@@ -76,6 +82,8 @@ impl Catalog {
             store,
             plugins,
             entries,
+            names: DashMap::default(),
+            late: Mutex::default(),
             readers,
             first_messages: FirstMessages::default(),
         }
@@ -170,7 +178,7 @@ impl Catalog {
         }
         // A topic with a later version may have been created since the read.
         if let Some(deleted) = self.get(name).filter(|entry| entry.topic.version <= version) {
-            self.readers.forget(&deleted.topic);
+            self.forget(&deleted.topic);
             self.entries.remove_if(name, |_, entry| entry.topic.id == deleted.topic.id);
         }
         Ok(None)
@@ -191,7 +199,7 @@ impl Catalog {
             Err(before) => before,
         };
         if let Some(deleted) = before.as_ref().filter(|before| before.topic.id != topic.id) {
-            self.readers.forget(&deleted.topic);
+            self.forget(&deleted.topic);
         }
         let is_known = before.as_ref().is_some_and(|before| before.topic.id == topic.id);
         let history = self.recall(&topic, is_known).await;
@@ -230,8 +238,23 @@ impl Catalog {
                 self.change_open_logs(spec, before);
             }
         }
+        self.names.insert(entry.topic.id, Arc::clone(&entry.topic.name));
         place.insert(Arc::clone(&entry));
+        if *self.version.borrow() != version {
+            self.late.lock().insert(Arc::clone(&entry.topic.name));
+        }
         Ok(entry)
+    }
+
+    fn forget(&self, deleted: &Topic) {
+        self.readers.forget(deleted);
+        self.names.remove(&deleted.id);
+    }
+
+    /// Returns the topics that were cached from an outdated version since the last call. The round that has followed
+    /// their change may have come too early to find them.
+    pub(super) fn take_late(&self) -> BTreeSet<Arc<str>> {
+        mem::take(&mut self.late.lock())
     }
 
     /// Gives the topic and its open logs other plugins. Returns false if `before` is not its latest entry.
@@ -343,7 +366,17 @@ impl Catalog {
         self.cached(topic, id).filter(|cached| cached.topic.children.is_empty())
     }
 
-    fn get(&self, name: &str) -> Option<Arc<Hosted>> {
+    /// Returns the name of a known topic.
+    pub(super) fn name_of(&self, id: Incarnation) -> Option<Arc<str>> {
+        self.names.get(&id).map(|name| Arc::clone(&name))
+    }
+
+    /// Returns the names of the known topics for which `matches` is true. It must not use the catalog's topics itself.
+    pub(super) fn names_where(&self, matches: impl Fn(&Hosted) -> bool) -> Vec<Arc<str>> {
+        self.entries.iter().filter(|entry| matches(entry)).map(|entry| Arc::clone(entry.key())).collect()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<Arc<Hosted>> {
         self.entries.get(name).map(|entry| Arc::clone(&entry))
     }
 

@@ -1,8 +1,8 @@
 //! Keeps a shard in step with the metadata: queue settings, groups, links and deletes.
 //!
-//! The shard compares what the metastore has with what it runs. So it needs no list of changes, and it also finds a
-//! change that was made although its call failed. [`everything`] runs in the background whenever the version of the
-//! metadata has advanced. A caller that has changed a topic waits for [`Shard::catch_up`], which reads only that one.
+//! The shard compares the records that may have changed with what it runs. So it also finds a change that was made
+//! although its call failed. A [`round`] runs in the background whenever the version of the metadata has advanced. A
+//! caller that has changed a topic waits for [`Shard::catch_up`], which reads only that one.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -11,10 +11,13 @@ use std::{
 };
 
 use narad_core::identity::Incarnation;
-use narad_meta::{Link, MetaError, Topic};
-use narad_queue::fanout;
+use narad_meta::{
+    Group, MetaError, Topic,
+    internal::{Changed, Key},
+};
 use tokio::time::{sleep, timeout};
 
+use super::links;
 use crate::{
     BrokerError,
     shard::{Hosted, Role, Shard, leases, metadata::PAUSE, plugins::former_codecs},
@@ -23,10 +26,13 @@ use crate::{
 /// How long a change waits to find out which codecs a topic that is not served still needs.
 const CODECS_WAIT: Duration = Duration::from_secs(2);
 
-/// Catches up with all links, and starts to catch up with each topic that differs from the metadata.
-pub(in crate::shard) async fn everything(shard: Arc<Shard>) -> Result<(), MetaError> {
-    links(&shard).await?;
-    let topics = shard.meta.all_topics().await?;
+/// Catches up with the links, and starts to catch up with each topic that differs from the metadata. Without `changed`,
+/// it compares all topics.
+pub(in crate::shard) async fn round(shard: Arc<Shard>, changed: Option<Changed>) -> Result<(), MetaError> {
+    links::catch_up(&shard).await?;
+    let late = shard.catalog.take_late();
+    let names = changed.map(|changed| affected(&shard, &changed).chain(late).collect::<BTreeSet<_>>());
+    let (topics, stored_groups) = read(&shard, names.as_ref()).await?;
     // Elsewhere, topics are created without a lookup in this shard.
     if shard.role != Role::First {
         let is_new = |topic: &&Topic| shard.catalog.cached(&topic.name, topic.id).is_none();
@@ -37,10 +43,14 @@ pub(in crate::shard) async fn everything(shard: Arc<Shard>) -> Result<(), MetaEr
     }
     let versions: HashMap<Incarnation, u64> = topics.iter().map(|topic| (topic.id, topic.version)).collect();
     let mut groups: HashMap<Incarnation, BTreeSet<u64>> = HashMap::new();
-    for group in shard.meta.groups().await? {
+    for group in stored_groups {
         groups.entry(group.topic).or_default().insert(group.id);
     }
-    for hosted in shard.catalog.entries() {
+    let entries = match names {
+        Some(names) => names.iter().filter_map(|name| shard.catalog.get(name)).collect(),
+        None => shard.catalog.entries(),
+    };
+    for hosted in entries {
         let id = hosted.topic.id;
         drop_outdated_wish(&shard, &hosted, versions.get(&id).copied()).await?;
         let followed = hosted.state.followed.try_lock().map(|followed| followed.version);
@@ -54,6 +64,35 @@ pub(in crate::shard) async fn everything(shard: Arc<Shard>) -> Result<(), MetaEr
         tokio::spawn(keep_trying(Arc::downgrade(&shard), hosted));
     }
     Ok(())
+}
+
+/// Returns the names of the topics that the changes may concern.
+fn affected(shard: &Shard, changed: &Changed) -> impl Iterator<Item = Arc<str>> {
+    let named = changed.keys().filter_map(|key| match key {
+        Key::Topic(name) => Some(Arc::clone(name)),
+        Key::Groups(topic) => shard.catalog.name_of(*topic),
+        _ => None,
+    });
+    let has_wish = |hosted: &Hosted| hosted.state.wish.lock().is_some();
+    let of_owners = changed.users().next().map(|_| shard.catalog.names_where(has_wish));
+    named.chain(of_owners.into_iter().flatten())
+}
+
+/// Reads the topics with these names, or all, and their groups.
+async fn read(
+    shard: &Shard,
+    names: Option<&BTreeSet<Arc<str>>>,
+) -> Result<(Vec<Topic>, Vec<Group>), MetaError> {
+    let Some(names) = names else { return Ok((shard.meta.all_topics().await?, shard.meta.groups().await?)) };
+    let mut topics = Vec::new();
+    let mut groups = Vec::new();
+    for name in names {
+        if let Some(topic) = shard.meta.topic(name).await? {
+            groups.extend(shard.meta.groups_of(topic.id).await?);
+            topics.push(topic);
+        }
+    }
+    Ok((topics, groups))
 }
 
 /// Stops making room for a refused request if the topic, now at `version`, or its owner has changed since. The quota may
@@ -96,7 +135,7 @@ impl Shard {
             Err(_) => true,
         };
         if may_have_other_links {
-            links(self).await?;
+            links::catch_up(self).await?;
         }
         now.map(drop)
     }
@@ -110,7 +149,7 @@ impl Shard {
         if let Some(hosted) = hosted {
             settings_and_groups(self, &hosted).await?;
         }
-        Ok(links(self).await?)
+        Ok(links::catch_up(self).await?)
     }
 
     /// Catches up with the settings and groups of a topic that was just looked up. Costs nothing while the metadata
@@ -167,29 +206,6 @@ async fn settings_and_groups(shard: &Shard, before: &Hosted) -> Result<Option<Ar
         leases::take_up(shard, &now).await;
     }
     Ok(Some(now))
-}
-
-/// Gives the fan-out the links of the metastore. When this returns, copying along removed links has stopped.
-async fn links(shard: &Shard) -> Result<(), MetaError> {
-    let _turn = shard.links.lock().await;
-    let links = shard.meta.links().await.inspect_err(|_| shard.fanout.forget_certainty())?;
-    shard.fanout.set_links(links.into_iter().map(to_copy_along).collect()).await;
-    Ok(())
-}
-
-/// Turns a link of the metastore into one for the fan-out.
-fn to_copy_along(link: Link) -> fanout::Link {
-    let parent = link.parent;
-    fanout::Link {
-        parent: parent.name,
-        parent_id: parent.id,
-        parent_partitions: link.parent_partitions,
-        child: link.child,
-        child_id: link.child_id,
-        epoch: parent.epoch,
-        delay_ms: parent.delay_ms,
-        starts: parent.offsets,
-    }
 }
 
 #[cfg(test)]

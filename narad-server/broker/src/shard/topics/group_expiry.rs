@@ -2,7 +2,7 @@
 //! that it sees, and shard 0 removes.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -69,9 +69,11 @@ async fn store(shard: &Shard, groups: &[Arc<KnownGroup>]) {
     let stored = async {
         if shard.role != Role::First || shard.catalog.any(|hosted| !hosted.topic.places.is_empty()) {
             // Another shard may have stored a later use.
-            let stored = shard.meta.groups().await?.into_iter();
-            let stored: HashMap<_, _> =
-                stored.map(|group| ((group.topic, group.id), group.last_active_ms)).collect();
+            let mut stored = HashMap::new();
+            for topic in used.iter().map(|group| group.topic).collect::<BTreeSet<_>>() {
+                let groups = shard.meta.groups_of(topic).await?.into_iter();
+                stored.extend(groups.map(|group| ((group.topic, group.id), group.last_active_ms)));
+            }
             used.retain(|group| {
                 stored.get(&(group.topic, group.id)).is_some_and(|&ms| ms < group.last_active_ms)
             });
@@ -99,8 +101,9 @@ async fn is_unused_everywhere(shard: &Shard, topic: &Topic, group: &Group, expir
 
 /// Removes a group, unless another shard may have used it within `expiry`.
 async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
-    let Ok(topics) = shard.meta.all_topics().await else { return };
-    let Some(topic) = topics.iter().find(|topic| topic.id == group.record.topic) else { return };
+    let Some(name) = shard.catalog.name_of(group.record.topic) else { return };
+    let Ok(topic) = shard.meta.topic(&name).await else { return };
+    let Some(topic) = &topic.filter(|topic| topic.id == group.record.topic) else { return };
     if !is_unused_everywhere(shard, topic, &group.record, expiry).await {
         return;
     }

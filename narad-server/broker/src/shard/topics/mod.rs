@@ -5,6 +5,7 @@ pub(super) mod follow;
 pub(super) mod group_expiry;
 pub(super) mod groups;
 pub(super) mod hosted;
+pub(super) mod links;
 pub(super) mod retention;
 pub(super) mod reused_offsets;
 mod room;

@@ -80,6 +80,20 @@ async fn a_new_child_gets_copies() {
 }
 
 #[tokio::test]
+async fn a_topic_that_is_cached_after_its_delete_was_followed_goes_with_the_next_change() {
+    let (broker, session) = start().await;
+    let shard = &broker.0.shards.home;
+    let topic = create(&session, "orders").await;
+    session.delete_topic(&topic).await.unwrap();
+    let (_, seen) = shard.meta.since(Default::default());
+
+    shard.catalog.adopt(topic.clone(), topic.version).await.unwrap();
+
+    super::round(Arc::clone(shard), shard.meta.since(seen).0).await.unwrap();
+    until(async || shard.topics().is_empty()).await;
+}
+
+#[tokio::test]
 async fn groups_come_and_go_only_in_their_topic() {
     let (broker, session) = start().await;
     let (topic, _) = (create(&session, "orders").await, create(&session, "other").await);
@@ -127,8 +141,11 @@ async fn a_change_of_the_topic_or_its_owner_ends_the_wish_for_room() {
     let topic = create(&ann(&broker, json!({"max_bytes": 10})).await, "orders").await;
     let shard = &broker.0.shards.home;
     let hosted = shard.topic("orders").await.unwrap().unwrap();
+    let seen = std::cell::Cell::default();
     let refuse_again = async || {
-        super::everything(Arc::clone(shard)).await.unwrap();
+        let (changed, now) = shard.meta.since(seen.get());
+        seen.set(now);
+        super::round(Arc::clone(shard), changed).await.unwrap();
         shard.want_room(&hosted, Some(7))
     };
     refuse_again().await;
