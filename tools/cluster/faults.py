@@ -325,7 +325,7 @@ def grow(cluster: Rig) -> None:
 def trace(cluster: Rig, exports: dict[str, bytes]) -> None:
     """Sends a traced message to each partition through one node. The owners must export their spans with the same trace."""
     trace_id = bytes(range(1, 17))
-    cluster.nodes[0].call("POST", "/v1/topics", {"name": "traced"})
+    cluster.nodes[0].call("POST", "/v1/topics", {"name": "traced", "spread": True})
     for partition in range(3):
         path = f"/v1/topics/traced/produce?partition={partition}"
         cluster.nodes[0].call("POST", path, "m", {"traceparent": f"00-{trace_id.hex()}-0123456789abcdef-01"})

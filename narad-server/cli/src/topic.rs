@@ -132,7 +132,11 @@ struct NewSettings {
     ordered: bool,
     /// In a cluster: keep all partitions in one shard, so that each batch is stored whole; fixed once created
     #[arg(long = "no-spread", action = clap::ArgAction::SetFalse)]
-    #[serde(skip_serializing_if = "Clone::clone")]
+    #[serde(rename = "spread", skip_serializing_if = "Clone::clone")]
+    may_spread: bool,
+    /// In a cluster: spread the partitions over the shards, even if there are no more than the default
+    #[arg(long, conflicts_with = "may_spread")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     spread: bool,
 }
 

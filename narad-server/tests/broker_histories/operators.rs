@@ -47,7 +47,7 @@ impl History {
         }
         self.note(format!("create {name} with {json}"));
         let new = NewTopic { name: name.to_owned(), settings: settings(json), ..NewTopic::default() };
-        self.machine.session().create_topic(new).await.unwrap();
+        self.machine.session().create_spread_topic(new).await.unwrap();
         let needs_group = name != DEAD && !topic.uses_default_group;
         self.model.topics.insert(name, topic);
         if needs_group {
@@ -199,7 +199,7 @@ impl History {
                 settings: settings(json!({"partitions": 1})),
                 ..NewTopic::default()
             };
-            session.create_topic(new).await.unwrap()
+            session.create_spread_topic(new).await.unwrap()
         };
         let (timer, echo) = (create("timer").await, create("echo").await);
         session.attach(&timer, &echo, 2000).await.unwrap();

@@ -9,9 +9,12 @@ use super::Shards;
 use crate::{BrokerError, cluster::View};
 
 impl Shards {
-    /// Returns [`Topic::places`] for a new topic. Unless it `is_spread`, one shard gets all partitions.
-    pub(super) async fn places(&self, topic: &Topic, is_spread: bool) -> Result<Arc<[u32]>, BrokerError> {
+    /// Returns [`Topic::places`] for a new topic. `spread` is what its creator has asked for.
+    pub(super) async fn places(&self, topic: &Topic, spread: Option<bool>) -> Result<Arc<[u32]>, BrokerError> {
         let view = self.view();
+        // Each busy shard costs its own writes to the bucket. A single broker has shards only to spread topics.
+        let is_small = topic.settings.partitions <= self.common.settings.topic.default_partitions;
+        let is_spread = spread.unwrap_or(!is_small || view.is_none());
         let count = view.as_ref().map_or(self.common.settings.shards as usize, |view| view.owners.len());
         if count <= 1 || topic.settings.is_local() {
             return Ok(Arc::default());
@@ -39,7 +42,7 @@ pub(crate) fn planned_places(topic: &Topic) -> Vec<u32> {
 }
 
 /// Returns all shards in the order in which they get partitions: on as many nodes as possible, and there the emptiest
-/// first. Those without an owner come last.
+/// first. Among equals, the emptiest node comes first. Shards without an owner come last.
 fn in_order(loads: &[u64], view: Option<&View>) -> Vec<u32> {
     let mut shards: Vec<(u64, u32)> = loads.iter().copied().zip(0..).collect();
     shards.sort_unstable();
@@ -48,7 +51,13 @@ fn in_order(loads: &[u64], view: Option<&View>) -> Vec<u32> {
         Some(owner) => *taken.entry(&owner.id).and_modify(|count| *count += 1).or_default(),
         None => usize::MAX,
     };
-    let mut ranked: Vec<_> = shards.into_iter().map(|(load, shard)| (rank(shard), load, shard)).collect();
+    let owner = |shard| view.and_then(|view| view.owner(shard)).map(|owner| &owner.id);
+    let mut of_nodes = HashMap::new();
+    for &(load, shard) in &shards {
+        *of_nodes.entry(owner(shard)).or_insert(0) += load;
+    }
+    let key = |(load, shard)| (rank(shard), load, of_nodes.get(&owner(shard)), shard);
+    let mut ranked: Vec<_> = shards.into_iter().map(key).collect();
     ranked.sort_unstable();
     ranked.into_iter().map(|(.., shard)| shard).collect()
 }

@@ -30,7 +30,7 @@ pub(super) enum Request {
         schema: Option<String>,
         /// The parent, and the delay in milliseconds.
         parent: Option<(TopicRef, u64)>,
-        is_spread: bool,
+        spread: Option<bool>,
         table: TableChange,
     },
     UpdateTopic(TopicRef, #[serde(with = "Edit")] TopicEdit),
@@ -123,14 +123,14 @@ impl Session {
             let (caller, parts) = (&self.caller, &self.parts);
             let (topics, users, shards) = (&parts.topics, &parts.users, &parts.shards);
             Ok(match request {
-                Request::CreateTopic { name, settings, schema, parent, is_spread, table } => {
+                Request::CreateTopic { name, settings, schema, parent, spread, table } => {
                     self.check(Action::Create, &name)?;
                     let mut new = NewTopic { name, settings, schema, parent: None };
                     if let Some((parent, delay_ms)) = parent {
                         new.parent =
                             Some(ChildOf { parent: self.still_owned(&parent).await?.record(), delay_ms });
                     }
-                    topics.create(caller, new, is_spread, &table).await?.into()
+                    topics.create(caller, new, spread, &table).await?.into()
                 }
                 Request::UpdateTopic(topic, edit) => {
                     let entry = self.still_owned(&topic).await?;

@@ -23,7 +23,7 @@ impl Session {
         new: NewTopic,
         table: TableChange,
     ) -> Result<Topic, BrokerError> {
-        self.create(new, true, table).await
+        self.create(new, None, table).await
     }
 
     /// Changes the table of `topic`, and makes `edit` in the same step. The change survives a power loss.

@@ -92,12 +92,23 @@ impl Session {
 
     /// Creates a topic that belongs to the caller. It takes messages at once.
     ///
+    /// In a cluster, a shared topic lies in one shard unless it has more than `topic.default_partitions`.
+    ///
     /// # Errors
     /// `Forbidden`, including when the caller does not own the parent; `Quota`; `TopicName`, `Invalid`, `TopicExists`,
     /// `TopicExistsInOtherCase`; `Storage` if something other than a topic's directory is in its place and cannot be
     /// moved. With a parent also the errors of [`attach`](Self::attach); no topic is created then.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, true, TableChange::default()).await
+        self.create(new, None, TableChange::default()).await
+    }
+
+    /// Like [`create_topic`](Self::create_topic), but in a cluster even a few partitions go to different shards. So several
+    /// nodes share the work of the topic, and each of its shards writes to the bucket.
+    ///
+    /// # Errors
+    /// As [`create_topic`](Self::create_topic).
+    pub async fn create_spread_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
+        self.create(new, Some(true), TableChange::default()).await
     }
 
     /// Like [`create_topic`](Self::create_topic), but in a cluster all partitions lie in one shard. So each batch is stored
@@ -106,13 +117,13 @@ impl Session {
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
     pub async fn create_topic_in_one_shard(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, false, TableChange::default()).await
+        self.create(new, Some(false), TableChange::default()).await
     }
 
     pub(super) async fn create(
         &self,
         new: NewTopic,
-        is_spread: bool,
+        spread: Option<bool>,
         table: TableChange,
     ) -> Result<Topic, BrokerError> {
         let change = Change::new("topic.create", &new.name)
@@ -122,7 +133,7 @@ impl Session {
             .with("delay_ms", new.parent.as_ref().map(|of| of.delay_ms));
         let NewTopic { name, settings, schema, parent } = new;
         let parent = parent.map(|of| (TopicRef::of(&of.parent), of.delay_ms));
-        self.change(change, Request::CreateTopic { name, settings, schema, parent, is_spread, table }).await
+        self.change(change, Request::CreateTopic { name, settings, schema, parent, spread, table }).await
     }
 
     /// Changes `topic`, but never a later topic of the same name. Open logs, waiting consumers and produces use the new

@@ -84,7 +84,7 @@ impl Topics {
         self: &'a Arc<Self>,
         caller: &'a Caller,
         new: NewTopic,
-        is_spread: bool,
+        spread: Option<bool>,
         table: &'a TableChange,
     ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
         Box::pin(async move {
@@ -97,7 +97,7 @@ impl Topics {
             self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
             let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
             topic.table = table.applied_to(&topic.table)?;
-            self.shards.place(&mut topic, is_spread).await?;
+            self.shards.place(&mut topic, spread).await?;
             self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
             if let Some(parent) = parent {
                 return self.create_child(topic, schema, parent, route).await;

@@ -316,7 +316,7 @@ pub(crate) async fn abort_move(
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewSpread {
-    /// If absent, all topics that were not created with `"spread": false`.
+    /// If absent, all topics that were not created in one shard.
     topic: Option<String>,
 }
 

@@ -109,7 +109,8 @@ pub(crate) struct CreateBody {
     parent: Option<String>,
     /// How long a message waits, after its commit to the parent, before it is copied to the child.
     fanout_delay_ms: Option<UpTo<MAX_DELAY_MS>>,
-    /// In a cluster: false keeps all partitions in one shard, so that each batch is stored whole or not at all.
+    /// In a cluster: false keeps all partitions in one shard, so that each batch is stored whole or not at all. True
+    /// spreads them over the shards. If absent, a shared topic is spread only if it has more partitions than the default.
     spread: Option<bool>,
 }
 
@@ -126,7 +127,8 @@ pub(crate) async fn create(
     let new = NewTopic { name: body.name, settings: body.settings, schema: body.schema.map(text_of), parent };
     let topic = match body.spread {
         Some(false) => session.create_topic_in_one_shard(new).await?,
-        Some(true) | None => session.create_topic(new).await?,
+        Some(true) => session.create_spread_topic(new).await?,
+        None => session.create_topic(new).await?,
     };
     Ok((StatusCode::CREATED, Json(TopicObject::new(&topic))).into_response())
 }

@@ -47,7 +47,7 @@ impl History {
         });
         self.note(format!("create {ORDERS} with {json}"));
         let new = NewTopic { name: ORDERS.to_owned(), settings: settings(json), ..NewTopic::default() };
-        self.machine.session().create_topic(new).await.unwrap();
+        self.machine.session().create_spread_topic(new).await.unwrap();
         self.model.topics.insert(
             ORDERS,
             Topic { uses_default_group: true, has_dead_letter: true, ..Topic::new(is_ordered) },

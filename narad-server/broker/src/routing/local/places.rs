@@ -106,17 +106,17 @@ impl Shards {
         Ok(self.summary(|all| Known::of_places(all.local_places())).await?)
     }
 
-    /// Gives a new topic its places. Unless it `is_spread`, one shard gets all partitions.
-    pub(crate) async fn place(&self, topic: &mut Topic, is_spread: bool) -> Result<(), BrokerError> {
+    /// Gives a new topic its places. `spread` is what its creator has asked for.
+    pub(crate) async fn place(&self, topic: &mut Topic, spread: Option<bool>) -> Result<(), BrokerError> {
         let Some(view) = self.view().filter(|_| topic.settings.is_local()) else {
-            topic.places = self.places(topic, is_spread).await?;
+            topic.places = self.places(topic, spread).await?;
             return Ok(());
         };
         let mut receivers = self.known().await?.receivers(&view);
         let mut ranked: Vec<u32> = receivers.keys().copied().collect();
         self.summary(|all| ranked.sort_by_key(|&shard| all.planned_in(shard))).await?;
         // Each place must have a partition. Otherwise a later one could land on a node that has long been removed.
-        ranked.truncate(if is_spread { topic.settings.partitions as usize } else { 1 });
+        ranked.truncate(if spread == Some(false) { 1 } else { topic.settings.partitions as usize });
         if ranked.is_empty() {
             return Err(BrokerError::Away(NO_RECEIVER.to_owned()));
         }
