@@ -95,7 +95,7 @@ class V1:
         return json.loads(text) if text else None
 
     def create(self, lease_seconds: int) -> None:
-        topic = {"name": self.queue, "partitions": 2, "ordered": self.queue == "ordered", "retention": "consumed"}
+        topic = {"name": self.queue, "partitions": 2, "ordered": self.queue == "ordered", "retention": "consumed", "spread": True}
         self.request("POST", "", topic | {"visibility_timeout_ms": lease_seconds * 1000, "dead_letter": "dead", "max_deliveries": 1})
 
     def send(self, number: int, padding: str) -> str:

@@ -77,6 +77,12 @@ pub struct View {
     /// True if all members run changes as a whole at the leader. Those of 6e924cd7 do not. Not promised.
     #[doc(hidden)]
     pub run_changes_at_leader: bool,
+    /// True if all members read the directory `unreported` of a shard. Not promised.
+    #[doc(hidden)]
+    pub know_unreported: bool,
+    /// True if all members answer a consume for all their shards in one call. Not promised.
+    #[doc(hidden)]
+    pub know_looks: bool,
 }
 
 impl View {

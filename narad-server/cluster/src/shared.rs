@@ -185,6 +185,8 @@ impl Shared {
             local_shards,
             knows_parked_messages: true,
             runs_changes_as_leader: true,
+            knows_unreported: true,
+            knows_looks: true,
         }
     }
 

@@ -84,6 +84,10 @@ pub(crate) struct Record {
     pub(crate) knows_parked_messages: bool,
     /// True if it runs the changes of other nodes as the leader.
     pub(crate) runs_changes_as_leader: bool,
+    /// True if it reads the directory `unreported` of a shard.
+    pub(crate) knows_unreported: bool,
+    /// True if it answers a consume for all its shards in one call.
+    pub(crate) knows_looks: bool,
 }
 
 /// What the last owner of a shard says about it.
@@ -206,6 +210,8 @@ impl State {
         view.members = self.members.iter().map(member).collect();
         view.know_parked_messages = self.members.values().all(|member| member.value.knows_parked_messages);
         view.run_changes_at_leader = self.members.values().all(|member| member.value.runs_changes_as_leader);
+        view.know_unreported = self.members.values().all(|member| member.value.knows_unreported);
+        view.know_looks = self.members.values().all(|member| member.value.knows_looks);
         view.local_shards = crate::local::owners(self);
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();

@@ -12,7 +12,7 @@ pub mod leases;
 pub mod internal {
     pub use crate::{
         fanout::engine::{parent_of, set_links_of},
-        leases::backlog::backlog_since,
+        leases::{backlog::backlog_since, look::is_empty},
     };
 }
 

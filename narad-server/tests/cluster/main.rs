@@ -17,6 +17,7 @@ mod cuts;
 mod etcd_client;
 mod etcd_limits;
 mod distant_store;
+mod first_messages;
 mod fitness;
 mod joining;
 mod keys;
@@ -25,6 +26,7 @@ mod listener;
 mod local_commands;
 mod local_faults;
 mod local_topics;
+mod looks;
 mod many_leases;
 mod many_topics;
 mod metadata;
@@ -39,6 +41,7 @@ mod ownership;
 #[path = "../real_etcd/mod.rs"]
 mod real_etcd;
 mod planned_waits;
+mod places;
 mod retention;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]

@@ -74,12 +74,14 @@ fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused() {
 #[test]
 fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks() {
     simulate(async {
-        let mut cluster = start_patient(calm()).await;
+        let mut cluster = calm();
+        cluster.has_old_nodes = true;
+        let mut cluster = start_patient(cluster).await;
         let (leader, owner) = (cluster.session("a"), cluster.session("b"));
         cluster.nodes["c"].to_nodes.set_cut(true);
         let topic = create(&owner, "t", json!({})).await;
         let partition = partition_at(&cluster, &topic, "b");
-        // Without the leader, the first message of a partition stays in the produce log.
+        // Among old nodes and without the leader, the first message of a partition stays in the produce log.
         cluster.nodes["b"].to_nodes.set_cut(true);
         produce(&owner, "accepted", Some(partition)).await.unwrap();
         cluster.kill("b");

@@ -211,7 +211,9 @@ fn cl_19_cl_06_a_repeat_after_a_move_stores_the_part_that_was_missing() {
 #[test]
 fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
     simulate(async {
-        let cluster = start(calm()).await;
+        let mut cluster = calm();
+        cluster.has_old_nodes = true;
+        let cluster = start(cluster).await;
         let session = cluster.session("a");
         let topic = create(&session, "t", json!({})).await;
         let (partition, to) = (partition_at(&cluster, &topic, "b"), shard_at(&cluster, "c"));
@@ -219,7 +221,7 @@ fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
         session.move_partition("t", partition, to).await.unwrap();
         let freeze = freeze.await;
 
-        // The first message of a partition waits in the produce log until the leader has heard of it.
+        // Among old nodes, the first message of a partition waits in the produce log until the leader has heard of it.
         let (first_commit, retry) =
             (cluster.snares.set(Point::Before("Remember")), cluster.snares.set(Point::Before("Begin")));
         let batch = vec![message("first", Some(partition)), message("second", Some(partition))];

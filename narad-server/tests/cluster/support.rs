@@ -87,7 +87,10 @@ pub(crate) async fn add_old_member(cluster: &SimCluster) {
 pub(crate) async fn create(session: &Session, name: &str, mut settings: Value) -> Topic {
     settings["partitions"] = 3.into();
     let settings = serde_json::from_value(settings).unwrap();
-    session.create_spread_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() }).await.unwrap()
+    session
+        .create_spread_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() })
+        .await
+        .unwrap()
 }
 
 /// Returns the partition of `topic` that `node` has.

@@ -1,6 +1,7 @@
 //! Nodes of a cluster in one process, with a simulated disk each, and one simulated bucket, etcd and network.
 #![allow(dead_code, reason = "each test program uses a part")]
 
+mod old_nodes;
 mod outage;
 mod snare;
 mod time;
@@ -14,7 +15,7 @@ use std::{
 use futures_util::future::join_all;
 use narad_bucket::testkit::{Limits, SimBucket};
 use narad_cluster::{
-    Error, Node, Options, Services,
+    Coordinator, Error, Node, Options, Services,
     testkit::{Cable, SimEtcd, SimNetwork},
 };
 use narad_core::{
@@ -32,7 +33,10 @@ use narad_server::{
 use object_store::ObjectStore;
 use tokio::time::sleep;
 
-use self::snare::{Snared, Snares};
+use self::{
+    old_nodes::AmongOldNodes,
+    snare::{Snared, Snares},
+};
 #[allow(unused_imports, reason = "each test program uses a part")]
 pub(crate) use self::{
     outage::{Outage, ToBucket},
@@ -59,6 +63,8 @@ pub(crate) struct SimCluster {
     pub(crate) max_waiting_messages: Option<u64>,
     /// Returns the address that a node names, given the one where it listens.
     pub(crate) advertises: fn(&str) -> String,
+    /// True if each node takes the others for nodes of 6e924cd7.
+    pub(crate) has_old_nodes: bool,
     pub(crate) disks: BTreeMap<&'static str, SimDisk>,
     pub(crate) nodes: BTreeMap<&'static str, SimNode>,
     seed: u64,
@@ -100,6 +106,7 @@ impl SimCluster {
             adjust,
             max_waiting_messages: None,
             advertises,
+            has_old_nodes: false,
             disks,
             nodes,
             seed,
@@ -137,7 +144,12 @@ impl SimCluster {
         let store = self.stores.get(name).cloned().unwrap_or_else(|| Arc::new(self.bucket.clone()));
         let to_bucket = ToBucket::new(store);
         let store = Arc::new(to_bucket.clone());
-        let (coordinator, network) = (Arc::new(etcd), Arc::new(Snared(network, self.snares.clone())));
+        let coordinator: Arc<dyn Coordinator> = if self.has_old_nodes {
+            Arc::new(AmongOldNodes { etcd, name: name.to_owned() })
+        } else {
+            Arc::new(etcd)
+        };
+        let network = Arc::new(Snared(network, self.snares.clone()));
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
         let mut settings = BrokerSettings::from(&config);
         settings.max_waiting_messages = self.max_waiting_messages;

@@ -9,10 +9,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use narad_core::format::{Header, Headers, Record};
-use narad_meta::{
-    Topic,
-    internal::{expects_default_group, is_queue},
-};
+use narad_meta::{Topic, internal::is_queue};
 use narad_produce_log::{Staged, partitioner};
 use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
@@ -72,8 +69,8 @@ impl Messages {
         }
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
         let target = &self.topics.get(&name).await?;
-        if is_queue(&entry.topic) && !expects_default_group(&target.topic) {
-            Box::pin(self.shards.note_default_group(&target.topic)).await;
+        if is_queue(&entry.topic) {
+            self.shards.expect_default_group(&target.hosted).await;
         }
         // Each shard fails alone. What the others have stored must not be copied again.
         let mut parts: BTreeMap<u32, (Vec<Staged>, Vec<&mut bool>)> = BTreeMap::new();

@@ -1,7 +1,6 @@
 //! Produces messages for a front end that has headers of its own, or that must not store a message twice.
 
 use narad_core::format::Headers;
-use narad_meta::internal::expects_default_group;
 use narad_produce_log::Staged;
 use narad_queue::headers::OF_FRONT_END;
 use narad_security::quotas::Exceeded;
@@ -84,9 +83,7 @@ impl Messages {
                 .inspect_err(|refusal| count_refusal(&entry, &staged, refusal))
                 .inspect_err(refused)?,
         }
-        if !expects_default_group(&entry.hosted.topic) {
-            Box::pin(self.shards.note_default_group(&entry.hosted.topic)).await;
-        }
+        self.shards.expect_default_group(&entry.hosted).await;
         let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());
         staged.iter_mut().for_each(|one| one.pinned = true);
         if staged.is_sorted_by(|one, next| one.partition == next.partition) {

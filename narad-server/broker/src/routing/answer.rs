@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End, PLANNED},
-    changes, holds, keys, leader, leases, local, metadata, queues, reads, reports,
+    changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports,
     served::Served,
     settle, snapshots, writes,
 };
@@ -125,6 +125,8 @@ calls!(
     writes::WantRoom,
     leases::Lease,
     leases::Pick,
+    looks::Look,
+    looks::LeaseAny,
     settle::SettleAll,
     settle::Reject,
     queues::StoreOnce,

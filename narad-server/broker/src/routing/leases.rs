@@ -1,25 +1,31 @@
 //! Consumes across shards.
 //!
-//! A consume asks the shards of its topic in turn, without waiting. If none has a message, it stands in the line of each.
-//! The first answer wins, and what the others have leased meanwhile goes back.
+//! A consume first asks one shard, and meanwhile looks which others have messages: one call for each node (`looks.rs`). It
+//! takes from those in turn. If none has a message, it stands in the line of each. The first answer wins, and what the
+//! others have leased meanwhile goes back.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    future::pending,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_meta::{Topic, internal::expects_default_group};
 use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 use tracing::Instrument;
 
 use super::{
     Shards,
     call::{At, Call, End, HAND_OVER, RETRY, TopicRef},
-    metadata::SPREAD,
+    looks::{Found, LeaseAny, Neighbours},
     owners::inheriting,
     settle::SettleAll,
 };
@@ -45,6 +51,11 @@ impl Queue {
     pub(super) fn of(hosted: &Hosted, group: Option<&str>) -> Self {
         Self { topic: TopicRef::of(&hosted.topic), group: group.map(str::to_owned), runs: None }
     }
+
+    /// Returns true if the consume may repeat an earlier one. It then gets leased messages, which no look sees.
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.runs.is_some_and(|runs| runs.attempt.is_some())
+    }
 }
 
 /// Messages that one shard has leased. Those that are still here when this is dropped go back.
@@ -53,6 +64,8 @@ struct Leased {
     shard: u32,
     queue: Queue,
     deliveries: Vec<Delivery>,
+    /// The other shards of the same call that may have messages.
+    more: Vec<u32>,
 }
 
 impl Drop for Leased {
@@ -65,6 +78,43 @@ impl Drop for Leased {
             let call = SettleAll { queue: self.queue.clone(), receipts, how: Settle::Undelivered };
             runtime.spawn(async move { shards.call(shard, call, HAND_OVER).await });
         }
+    }
+}
+
+/// What a consume has got from the shards so far.
+struct Batch {
+    /// What it still has room for.
+    left: Consume,
+    leased: Vec<Leased>,
+    failures: Vec<BrokerError>,
+}
+
+impl Batch {
+    fn new(request: Consume) -> Self {
+        let left = Consume { wait: Duration::ZERO, max: request.max.max(1), ..request };
+        Self { left, leased: Vec::new(), failures: Vec::new() }
+    }
+
+    fn is_full(&self) -> bool {
+        !self.leased.is_empty() && (self.left.max == 0 || self.left.max_bytes == 0)
+    }
+
+    /// Adds the answer of a shard. Fails if the queue is gone.
+    fn add(&mut self, asked: Result<Leased, BrokerError>) -> Result<(), BrokerError> {
+        match asked {
+            Ok(leased) if leased.deliveries.is_empty() => {}
+            Ok(leased) => {
+                let bytes: usize = leased.deliveries.iter().map(|delivery| delivery.record.size()).sum();
+                // A message that is larger than the limit comes alone.
+                let fits = bytes <= self.left.max_bytes || self.leased.is_empty();
+                self.left.max = self.left.max.saturating_sub(leased.deliveries.len());
+                self.left.max_bytes = self.left.max_bytes.saturating_sub(bytes);
+                self.leased.extend(fits.then_some(leased));
+            }
+            Err(error) if is_gone(&error) => return Err(error),
+            Err(error) => self.failures.push(error),
+        }
+        Ok(())
     }
 }
 
@@ -98,8 +148,8 @@ impl Shards {
                 return Err(BrokerError::ShuttingDown);
             }
             let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
-            if queue.group.is_none() && is_spread && !expects_default_group(&hosted.topic) {
-                self.note_default_group(&hosted.topic).await;
+            if queue.group.is_none() && is_spread {
+                self.expect_default_group(hosted).await;
             }
             let mut shards = match request.partition {
                 Some(partition) => vec![hosted.topic.shard_of(partition)],
@@ -111,7 +161,7 @@ impl Shards {
             let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
             let mut patience = HAND_OVER;
             let mut leased = loop {
-                match self.ask_in_turn(&shards, &queue, request, to_fill).await {
+                match self.take_now(hosted, &shards, &queue, request, to_fill).await {
                     Err(BrokerError::Away(_)) if begun.elapsed() < patience => {
                         // The target of a move can open later than its source, so this wait does not count.
                         patience += self.until_any_is_served(&shards).await?;
@@ -130,46 +180,54 @@ impl Shards {
 
     /// Takes what `shards` have now, until the request is full. Fails only if all of them fail, or the queue is gone.
     /// Ends `to_fill` after the first messages, so that their leases do not run out behind a silent node.
-    async fn ask_in_turn(
+    async fn take_now(
         self: &Arc<Self>,
+        hosted: &Hosted,
         shards: &[u32],
         queue: &Queue,
         request: Consume,
         to_fill: Duration,
     ) -> Result<Vec<Leased>, BrokerError> {
-        let mut left = Consume { wait: Duration::ZERO, max: request.max.max(1), ..request };
-        let (mut all, mut failures) = (Vec::new(), Vec::new());
+        let mut batch = Batch::new(request);
+        let mut nodes = self.by_node(shards).into_iter();
+        let Some(first) = nodes.next() else { return Ok(Vec::new()) };
+        let mut looks: FuturesUnordered<_> = nodes.map(|shards| self.look(shards, queue)).collect();
+        let mut to_ask: VecDeque<u32> = VecDeque::new();
+
+        // With a backlog, the first shard will do, and the looks would be wasted.
+        let has_backlog = &hosted.uses().has_backlog;
+        let mut lease = pin!(self.lease(first.clone(), queue, batch.left));
+        let mut asked = loop {
+            tokio::select! {
+                biased;
+                asked = &mut lease => break asked,
+                Some(found) = looks.next(), if !has_backlog.load(Relaxed) => to_ask.extend(found),
+            }
+        };
+        to_ask.extend(asked.as_mut().map_or(first.others, |leased| std::mem::take(&mut leased.more)));
+        batch.add(asked)?;
+        has_backlog.store(batch.is_full(), Relaxed);
+
         let mut until = None;
-        for &shard in shards {
-            let asked = match until {
-                Some(until) => timeout_at(until, self.lease(shard, queue, left)).await,
-                None => Ok(self.lease(shard, queue, left).await),
-            };
-            let Ok(asked) = asked else { break };
-            let leased = match asked {
-                Ok(leased) if leased.deliveries.is_empty() => continue,
-                Ok(leased) => leased,
-                Err(error) if is_gone(&error) => return Err(error),
-                Err(error) => {
-                    failures.push(error);
-                    continue;
+        while !batch.is_full() {
+            until =
+                until.or_else(|| Instant::now().checked_add(to_fill).filter(|_| !batch.leased.is_empty()));
+            let left = batch.left;
+            let next = async {
+                while to_ask.is_empty() {
+                    to_ask.extend(looks.next().await?);
                 }
+                Some(self.lease(Neighbours::alone(to_ask.pop_front()?), queue, left).await)
             };
-            let bytes: usize = leased.deliveries.iter().map(|delivery| delivery.record.size()).sum();
-            if bytes > left.max_bytes && !all.is_empty() {
-                // A message that is larger than the limit comes alone.
-                break;
-            }
-            (left.max, left.max_bytes) =
-                (left.max.saturating_sub(leased.deliveries.len()), left.max_bytes.saturating_sub(bytes));
-            all.push(leased);
-            until = until.or_else(|| Instant::now().checked_add(to_fill));
-            if left.max == 0 || left.max_bytes == 0 {
-                break;
-            }
+            let asked = match until {
+                Some(until) => timeout_at(until, next).await.ok().flatten(),
+                None => next.await,
+            };
+            let Some(asked) = asked else { break };
+            batch.add(asked)?;
         }
-        let have_all_failed = failures.len() == shards.len();
-        failures.pop().filter(|_| have_all_failed).map_or(Ok(all), Err)
+        let have_all_failed = batch.failures.len() == shards.len();
+        batch.failures.pop().filter(|_| have_all_failed).map_or(Ok(batch.leased), Err)
     }
 
     /// Returns the first messages that a shard leases before `until`.
@@ -180,8 +238,8 @@ impl Shards {
         request: Consume,
         until: Instant,
     ) -> Option<Leased> {
-        let line = |shard: u32| self.wait_in_line(shard, queue, request, until);
-        let mut lines: FuturesUnordered<_> = shards.iter().copied().map(line).collect();
+        let line = |shards| self.wait_at_node(shards, queue, request, until);
+        let mut lines: FuturesUnordered<_> = self.by_node(&shards).into_iter().map(line).collect();
         let mut version = self.meta_version.clone();
         version.mark_changed();
         loop {
@@ -196,10 +254,33 @@ impl Shards {
             for shard in now.map(|hosted| hosted.topic.shards()).unwrap_or_default() {
                 if !shards.contains(&shard) {
                     shards.push(shard);
-                    lines.push(line(shard));
+                    lines.push(line(Neighbours::alone(shard)));
                 }
             }
         }
+    }
+
+    /// Waits for the messages of several shards in one call. If that ends early, as in a hand-over, each gets its own.
+    async fn wait_at_node(
+        self: &Arc<Self>,
+        shards: Neighbours,
+        queue: &Queue,
+        request: Consume,
+        until: Instant,
+    ) -> Option<Leased> {
+        if !shards.others.is_empty() {
+            let wait = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+            match timeout_at(until, self.lease(shards.clone(), queue, Consume { wait, ..request }))
+                .await
+                .ok()?
+            {
+                Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
+                Ok(_) if Instant::now() + RETRY >= until => return timeout_at(until, pending()).await.ok(),
+                _ => {}
+            }
+        }
+        let line = |shard| self.wait_in_line(shard, queue, request, until);
+        shards.all().into_iter().map(line).collect::<FuturesUnordered<_>>().next().await.flatten()
     }
 
     /// Waits for the messages of one shard, whichever node has it. Returns `None` at `until`, or if the queue is gone.
@@ -213,7 +294,7 @@ impl Shards {
         let wait = async {
             loop {
                 let wait = until.saturating_duration_since(Instant::now());
-                match self.lease(shard, queue, Consume { wait, ..request }).await {
+                match self.lease(Neighbours::alone(shard), queue, Consume { wait, ..request }).await {
                     Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
                     Err(error) if is_gone(&error) => return None,
                     Ok(_) if Instant::now() + RETRY >= until => pending().await,
@@ -225,37 +306,39 @@ impl Shards {
         timeout_at(until, wait).await.ok().flatten()
     }
 
-    /// Consumes from one shard. If the future is dropped, the shard's answer is still awaited, and goes back.
+    /// Consumes from one of `from`. If the future is dropped, the answer is still awaited, and goes back.
     async fn lease(
         self: &Arc<Self>,
-        shard: u32,
+        from: Neighbours,
         queue: &Queue,
         request: Consume,
     ) -> Result<Leased, BrokerError> {
         let (shards, queue, id) = (Arc::clone(self), queue.clone(), rand::random());
         let (mut sender, receiver) = oneshot::channel();
         let lease = async move {
-            let mut call = shards.call(shard, Lease { queue: queue.clone(), request, id }, Duration::ZERO);
+            let Neighbours { first, others } = from;
+            let lease = Lease { queue: queue.clone(), request, id };
+            let mut call = pin!(async {
+                if others.is_empty() {
+                    let deliveries = shards.call(first, lease, Duration::ZERO).await?;
+                    return Ok(Found { shard: first, deliveries, more: others });
+                }
+                shards.call(first, LeaseAny { lease, first, others }, Duration::ZERO).await
+            });
             let outcome = tokio::select! {
                 biased;
                 outcome = &mut call => outcome,
                 () = sender.closed(), if !request.wait.is_zero() => {
-                    tokio::join!(&mut call, shards.call(shard, End { id }, Duration::ZERO)).0
+                    tokio::join!(&mut call, shards.call(first, End { id }, Duration::ZERO)).0
                 }
             };
             let shards = Arc::clone(&shards);
-            _ = sender.send(outcome.map(|deliveries| Leased { shards, shard, queue, deliveries }));
+            let leased =
+                |Found { shard, deliveries, more }| Leased { shards, shard, queue, deliveries, more };
+            _ = sender.send(outcome.map(leased));
         };
         tokio::spawn(inheriting(lease).in_current_span());
         receiver.await.map_err(|_| BrokerError::Stopped)?
-    }
-
-    /// Stores that the default group is in use, so that retention waits for it in every shard, also in later ones.
-    pub(crate) async fn note_default_group(self: &Arc<Self>, topic: &Topic) {
-        let (meta, TopicRef { name, id }) = (self.meta.clone(), TopicRef::of(topic));
-        let note = self.note(async move { Ok(meta.note_default_group(&name, id).await?) });
-        // Requests go on without a leader. The next one tries again.
-        _ = timeout(SPREAD, note).await;
     }
 
     /// See [`crate::shard::Shard::pick`].
@@ -285,9 +368,9 @@ impl At {
 }
 
 /// Consumes until [`End`] comes with the same id.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Lease {
-    queue: Queue,
+    pub(super) queue: Queue,
     request: Consume,
     id: u64,
 }

@@ -135,6 +135,10 @@ impl OtherShards for Shards {
         self.view().is_none_or(|view| view.know_parked_messages)
     }
 
+    fn know_unreported(&self) -> bool {
+        self.view().is_some_and(|view| view.know_unreported)
+    }
+
     fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
         Box::pin(async move {
             if self.link.is_none() {

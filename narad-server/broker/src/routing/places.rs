@@ -10,7 +10,11 @@ use crate::{BrokerError, cluster::View};
 
 impl Shards {
     /// Returns [`Topic::places`] for a new topic. `spread` is what its creator has asked for.
-    pub(super) async fn places(&self, topic: &Topic, spread: Option<bool>) -> Result<Arc<[u32]>, BrokerError> {
+    pub(super) async fn places(
+        &self,
+        topic: &Topic,
+        spread: Option<bool>,
+    ) -> Result<Arc<[u32]>, BrokerError> {
         let view = self.view();
         // Each busy shard costs its own writes to the bucket. A single broker has shards only to spread topics.
         let is_small = topic.settings.partitions <= self.common.settings.topic.default_partitions;
@@ -52,7 +56,7 @@ fn in_order(loads: &[u64], view: Option<&View>) -> Vec<u32> {
         None => usize::MAX,
     };
     let owner = |shard| view.and_then(|view| view.owner(shard)).map(|owner| &owner.id);
-    let mut of_nodes = HashMap::new();
+    let mut of_nodes: HashMap<_, u64> = HashMap::new();
     for &(load, shard) in &shards {
         *of_nodes.entry(owner(shard)).or_insert(0) += load;
     }
@@ -72,10 +76,9 @@ mod tests {
         let members = ["a", "b"].map(|id| Member::new(id, "", "", false)).to_vec();
         let owners =
             [Some("a"), Some("a"), Some("a"), Some("b"), None].map(|owner| owner.map(Arc::from)).to_vec();
-        assert_eq!(
-            in_order(&[5, 1, 2, 9, 0], Some(&View { members, owners, ..View::default() })),
-            [1, 3, 2, 0, 4]
-        );
+        let view = View { members, owners, ..View::default() };
+        assert_eq!(in_order(&[5, 1, 2, 9, 0], Some(&view)), [1, 3, 2, 0, 4]);
+        assert_eq!(in_order(&[3, 0, 0, 0, 0], Some(&view))[0], 3, "the node without partitions comes first");
         assert_eq!(in_order(&[5, 1, 2], None), [1, 2, 0]);
     }
 }

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
-    internal::backlog_since,
+    internal::{backlog_since, is_empty},
     leases::{
         Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
     },
@@ -56,6 +56,13 @@ impl Shard {
             Ok(deliveries) => Ok(deliveries),
             Err(error) => Err(failed(self, hosted, error).await),
         }
+    }
+
+    /// Returns true if a consume that does not wait would get nothing. Leases nothing.
+    pub(crate) async fn is_empty(&self, hosted: &Hosted, group: Option<&str>) -> Result<bool, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, group)?;
+        let _reading = reading(self, hosted).await;
+        Ok(is_empty(&self.queues, &queue).await?)
     }
 
     /// Leases up to `most` waiting messages of the default group, from the offset `from` on. Never waits for one.

@@ -24,7 +24,12 @@ use rustix::process::{Resource, getrlimit};
 use super::{
     Metadata, Shard,
     bucket::Bucket,
-    files::{directories, upgrade::LastRun},
+    files::{
+        directories,
+        loss::FirstMessages,
+        unreported::{self, Unreported},
+        upgrade::LastRun,
+    },
     others::Others,
     plugins::{Plugins, WakeRelay},
     produce_logs::ProduceLogs,
@@ -47,6 +52,8 @@ pub(crate) struct Common {
     pub(crate) others: Others,
     /// Set if a serving thread may commit lone messages.
     pub(crate) thread_lender: OnceLock<Arc<ThreadLender>>,
+    /// Lets the reports of all shards share a change of the metadata.
+    pub(super) reports: FirstMessages,
     registry: Arc<Registry>,
     options: StoreOptions,
 }
@@ -64,6 +71,7 @@ impl Common {
             settings,
             others: Others::default(),
             thread_lender: OnceLock::new(),
+            reports: FirstMessages::default(),
             registry: Arc::new(registry),
             options,
         })
@@ -137,11 +145,12 @@ impl Shard {
         let plugins = Plugins::new(Arc::clone(&common.registry), settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
         let sync = plugins.produce_log_sync()?;
-        let (last_run, Files { store, metadata, metastore }) = {
+        let (last_run, unreported, Files { store, metadata, metastore }) = {
             let (runtime, dir, options) = (runtime.clone(), dir.clone(), common.options.clone());
             let open = move || {
                 let last_run = LastRun::read(&**runtime.disk(), &dir)?;
-                open_files(&runtime, &dir, options, metadata).map(|files| (last_run, files))
+                let unreported = Unreported::open(&runtime, &dir, role)?;
+                open_files(&runtime, &dir, options, metadata).map(|files| (last_run, unreported, files))
             };
             blocking(open).await??
         };
@@ -157,8 +166,15 @@ impl Shard {
         let groups = Arc::<Groups>::default();
         let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups), has_notifier };
         let place = (role, Arc::clone(common));
-        let catalog =
-            Arc::new(Catalog::new(runtime.clone(), place, meta.clone(), store.clone(), plugins, readers));
+        let catalog = Arc::new(Catalog::new(
+            runtime.clone(),
+            place,
+            meta.clone(),
+            store.clone(),
+            plugins,
+            readers,
+            unreported,
+        ));
         if metastore.is_some() {
             catalog.recognize_unused_topics(last_run).await;
         }
@@ -225,6 +241,7 @@ impl Shard {
         group_expiry::sweep_periodically(self, group_expiry);
         self.meta.follow(self, follow::round);
         directories::tidy_periodically(self);
+        unreported::report_periodically(self);
         idempotency::sweep_periodically(self);
     }
 

@@ -11,7 +11,7 @@ use narad_meta::TopicChange;
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 use tokio::sync::RwLockReadGuard;
 
-use super::{FirstRun, Hosted, Shard, running_calls::Running, topics::waiting};
+use super::{FirstRun, Hosted, Shard, files::unreported::News, running_calls::Running, topics::waiting};
 use crate::{BrokerError, tasks::within};
 
 /// The record version that supports headers and the other newer fields.
@@ -79,9 +79,23 @@ pub(super) fn note_record_version<'a>(
     hosted: &'a Hosted,
 ) -> BoxFuture<'a, Result<(), BrokerError>> {
     Box::pin(async move {
-        let change = TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() };
-        shard.catalog.amend(&hosted.topic, change).await.map(drop)
+        let (catalog, topic) = (&shard.catalog, &hosted.topic);
+        if !catalog.reports_later() {
+            return catalog.amend(topic, newest_records()).await.map(drop);
+        }
+        // The children in this shard get their copies without a write.
+        for child in &topic.children {
+            if let Some(child) = catalog.find(&child.name).await? {
+                catalog.unreported.add(&child.topic, News::FullRecord).await?;
+            }
+        }
+        Ok(catalog.unreported.add(topic, News::FullRecord).await?)
     })
+}
+
+/// Returns the change that marks a topic and its children as having such records.
+pub(super) fn newest_records() -> TopicChange {
+    TopicChange { record_version: Some(NEWEST_VERSION), ..TopicChange::default() }
 }
 
 /// A running write to a produce log.

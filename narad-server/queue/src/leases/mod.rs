@@ -23,6 +23,7 @@ mod group;
 mod group_stats;
 mod hand_over;
 mod hold;
+pub(crate) mod look;
 mod offset_set;
 mod open;
 mod opening;

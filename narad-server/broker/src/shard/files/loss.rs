@@ -1,6 +1,8 @@
 //! Detects and handles partitions whose files are missing. The broker records which partitions have messages, so it
 //! notices missing files. It refuses to serve such a partition until the files are back or the topic's owner accepts
 //! the loss.
+//!
+//! The record is in the metadata. A shard without the metastore first keeps it itself: see `unreported.rs`.
 
 use std::sync::Arc;
 
@@ -16,11 +18,12 @@ use narad_meta::{Durability, Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;
 use parking_lot::Mutex;
 
-use super::durability;
+use super::{durability, unreported::News};
 use crate::{
     BrokerError,
     shard::{
         Hosted, Shard,
+        bucket::Bucket,
         topics::catalog::{Catalog, unavailable},
     },
     tasks::blocking,
@@ -31,19 +34,23 @@ use crate::{
 #[derive(Debug, Default)]
 pub(in crate::shard) struct FirstMessages {
     /// The records that are not stored yet. Only the caller whose turn it is removes any.
-    waiting: Mutex<Vec<Arc<Learned>>>,
+    waiting: Mutex<Vec<Arc<[Learned]>>>,
     turn: tokio::sync::Mutex<()>,
 }
 
 impl FirstMessages {
-    /// Stores a record, together with all others that wait.
-    async fn remember(&self, learned: Learned, meta: &dyn MetaStore) -> Result<(), MetaError> {
-        let own = Arc::new(learned);
+    /// Stores records, together with all others that wait.
+    pub(super) async fn remember(
+        &self,
+        learned: Vec<Learned>,
+        meta: &dyn MetaStore,
+    ) -> Result<(), MetaError> {
+        let own: Arc<[Learned]> = learned.into();
         self.waiting.lock().push(Arc::clone(&own));
         let _turn = self.turn.lock().await;
         let all = self.waiting.lock().clone();
         let Some(index) = all.iter().position(|one| Arc::ptr_eq(one, &own)) else { return Ok(()) };
-        let stored = meta.remember(all.iter().map(|one| Learned::clone(one)).collect()).await;
+        let stored = meta.remember(all.concat()).await;
         // After an error, each of the others has its own turn.
         self.waiting.lock().drain(if stored.is_ok() { 0..all.len() } else { index..index + 1 });
         stored
@@ -51,12 +58,14 @@ impl FirstMessages {
 }
 
 impl Catalog {
-    /// Loads the partition history from the topic's record. Call it before any file of the topic is opened.
+    /// Loads the partition history from the topic's record and the shard's own facts. Call it before any file of the topic is opened.
     pub(in crate::shard) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
         // No log is opened under a name that the store refuses.
         let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
         let partitions =
             (0..topic.settings.partitions).map(PartitionId).filter(|&one| self.is_here(topic, one));
+        history
+            .learn(self.unreported.history(topic).into_iter().filter(|&(one, _)| self.is_here(topic, one)));
         match &topic.history {
             Some(known) => {
                 history.learn(partitions.filter_map(|one| Some((one, *known.get(one.0 as usize)?))))
@@ -90,19 +99,34 @@ impl Catalog {
         }
         let (store, traced) = (self.store().clone(), Arc::clone(spec));
         self.runtime().run_blocking(&spec.name, move || store.leave_trace(&traced, partition)).await?;
-        // The metadata lie in another log of the bucket. If they were ahead of the trace, the partition would count as lost.
-        if let Some(replica) = self.runtime().disk().replica().filter(|_| self.role.number() != Some(0)) {
-            replica
-                .settled()
-                .await
-                .map_err(|error| Error::io("sync", self.store().topic_dir(&spec.name), error))?;
-        }
         let partitions = vec![(partition, known.reaching(next))];
-        let (topic, id) = (Arc::clone(&spec.name), spec.incarnation);
-        let learned = Learned { topic, id, partitions: partitions.clone(), is_complete: false };
-        self.first_messages.remember(learned, &**self.meta()).await.map_err(unavailable)?;
+        // Only the leader's limit outlasts a lost disk. It assumes the first one, but must hear of each later one.
+        let is_first = known.limit.is_none() && known.reaching(known.start).covers(next);
+        match self.cached(&spec.name, spec.incarnation).filter(|_| is_first && self.reports_later()) {
+            Some(entry) => {
+                self.unreported.add(&entry.topic, News::FirstMessage(partition, known.start)).await?
+            }
+            None => {
+                self.traces_settled().await.map_err(unavailable)?;
+                let (topic, id) = (Arc::clone(&spec.name), spec.incarnation);
+                let learned = Learned { topic, id, partitions: partitions.clone(), is_complete: false };
+                self.first_messages.remember(vec![learned], &**self.meta()).await.map_err(unavailable)?;
+            }
+        }
         history.learn(partitions);
         Ok(())
+    }
+
+    /// Waits until the bucket has the directories of all partitions with a history. Call it before the metadata get one.
+    /// They lie in another log of the bucket. If they were ahead, the partition would count as lost after a takeover.
+    pub(super) async fn traces_settled(&self) -> Result<(), BrokerError> {
+        if self.role.number() == Some(0) { Ok(()) } else { Bucket::of(self.runtime()).settled().await }
+    }
+
+    /// Stores the histories of `learned` in the metadata.
+    async fn remember(&self, learned: Vec<Learned>) -> Result<(), BrokerError> {
+        self.traces_settled().await?;
+        Ok(self.meta().remember(learned).await?)
     }
 
     /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.
@@ -122,16 +146,18 @@ impl Catalog {
                     entry.history.learn([(partition, known.reaching(next))]);
                 }
             }
+            let is_due =
+                |one| self.unreported.has(&entry.topic, News::FirstMessage(one, entry.history.of(one).start));
             let lacks = |stored: &[PartitionHistory]| {
                 let stored =
                     |partition: PartitionId| stored.get(partition.0 as usize).copied().unwrap_or_default();
-                spec.partitions_here().any(|partition| stored(partition) != entry.history.of(partition))
+                spec.partitions_here().any(|one| stored(one) != entry.history.of(one) && !is_due(one))
             };
             entry.topic.history.as_deref().is_none_or(lacks).then(|| learned(entry, true))
         });
         let learned: Vec<_> = learned.collect();
         if !learned.is_empty()
-            && let Err(error) = self.meta().remember(learned).await
+            && let Err(error) = self.remember(learned).await
         {
             tracing::warn!(%error, "which partitions have messages could not be remembered; the next start tries again");
         }
@@ -150,7 +176,7 @@ impl Shard {
         let (store, lost) = (self.store.clone(), Arc::clone(spec));
         let given_up = blocking(move || store.accept_loss(&lost)).await??;
         // Do this even if no files are missing: an earlier attempt may have failed here.
-        self.meta.remember(vec![learned(hosted, false)]).await?;
+        self.catalog.remember(vec![learned(hosted, false)]).await?;
         if !hosted.topic.is_beside_bucket() {
             // A start cannot correct the place of a topic without files.
             durability::place(self, &spec.name, Some(Durability::Shared)).await?;

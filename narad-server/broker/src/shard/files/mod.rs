@@ -5,4 +5,5 @@ pub(super) mod durability;
 pub(super) mod loss;
 pub(super) mod separate;
 pub(super) mod transfer;
+pub(super) mod unreported;
 pub(super) mod upgrade;

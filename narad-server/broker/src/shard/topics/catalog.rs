@@ -37,7 +37,9 @@ use super::{
 use crate::{
     BrokerError,
     shard::{
-        Common, Hosted, Metadata, Parcel, Role, files::loss::FirstMessages, plugins::Plugins,
+        Common, Hosted, Metadata, Parcel, Role,
+        files::{loss::FirstMessages, unreported::Unreported},
+        plugins::Plugins,
         repeats::idempotency,
     },
     tasks::blocking,
@@ -49,7 +51,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(in crate::shard) struct Catalog {
     runtime: Runtime,
     pub(in crate::shard) role: Role,
-    common: Arc<Common>,
+    pub(in crate::shard) common: Arc<Common>,
     meta: Metadata,
     version: watch::Receiver<u64>,
     store: Store,
@@ -61,6 +63,7 @@ pub(in crate::shard) struct Catalog {
     late: Mutex<BTreeSet<Arc<str>>>,
     pub(in crate::shard) readers: Readers,
     pub(in crate::shard) first_messages: FirstMessages,
+    pub(in crate::shard) unreported: Unreported,
 }
 
 impl Catalog {
@@ -71,6 +74,7 @@ impl Catalog {
         store: Store,
         plugins: Plugins,
         readers: Readers,
+        unreported: Unreported,
     ) -> Self {
         let (plugins, entries) = (Arc::new(plugins), DashMap::default());
         Self {
@@ -86,6 +90,7 @@ impl Catalog {
             late: Mutex::default(),
             readers,
             first_messages: FirstMessages::default(),
+            unreported,
         }
     }
 

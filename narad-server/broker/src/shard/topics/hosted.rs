@@ -1,7 +1,10 @@
 //! A topic as a shard hosts it: one version of its record, with its plugins.
 
 use std::{
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 
@@ -67,6 +70,16 @@ pub(in crate::shard) struct TopicState {
     pub(super) wish: Mutex<Option<Wish>>,
     /// Set once the logs were compared with the notes of idempotent requests.
     pub(in crate::shard) reach_checked: tokio::sync::OnceCell<()>,
+    uses: Uses,
+}
+
+/// What a process remembers of the consumes that it has passed to the shards of a topic.
+#[derive(Debug, Default)]
+pub(crate) struct Uses {
+    /// Set once the shards were told that the default group is in use.
+    pub(crate) default_group: tokio::sync::OnceCell<()>,
+    /// True if one shard has filled the last consume.
+    pub(crate) has_backlog: AtomicBool,
 }
 
 /// The state of a partition that survives a change of its topic's record.
@@ -110,6 +123,7 @@ impl Hosted {
                 turns: Arc::default(),
                 wish: Mutex::default(),
                 reach_checked: tokio::sync::OnceCell::new(),
+                uses: Uses::default(),
             }),
         };
         let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
@@ -124,6 +138,10 @@ impl Hosted {
             state,
             partitions,
         }
+    }
+
+    pub(crate) fn uses(&self) -> &Uses {
+        &self.state.uses
     }
 
     /// # Errors

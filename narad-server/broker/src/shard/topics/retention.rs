@@ -9,10 +9,7 @@ use narad_core::{
     units::duration::millis,
 };
 use narad_meta::{Topic, internal::expects_default_group};
-use narad_queue::{
-    fanout::Linking,
-    leases::{KEPT_AFTER_DUE, Queues},
-};
+use narad_queue::{fanout::Linking, leases::KEPT_AFTER_DUE};
 
 use super::{catalog::Catalog, groups::KnownGroup};
 use crate::shard::{Hosted, Shard};
@@ -54,15 +51,16 @@ fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: Par
 
 /// Returns the first of the `expired` messages that has to be kept for its delivery time.
 fn first_not_due(
-    queues: &Queues,
+    catalog: &Catalog,
     topic: &Topic,
     groups: &[Arc<KnownGroup>],
     expired: &Expired<'_>,
 ) -> Option<Offset> {
     // A message has its time in a header. The records of an adopted topic may not have been looked at yet.
-    if topic.record_version == 0 && topic.history.is_some() {
+    if topic.record_version == 0 && topic.history.is_some() && !catalog.may_have_full_records(topic) {
         return None;
     }
+    let queues = &catalog.readers.queues;
     // What a group has settled was due. What a child has copied, or a group has started behind, may not be.
     let starts = groups.iter().map(|group| group.queue().starts.get(expired.partition.0 as usize).copied());
     let read_from =
@@ -113,7 +111,7 @@ impl Followers for Needs {
         }
         let for_children = self.hold_for_children(&entry, expired, catalog.runtime().clock().unix_ms());
         let groups = catalog.readers.groups.of(expired.incarnation);
-        let not_due = first_not_due(&catalog.readers.queues, &entry.topic, &groups, expired);
+        let not_due = first_not_due(&catalog, &entry.topic, &groups, expired);
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
