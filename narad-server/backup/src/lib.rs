@@ -28,3 +28,12 @@ pub use self::{
     write::{Part, Progress, clean_up, finish, write, write_part},
 };
 use manifest::{DATA, MANIFEST, hex};
+
+/// For Narad's own crates. Not promised: any release can change or remove these items.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{
+        linked::damaged_in_backup,
+        restore::{UNFINISHED, restore_until},
+    };
+}

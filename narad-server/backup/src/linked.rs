@@ -7,7 +7,7 @@ use narad_core::{
     format::{FrameHeader, HEADER_LEN},
 };
 
-use crate::Manifest;
+use crate::{BackupDir, Manifest};
 
 /// Returns the paths of the linked segments with damaged frames, among those that [`restore`](crate::restore) has
 /// copied to `to` with the same `wants`. The damage may be older than the backup. A broker serves the other frames.
@@ -37,6 +37,18 @@ pub fn damaged_segments(
         }
     }
     Ok(damaged)
+}
+
+/// Like [`damaged_segments`], but reads the backup itself.
+///
+/// # Errors
+/// As [`damaged_segments`].
+pub fn damaged_in_backup(
+    backup: &BackupDir,
+    manifest: &Manifest,
+    wants: impl Fn(&Path) -> bool,
+) -> io::Result<Vec<String>> {
+    damaged_segments(manifest, wants, &*backup.disk, &backup.data())
 }
 
 /// Returns the length of the sound, consecutive frames at the start of `file`, and the offset after them.

@@ -8,10 +8,14 @@ use std::{
 use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, named};
 use sha2::{Digest, Sha256};
 
-use crate::{BackupDir, DATA, FileRecord, Manifest, copy_side_by_side, hex};
+use crate::{BackupDir, FileRecord, Manifest, copy_side_by_side, hex};
 
 /// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
+/// A file in a bucket is synced after this many bytes, so that producers never wait behind more.
+const SYNC_AFTER: u64 = 8 << 20;
+/// The file that a data directory in a bucket has while it is restored.
+pub const UNFINISHED: &str = "RESTORE-UNFINISHED";
 
 /// What was copied out of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,6 +40,21 @@ pub fn restore(
     disk: &dyn Disk,
     to: &Path,
 ) -> io::Result<Restored> {
+    restore_until(backup, manifest, &wants, disk, to, &|| false)
+}
+
+/// Like [`restore`], but gives up once `is_stopped` returns true.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_until(
+    backup: &BackupDir,
+    manifest: &Manifest,
+    wants: &dyn Fn(&Path) -> bool,
+    disk: &dyn Disk,
+    to: &Path,
+    is_stopped: &(dyn Fn() -> bool + Sync),
+) -> io::Result<Restored> {
     let mut restored = Restored::default();
     let dirs: Vec<PathBuf> =
         manifest.dirs.iter().filter(|dir| wants(dir.as_ref())).map(|dir| to.join(dir)).collect();
@@ -46,7 +65,7 @@ pub fn restore(
     copy_side_by_side(
         &files,
         |file| file.len,
-        |file| copy(backup, file, disk, &to.join(&file.path)).map_err(named(file.path.as_ref())),
+        |file| copy(backup, file, disk, &to.join(&file.path), is_stopped).map_err(named(file.path.as_ref())),
     )?;
     for file in files {
         restored.files += 1;
@@ -59,18 +78,36 @@ pub fn restore(
     Ok(restored)
 }
 
-fn copy(backup: &BackupDir, file: &FileRecord, disk: &dyn Disk, to: &Path) -> io::Result<()> {
+fn copy(
+    backup: &BackupDir,
+    file: &FileRecord,
+    disk: &dyn Disk,
+    to: &Path,
+    is_stopped: &dyn Fn() -> bool,
+) -> io::Result<()> {
     let damaged =
         |reason: &str| io::Error::new(io::ErrorKind::InvalidData, format!("the backup is damaged: {reason}"));
-    let from = backup.disk.open(&backup.dir.join(DATA).join(&file.path), OpenMode::Read)?;
+    let from = backup.disk.open(&backup.data().join(&file.path), OpenMode::Read)?;
     let to = disk.open(to, OpenMode::CreateNew)?;
     let (mut checksum, mut buf, mut at) = (Sha256::new(), vec![0; STEP], 0);
+    let mut synced = 0;
     loop {
-        let read = from.read_full_at(&mut buf, at)?;
-        let Some(content) = buf.get(..read).filter(|content| !content.is_empty()) else { break };
-        checksum.update(content);
-        to.write_all_at(content, at).map_err(|(_, error)| error)?;
-        at += read as u64;
+        if is_stopped() {
+            return Err(io::Error::other("the restore was stopped"));
+        }
+        // A bucket does not keep zeros that are appended to a segment: it takes them for preallocated space. These may
+        // be a message, so each write begins one byte before the end.
+        let overlap = usize::from(at > 0);
+        let start = at - overlap as u64;
+        let read = from.read_full_at(&mut buf, start)?;
+        let Some(new) = buf.get(overlap..read).filter(|new| !new.is_empty()) else { break };
+        checksum.update(new);
+        to.write_all_at(buf.get(..read).unwrap_or_default(), start).map_err(|(_, error)| error)?;
+        at += new.len() as u64;
+        if disk.replica().is_some() && at - synced >= SYNC_AFTER {
+            to.sync_data()?;
+            synced = at;
+        }
     }
     if at != file.len {
         return Err(damaged(&format!("the file has {at} bytes, not {}", file.len)));

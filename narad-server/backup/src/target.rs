@@ -23,6 +23,12 @@ pub struct BackupDir {
 }
 
 impl BackupDir {
+    /// Returns the folder that holds the files.
+    #[doc(hidden)]
+    pub fn data(&self) -> PathBuf {
+        self.dir.join(DATA)
+    }
+
     /// Claims the directory for a new backup, and creates it if it is missing. If several brokers do this at the same
     /// time, only one succeeds.
     ///

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+pub use narad_backup::internal::{UNFINISHED, damaged_in_backup};
 use narad_security::quotas::InFlightLimit;
 
 use crate::Broker;

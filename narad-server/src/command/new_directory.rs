@@ -7,6 +7,16 @@ use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk};
 
 use crate::serve::COPY_OF_BUCKET;
 
+/// Creates `dir` if it is missing, and fails if it has files.
+pub(super) fn create_empty_directory(dir: &Path) -> Result<(), CliError> {
+    let error = |source| CliError::CannotWrite { path: dir.to_owned(), source };
+    OsDisk.create_dir_all_durable(dir).map_err(error)?;
+    if OsDisk.list(dir).map_err(error)?.iter().any(|entry| entry.name != "lost+found") {
+        return Err(error(io::Error::other("it has files; give a new or empty directory")));
+    }
+    Ok(())
+}
+
 /// Calls `fill` to copy files into `dir`, which must be empty or missing. If `fill` fails, the partial copy stays, with
 /// a marker file that keeps a broker from serving it.
 pub(super) fn fill_new_directory<T>(
@@ -14,10 +24,7 @@ pub(super) fn fill_new_directory<T>(
     fill: impl FnOnce() -> Result<T, CliError>,
 ) -> Result<T, CliError> {
     let error = |source| CliError::CannotWrite { path: dir.to_owned(), source };
-    OsDisk.create_dir_all_durable(dir).map_err(error)?;
-    if OsDisk.list(dir).map_err(error)?.iter().any(|entry| entry.name != "lost+found") {
-        return Err(error(io::Error::other("it has files; give a new or empty directory")));
-    }
+    create_empty_directory(dir)?;
     let incomplete = dir.join(COPY_OF_BUCKET);
     let marked = OsDisk.open(&incomplete, OpenMode::CreateNew).and_then(|file| {
         file.write_all_at(b"incomplete 0\n", 0).map_err(|(_, error)| error)?;

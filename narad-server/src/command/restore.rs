@@ -1,5 +1,11 @@
 //! `narad restore`: restores a whole backup, or one topic from it.
 
+#[cfg(feature = "bucket")]
+mod to_bucket;
+#[cfg(not(feature = "bucket"))]
+#[path = "restore/no_bucket.rs"]
+mod to_bucket;
+
 use std::{
     fs, io,
     os::unix::fs::{MetadataExt, lchown},
@@ -30,6 +36,8 @@ use crate::{
     serve::{Builder, backup_folder, is_copy_of_bucket},
 };
 
+/// The marker in the directory of a single broker's local topic.
+const NOT_IN_BUCKET: &str = "NOT-IN-BUCKET";
 const NAME_TAKEN: &str = "the topic exists; restore a copy with --as NEW";
 const START_FIRST: &str =
     "start its broker first. It has a bucket, so its start would remove the restored files";
@@ -40,7 +48,8 @@ const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Checks all files against the backup's manifest. Without --topic, DIR becomes a complete data directory for \
-    `narad serve --data-dir DIR`. With --topic, DIR is the data directory of a broker: if it runs, it serves the topic at once. \
+    `narad serve --data-dir DIR`. With --bucket, a broker or the nodes of a cluster can start on URL, and DIR is needed only \
+    for local topics. With --topic, DIR is the data directory of a broker: if it runs, it serves the topic at once. \
     Otherwise start it and run `narad topic adopt NAME`. If the broker has a bucket, start it before the restore. \
     Run this command as the user that runs the broker."
 )]
@@ -49,8 +58,11 @@ pub(super) struct RestoreArgs {
     #[arg(value_name = "DIR|URL")]
     from: String,
     /// The data directory to restore to. It must be new or empty, except with --topic
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "bucket")]
+    data_dir: Option<PathBuf>,
+    /// The bucket to restore to, such as s3://bucket/prefix. It must be empty
+    #[arg(long, value_name = "URL", conflicts_with = "topic")]
+    bucket: Option<String>,
     /// Restore only this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
@@ -69,10 +81,12 @@ pub(super) fn run(
     builder: Builder,
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
-    let RestoreArgs { from, data_dir, topic, new_name, config } = args;
+    let RestoreArgs { from, data_dir, bucket, topic, new_name, config } = args;
     let Some(topic) = topic else {
-        return block_on(async { block_in_place(|| restore_all(&from, &data_dir, out)) });
+        let (data_dir, bucket) = (data_dir.as_deref(), bucket.as_deref());
+        return block_on(async { block_in_place(|| restore_all(&from, data_dir, bucket, out)) });
     };
+    let data_dir = data_dir.unwrap_or_default();
     let name = new_name.as_ref().unwrap_or(&topic);
     // A topic has no directory before its first message.
     let other_broker = format!("If another broker uses {}, name it with --server", data_dir.display());
@@ -152,26 +166,42 @@ fn cannot_copy(from: &str, to: &Path) -> impl Fn(io::Error) -> CliError {
     }
 }
 
-fn restore_all(from: &str, data_dir: &Path, out: &mut Output) -> Result<Outcome, CliError> {
-    let (backup, manifest) = open(from)?;
-    let (Restored { files, bytes, .. }, damaged) = fill_new_directory(data_dir, || {
-        copy_and_check(&backup, &manifest, |_| true, data_dir).map_err(cannot_copy(from, data_dir))
-    })?;
+fn restore_all(
+    from: &str,
+    data_dir: Option<&Path>,
+    bucket: Option<&str>,
+    out: &mut Output,
+) -> Result<Outcome, CliError> {
+    // The arguments have at least one of the two.
+    let to = bucket.map(Path::new).or(data_dir).unwrap_or(Path::new(""));
+    let (manifest, Restored { files, bytes, .. }, damaged) = match bucket {
+        Some(url) => to_bucket::restore_all(from, url, data_dir)?,
+        None => {
+            let (backup, manifest) = open(from)?;
+            let copy = || copy_and_check(&backup, &manifest, |_| true, to).map_err(cannot_copy(from, to));
+            let (restored, damaged) = fill_new_directory(to, copy)?;
+            (manifest, restored, damaged)
+        }
+    };
     let topics = manifest.topics.len();
     if out.is_json() {
         let taken_at_ms = manifest.taken_at_ms;
         out.object(&json!({
-            "from": from, "dir": data_dir, "topics": topics, "files": files, "bytes": bytes, "taken_at_ms": taken_at_ms,
+            "from": from, "dir": data_dir, "bucket": bucket, "topics": topics, "files": files, "bytes": bytes,
+            "taken_at_ms": taken_at_ms,
         }))?;
     } else {
         out.line(format!(
             "restored {} ({} in {files} files) to {}",
             counted(topics as u64, "topic"),
             human_bytes(bytes),
-            data_dir.display()
+            to.display()
         ))?;
     }
-    Ok(report_damage(&damaged, data_dir, out))
+    if let (Some(_), Some(dir)) = (bucket, data_dir) {
+        out.remark(format!("start the broker, or one of the nodes, with --data-dir {}", dir.display()));
+    }
+    Ok(report_damage(&damaged, to, out))
 }
 
 /// Copies files out of the backup. Also returns the linked segments with damaged frames.
@@ -272,7 +302,7 @@ impl OneTopic<'_> {
         }
         let found = scratch.join("topics").join(self.topic);
         // A start can recognise the directory of a local topic by its marker.
-        let is_local_original = !self.is_copy && OsDisk.metadata(&found.join("NOT-IN-BUCKET")).is_ok();
+        let is_local_original = !self.is_copy && OsDisk.metadata(&found.join(NOT_IN_BUCKET)).is_ok();
         let has_bucket = is_copy_of_bucket(self.data_dir).map_err(|error| CliError::Other(error.into()))?;
         if has_bucket && !is_in_use(self.data_dir) && !is_local_original {
             return Err(CliError::Other(format!("{}: {START_FIRST}", self.data_dir.display()).into()));

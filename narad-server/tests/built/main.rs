@@ -52,6 +52,8 @@ mod readme;
 #[cfg(all(feature = "codec-aead", feature = "cluster", feature = "sqs"))]
 mod releases;
 mod repeated_requests;
+#[cfg(feature = "bucket")]
+mod restore_to_bucket;
 mod serve_secured;
 mod service_manager;
 mod signals;

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use narad_backup::internal::UNFINISHED;
 use narad_core::{
     disk::{Disk, if_there},
     plugin::Registry,
@@ -331,6 +332,7 @@ fn start_store(
     metadata: Option<Arc<dyn MetaStore>>,
 ) -> Result<Files, BrokerError> {
     if metadata.is_none() {
+        refuse_unfinished_restore(&**runtime.disk(), &store)?;
         refuse_lost_metadata(&**runtime.disk(), &store)?;
     }
     // Which topics have children is unknown until the metadata are open.
@@ -348,6 +350,19 @@ fn warn_if_unclean(closed: Result<(), impl std::fmt::Display>) {
     if let Err(error) = closed {
         tracing::warn!(%error, "the store of a failed start did not close cleanly");
     }
+}
+
+/// Refuses the first shard of a bucket that a restore has not filled.
+fn refuse_unfinished_restore(disk: &dyn Disk, store: &Store) -> Result<(), BrokerError> {
+    let marker = store.meta_dir().with_file_name(UNFINISHED);
+    if if_there(disk.metadata(&marker))
+        .map_err(|error| narad_core::Error::io("stat", marker, error))?
+        .is_none()
+    {
+        return Ok(());
+    }
+    let reason = "`narad restore` has not finished it: delete its objects, and repeat the restore";
+    Err(BrokerError::invalid("bucket", reason))
 }
 
 /// Refuses a data directory that has messages but no metadata. Without metadata, every message would seem to belong to

@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tokio::task::block_in_place;
+
 use super::{RELEASES, Stored, store};
 use crate::{clean_env, real_broker::free_port, real_etcd::RealEtcd};
 
@@ -38,6 +40,22 @@ async fn a_bucket_of_a_release_is_served_whole_on_a_new_machine() {
         let served = stored.serve(&stored.scratch.path().join("empty")).await;
 
         served.assert_whole(false).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_a_release_is_restored_whole_to_a_bucket() {
+    for release in &RELEASES[1..] {
+        let mut stored = Stored::unpack(release, "backup");
+        stored.manifest.variables.extend(store::start().await.unwrap());
+        stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
+        let mut restore = clean_env::narad();
+        restore.envs(&stored.manifest.variables).arg("restore").arg(&stored.dir);
+
+        let restored = block_in_place(|| restore.args(["--bucket", "s3://bucket/narad"]).output()).unwrap();
+
+        assert!(restored.status.success(), "{release}: {restored:?}");
+        stored.serve(&stored.scratch.path().join("empty")).await.assert_whole(true).await;
     }
 }
 
