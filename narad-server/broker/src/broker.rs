@@ -174,6 +174,7 @@ impl Broker {
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.0.backups.cancel_all();
+        self.0.restores.close();
         self.0.node.close(deadline).await
     }
 

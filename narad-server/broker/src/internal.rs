@@ -7,7 +7,11 @@ pub use narad_backup::internal::{UNFINISHED, damaged_in_backup};
 use narad_security::quotas::InFlightLimit;
 
 use crate::Broker;
-pub use crate::session::ack_dead_letter;
+pub use crate::{
+    routing::{NewRestore, RestoreReport},
+    session::{ack_dead_letter, begin_restore, restore_report},
+    shard::is_needed_for,
+};
 
 /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three
 /// quarters of them, unless consumes in flight have no limit.

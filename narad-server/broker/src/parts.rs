@@ -7,7 +7,7 @@ use narad_core::runtime::Runtime;
 
 use crate::{
     BrokerError,
-    backup::Backups,
+    backup::{Backups, Restores},
     memory::Memory,
     messages::{Copies, Messages},
     node::Node,
@@ -31,6 +31,7 @@ pub(crate) struct Parts {
     pub(crate) topics: Arc<Topics>,
     pub(crate) messages: Arc<Messages>,
     pub(crate) backups: Arc<Backups>,
+    pub(crate) restores: Arc<Restores>,
     pub(crate) observer: Arc<Observer>,
     pub(crate) audit_log: AuditLog,
     pub(crate) memory: Memory,
@@ -78,6 +79,7 @@ impl Parts {
             Ok(Self {
                 node_id: settings.node.id,
                 backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
+                restores: Restores::start(Arc::clone(&shards), Arc::clone(&topics)),
                 observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
                 audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
                 memory: Memory::new(body_bytes),

@@ -26,6 +26,7 @@ mod publish;
 mod quotas;
 mod renewal;
 mod replay;
+mod restore;
 mod retry;
 mod schema;
 mod server;
@@ -54,5 +55,5 @@ pub const EVERYWHERE: &str = "For every command";
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::output::complaint;
+    pub use crate::{output::complaint, restore::restore_topic};
 }

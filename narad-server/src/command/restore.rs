@@ -17,6 +17,7 @@ use narad_broker::{
     BrokerError,
     backup::{BackupDir, Manifest, Restored, damaged_segments, restore, separate_topic},
     check_plugins,
+    internal::is_needed_for,
     settings::BrokerSettings,
 };
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
@@ -49,28 +50,29 @@ const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or
 #[command(
     after_help = "Checks all files against the backup's manifest. Without --topic, DIR becomes a complete data directory for \
     `narad serve --data-dir DIR`. With --bucket, a broker or the nodes of a cluster can start on URL, and DIR is needed only \
-    for local topics. With --topic, DIR is the data directory of a broker: if it runs, it serves the topic at once. \
-    Otherwise start it and run `narad topic adopt NAME`. If the broker has a bucket, start it before the restore. \
-    Run this command as the user that runs the broker."
+    for local topics. With --topic alone, the running broker or cluster reads the backup itself, and an admin must ask. If this \
+    command is interrupted, that goes on. With --topic and --data-dir, DIR is the data directory of a single broker: if it runs, it \
+    serves the topic at once. Otherwise start it and run `narad topic adopt NAME`. If the broker has a bucket, start it before the \
+    restore. With --data-dir, run this command as the user that runs the broker."
 )]
 pub(super) struct RestoreArgs {
     /// The directory or URL that `narad backup` has written
     #[arg(value_name = "DIR|URL")]
     from: String,
     /// The data directory to restore to. It must be new or empty, except with --topic
-    #[arg(long, value_name = "DIR", required_unless_present = "bucket")]
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["bucket", "topic"])]
     data_dir: Option<PathBuf>,
     /// The bucket to restore to, such as s3://bucket/prefix. It must be empty
     #[arg(long, value_name = "URL", conflicts_with = "topic")]
     bucket: Option<String>,
-    /// Restore only this topic
+    /// Restore only this topic. Without --data-dir, the running broker or cluster does it
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// Restore the topic under another name, as a copy with an id of its own
     #[arg(long = "as", value_name = "NEW", requires = "topic")]
     new_name: Option<String>,
     /// The broker's configuration file, if the topic needs plugins with settings from there
-    #[arg(long, value_name = "FILE", requires = "topic")]
+    #[arg(long, value_name = "FILE", requires_all = ["topic", "data_dir"])]
     config: Option<PathBuf>,
 }
 
@@ -86,7 +88,9 @@ pub(super) fn run(
         let (data_dir, bucket) = (data_dir.as_deref(), bucket.as_deref());
         return block_on(async { block_in_place(|| restore_all(&from, data_dir, bucket, out)) });
     };
-    let data_dir = data_dir.unwrap_or_default();
+    let Some(data_dir) = data_dir else {
+        return narad_cli::internal::restore_topic(target, &from, &topic, new_name.as_deref(), out);
+    };
     let name = new_name.as_ref().unwrap_or(&topic);
     // A topic has no directory before its first message.
     let other_broker = format!("If another broker uses {}, name it with --server", data_dir.display());
@@ -286,7 +290,7 @@ impl OneTopic<'_> {
         let (_, damaged) = block_in_place(|| {
             let (backup, manifest) = open(from)?;
             fill_new_directory(scratch, || {
-                let wants = |path: &Path| self.wants(path);
+                let wants = |path: &Path| is_needed_for(self.topic, path);
                 copy_and_check(&backup, &manifest, wants, scratch).map_err(cannot_copy(from, self.data_dir))
             })
         })?;
@@ -318,14 +322,6 @@ impl OneTopic<'_> {
         })
         .map_err(cannot_write(to))?;
         Ok((to.to_owned(), damaged))
-    }
-
-    /// Returns true if restoring the topic needs `path`. It needs the topic's directory, the metadata, and the produce
-    /// logs, which can hold messages that had not reached a partition yet.
-    fn wants(&self, path: &Path) -> bool {
-        let topic = Path::new("topics").join(self.topic);
-        ["meta", "ingress", "ingress-local"].iter().any(|dir| path.starts_with(dir))
-            || path.starts_with(topic)
     }
 }
 

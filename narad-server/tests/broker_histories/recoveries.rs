@@ -188,7 +188,7 @@ impl History {
         let Some((url, _)) = &self.backup else { return self.back_up().await };
         let (entry, is_old) = (self.rng.random(), self.rng.random_bool(0.3));
         assert!(!self.machine.takes_damaged_backup(url, entry, is_old), "a restore misses a file in silence");
-        // A topic that is spread over shards is restored only with all others.
+        // This restores one topic by hand, which only a single broker adopts.
         if self.rng.random_bool(0.4) || self.machine.shape != Shape::Single {
             self.restore_all().await;
         } else {

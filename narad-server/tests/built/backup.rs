@@ -301,6 +301,29 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_broker_restores_a_topic_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
+    let broker = Broker::start_through_log(&data).await;
+    broker.create_topic("orders").await;
+    let client = broker.client("orders");
+    assert_eq!(client.produce("", "first").await.status, 202);
+    said(&narad(&broker, &["backup", text(&backup)]).await, 0);
+    let restore = ["restore", text(&backup), "--topic", "orders"];
+    assert!(said(&narad(&broker, &restore).await, 1).contains("topic orders exists already"));
+    assert_eq!(client.delete().await.status, 204);
+
+    let done = said(&narad(&broker, &restore).await, 0);
+    let missing = said(&narad(&broker, &["restore", text(&backup), "--topic", "other"]).await, 1);
+
+    assert!(done.contains("restored topic orders"), "{done}");
+    assert!(missing.contains("the backup has no topic other"), "{missing}");
+    assert_eq!(payloads(&client).await, ["first"]);
+    let left = fs::read_dir(data.join("topics")).unwrap().map(|entry| entry.unwrap().file_name());
+    assert_eq!(Vec::from_iter(left), ["orders"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_of_one_topic_runs_alone_names_a_missing_topic_and_leaves_no_lock_file() {
     let dir = tempfile::tempdir().unwrap();
     let (backup, restored) = (dir.path().join("backup"), dir.path().join("restored"));

@@ -42,6 +42,7 @@ mod ownership;
 mod real_etcd;
 mod planned_waits;
 mod places;
+mod restores;
 mod retention;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]

@@ -161,6 +161,8 @@ async fn no_user_gets_more_rights_than_were_granted() {
             json!({"new_password": "x", "current_password": "y"}),
         ),
         ("plain", Method::GET, "/v1/directories", Value::Null),
+        ("plain", Method::POST, "/v1/restores", json!({"from": "/backup", "topic": "t"})),
+        ("plain", Method::GET, "/v1/restores/00000001", Value::Null),
         ("plain", Method::POST, "/v1/directories/d/adopt", Value::Null),
         ("boss", Method::POST, "/v1/users", new(admin.clone())),
         ("boss", Method::PUT, "/v1/users/other/grants", json!({"grants": admin})),

@@ -103,6 +103,23 @@ impl Job {
     }
 }
 
+/// Checks that this broker can use `to` as the place of a backup. The error names the argument `field`.
+pub(super) fn check_place(shards: &Shards, field: &'static str, to: &str) -> Result<(), BrokerError> {
+    let is_url = to.contains("://");
+    let unfit = if without_password(to) != to {
+        Some("give the password in the broker's environment, not in the URL")
+    } else if is_url {
+        let none = "this broker takes only directories";
+        (!shards.has_backup_stores()).then_some(none)
+    } else if shards.is_node() {
+        Some("any node of a cluster may need it, so give the URL of an object store")
+    } else {
+        let reason = "give a URL or an absolute path without `..`, on the machine of the broker";
+        (!is_full_path(Path::new(to))).then_some(reason)
+    };
+    unfit.map_or(Ok(()), |reason| Err(BrokerError::invalid(field, reason)))
+}
+
 impl Backups {
     pub(crate) fn new(runtime: &Runtime, shards: Arc<Shards>, data_dir: PathBuf) -> Self {
         Self { runtime: runtime.clone(), shards, data_dir, jobs: Mutex::default() }
@@ -113,21 +130,7 @@ impl Backups {
     /// # Errors
     /// `Invalid` for a target that cannot be used; `BackupRuns`. Later errors are in the report.
     pub(crate) fn begin(self: &Arc<Self>, to: &str) -> Result<BackupReport, BrokerError> {
-        let is_url = to.contains("://");
-        let unfit = if without_password(to) != to {
-            Some("give the password in the broker's environment, not in the URL")
-        } else if is_url {
-            let none = "this broker takes only directories";
-            (!self.shards.has_backup_stores()).then_some(none)
-        } else if self.shards.is_node() {
-            Some("each node of a cluster writes its own shards, so give the URL of an object store")
-        } else {
-            let reason = "give a URL or an absolute path without `..`, on the machine of the broker";
-            (!is_full_path(Path::new(to))).then_some(reason)
-        };
-        if let Some(reason) = unfit {
-            return Err(BrokerError::invalid("to", reason));
-        }
+        check_place(&self.shards, "to", to)?;
         let clock = self.runtime.clock();
         let job = Arc::new(Job {
             id: format!("{:016x}", rand::random::<u64>()),

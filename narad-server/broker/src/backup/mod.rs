@@ -1,8 +1,9 @@
-//! Online backups of the broker, and support for restoring a single topic. narad-backup handles the backup files.
+//! Online backups of the broker, and restores of a single topic. narad-backup handles the backup files.
 
 mod job;
+mod one_topic;
 
-pub(crate) use self::job::Backups;
+pub(crate) use self::{job::Backups, one_topic::Restores};
 pub use crate::shard::separate_topic;
 #[doc(hidden)]
 pub use narad_backup::copy_side_by_side;

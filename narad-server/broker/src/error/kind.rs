@@ -44,6 +44,7 @@ impl BrokerError {
             | Self::NoToken { .. }
             | Self::NoAccessKey { .. }
             | Self::NoBackup(_)
+            | Self::NoRestore(_)
             | Self::NoCluster
             | Self::NotInCluster(_)
             | Self::NoChild { .. }

@@ -179,6 +179,11 @@ pub enum BrokerError {
     /// No such backup has run since the broker started.
     #[error("there was no backup {0} since the broker has started")]
     NoBackup(String),
+    /// No such restore runs, and none has finished.
+    #[error(
+        "there is no restore {0}. If there was one, its broker or the leader has stopped, and nothing was restored: repeat it"
+    )]
+    NoRestore(String),
     /// An argument is not valid.
     #[error("{name}: {reason}")]
     Invalid {

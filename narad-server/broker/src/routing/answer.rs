@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End, PLANNED},
-    changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports,
+    changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports, restores,
     served::Served,
     settle, snapshots, writes,
 };
@@ -148,6 +148,7 @@ calls!(
     changes::Prepare,
     changes::AcceptLoss,
     changes::RemoveFiles,
+    changes::ForgetDeleted,
     holds::Hold,
     holds::StillHolds,
     keys::EncodeProbe,
@@ -163,6 +164,7 @@ calls!(
     reports::Lags,
     reports::StoredBytes,
     reports::Totals,
+    restores::RestoreCall,
     snapshots::BeginPart,
     snapshots::IsHeld,
     snapshots::AwaitPart

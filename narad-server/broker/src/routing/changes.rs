@@ -100,6 +100,11 @@ impl Shards {
         )
     }
 
+    /// See [`crate::shard::Shard::forget_deleted`]. Each shard must answer.
+    pub(crate) async fn forget_deleted(self: &Arc<Self>, topic: TopicRef) -> Result<(), BrokerError> {
+        self.call_each(&self.numbers(), ForgetDeleted { topic }, TAKEOVER).await.into_iter().collect()
+    }
+
     /// Returns true if the broker keeps its data in a bucket.
     pub(crate) fn has_bucket(&self) -> bool {
         self.is_node() || self.home.has_bucket()
@@ -191,6 +196,20 @@ impl Call for AcceptLoss {
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.shard().accept_loss(&*at.topic(&self.topic).await?).await
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ForgetDeleted {
+    topic: TopicRef,
+}
+
+impl Call for ForgetDeleted {
+    const NAME: &'static str = "forget_deleted";
+    type Answer = ();
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.shard().forget_deleted(self.topic.name, self.topic.id).await
     }
 }
 

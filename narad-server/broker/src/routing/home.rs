@@ -2,16 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_backup::TopicRecord;
-use narad_core::store::TopicDirectory;
 use narad_meta::{Group, Topic};
 use narad_produce_log::Staged;
-use narad_queue::fanout::Linking;
 use narad_security::quotas::Exceeded;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
-use super::Shards;
+use super::{Served, Shards};
 use crate::{BrokerError, shard::Hosted};
 
 /// Lookups. The home shard knows all topics.
@@ -73,36 +70,15 @@ impl Shards {
     }
 }
 
-/// Only a single broker has these directories, in its shard 0.
+/// Directories are adopted in shard 0, and only a single broker has local topics there.
 impl Shards {
-    pub(crate) async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
-        self.home.directories().await
-    }
-
-    pub(crate) async fn restored_record(
-        &self,
-        directory: &TopicDirectory,
-    ) -> Result<Option<TopicRecord>, BrokerError> {
-        self.home.restored_record(directory).await
-    }
-
-    /// See [`crate::shard::Shard::adopt`]. Retention counts no message as settled until the guard is dropped.
-    pub(crate) async fn adopt(
-        &self,
-        directory: &TopicDirectory,
-        topic: &Topic,
-    ) -> Result<Linking, BrokerError> {
-        let held = self.home.hold_retention(topic.id);
-        self.home.adopt(directory, topic).await?;
-        Ok(held)
-    }
-
-    pub(crate) async fn finish_adoption(
-        &self,
-        hosted: &Arc<Hosted>,
-        is_restored: bool,
-    ) -> Result<(), BrokerError> {
-        self.home.finish_adoption(hosted, is_restored).await
+    /// Returns shard 0.
+    ///
+    /// # Errors
+    /// `Away` unless this process has it.
+    pub(crate) fn first(&self) -> Result<Arc<Served>, BrokerError> {
+        let first = self.served.borrow().get(&0).cloned();
+        first.ok_or_else(|| BrokerError::Away(format!("node {} is not the leader", self.node_id())))
     }
 
     pub(crate) async fn move_to_bucket(

@@ -24,6 +24,7 @@ mod places;
 mod queues;
 mod reads;
 mod reports;
+mod restores;
 mod served;
 mod settle;
 mod shards;
@@ -32,6 +33,7 @@ mod split;
 mod summary;
 mod writes;
 
+pub use self::restores::{NewRestore, RestoreReport};
 pub(crate) use self::{
     answer::{answer_named, calls},
     call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
@@ -40,6 +42,7 @@ pub(crate) use self::{
     metadata::Following,
     places::planned_places,
     reports::{Counts, TopicTotals},
+    restores::{RestoreCall, Restorer},
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
     split::by_partition,

@@ -114,6 +114,11 @@ impl Served {
 }
 
 impl Tenure {
+    /// Returns true once the shard has begun to leave.
+    pub(crate) fn is_leaving(&self) -> bool {
+        *self.is_leaving.borrow()
+    }
+
     /// Watches a flag that becomes true when the shard begins to leave.
     pub(super) fn watch_leaving(&self) -> watch::Receiver<bool> {
         self.is_leaving.subscribe()

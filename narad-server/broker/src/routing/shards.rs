@@ -12,7 +12,7 @@ use narad_queue::leases::DeadLetters;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    Counts, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
+    Counts, Restorer, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
     owners::view_alone, served::Served, snapshots::Parts,
 };
 use crate::{
@@ -45,6 +45,7 @@ pub(crate) struct Shards {
     pub(super) counts: OnceLock<Weak<dyn Counts>>,
     pub(super) sessions: OnceLock<Weak<dyn Sessions>>,
     pub(super) backup_parts: Parts,
+    pub(super) restorer: OnceLock<Weak<dyn Restorer>>,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
     /// The ids of the locks that this process holds or waits for.
@@ -93,6 +94,7 @@ impl Shards {
             counts: OnceLock::new(),
             sessions: OnceLock::new(),
             backup_parts: Parts::default(),
+            restorer: OnceLock::new(),
             endings: DashMap::new(),
             holds: DashSet::new(),
             dead_letters: OnceLock::new(),

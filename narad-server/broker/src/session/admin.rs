@@ -1,4 +1,4 @@
-//! The session's calls for the data directory, which only admins may make: directories and backups.
+//! The session's calls for the data directory, which only admins may make: directories, backups and restores.
 
 use narad_core::store::TopicDirectory;
 use narad_meta::{GivenSettings, Topic};
@@ -8,6 +8,7 @@ use super::Session;
 use crate::{
     BrokerError,
     backup::{BackupReport, without_password},
+    routing::{NewRestore, RestoreCall, RestoreReport},
 };
 
 impl Session {
@@ -72,4 +73,28 @@ impl Session {
         })
         .await
     }
+}
+
+/// Starts to restore one topic of a backup. No existing topic is changed.
+///
+/// # Errors
+/// `Forbidden` unless the caller is an admin; `Invalid`; `TopicExists`; `ClusterRefuses` while another restore runs.
+/// Later errors are in the report.
+pub async fn begin_restore(session: &Session, new: NewRestore) -> Result<RestoreReport, BrokerError> {
+    let change = Change::new("topic.restore", new.new_name.as_ref().unwrap_or(&new.topic));
+    let change = change.with("from", without_password(&new.from));
+    let begin = |session: Session| async move {
+        session.check_admin()?;
+        session.parts.shards.restore(RestoreCall::Begin(session.caller.name().cloned(), new)).await
+    };
+    session.audited(change, begin).await
+}
+
+/// Returns the status of a restore.
+///
+/// # Errors
+/// `Forbidden` unless the caller is an admin; `NoRestore`.
+pub async fn restore_report(session: &Session, id: String) -> Result<RestoreReport, BrokerError> {
+    session.check_admin()?;
+    session.parts.shards.restore(RestoreCall::Report(id)).await
 }

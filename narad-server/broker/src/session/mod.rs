@@ -20,6 +20,7 @@ mod topics;
 mod users;
 
 pub use self::{
+    admin::{begin_restore, restore_report},
     caller::Session,
     consumer::Consumer,
     coordinator::Coordinator,

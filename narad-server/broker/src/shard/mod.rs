@@ -32,7 +32,7 @@ mod topics;
 mod writes;
 
 pub use self::{
-    files::separate::separate_topic,
+    files::separate::{is_needed_for, separate_topic},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
     repeats::{idempotency::IdempotencyKey, once::Once},
@@ -42,7 +42,10 @@ pub use self::{
     },
 };
 pub(crate) use self::{
-    files::transfer::{Listed, ShardFiles},
+    files::{
+        staging::{BackedUp, Prepared},
+        transfer::{Listed, ShardFiles},
+    },
     leases::Outcomes,
     metadata::{Metadata, Seen},
     open::{Common, Role},

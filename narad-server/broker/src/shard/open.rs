@@ -78,6 +78,20 @@ impl Common {
         })
     }
 
+    /// Returns the same plugins and settings for a shard of a backup in `data_dir`. It sends no notifications.
+    pub(super) fn for_scratch(&self, data_dir: PathBuf) -> Arc<Self> {
+        let mut settings = self.settings.clone();
+        settings.storage.data_dir = data_dir;
+        settings.storage.wake = "silent".into();
+        Arc::new(Self {
+            settings,
+            others: Others::default(),
+            thread_lender: OnceLock::new(),
+            registry: Arc::clone(&self.registry),
+            options: self.options.clone(),
+        })
+    }
+
     /// Notes that a consumer is about to get an answer, so its next request may follow soon.
     pub(super) fn note_busy(&self) {
         if let Some(lender) = self.thread_lender.get() {
@@ -131,7 +145,13 @@ impl Shard {
         role: Role,
         metadata: Option<Arc<dyn MetaStore>>,
     ) -> Result<Arc<Self>, BrokerError> {
-        Self::open_parts(runtime, common, role, metadata).await.map(Arc::new)
+        let shard = Self::open_parts(runtime, common, role, metadata).await?;
+        if shard.metastore.is_some()
+            && let Err(error) = Box::pin(shard.undo_restores()).await
+        {
+            tracing::warn!(%error, "the files of an interrupted restore could not be removed");
+        }
+        Ok(Arc::new(shard))
     }
 
     pub(super) async fn open_parts(
@@ -214,6 +234,7 @@ impl Shard {
             copies_stopped: tokio::sync::OnceCell::new(),
             places_corrected: tokio::sync::OnceCell::new(),
             links: tokio::sync::Mutex::default(),
+            tidying: tokio::sync::Mutex::default(),
             startup,
             data_dir: DataDir::new(dir),
             partition_gauges: PartitionGaugeCache::default(),

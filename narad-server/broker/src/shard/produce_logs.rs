@@ -16,7 +16,7 @@ use narad_produce_log::{
     internal::{Waiting, clear_of_all_working, count_waiting},
     partitions::Partitions,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{BrokerError, settings::Storage};
 
@@ -28,6 +28,8 @@ const REPLICA_SEGMENT_BYTES: u64 = 256 << 10;
 const REPLICA_SWEEP: Duration = Duration::from_millis(50);
 /// How long a count waits for the messages that are on their way to a partition that works.
 const ARRIVAL: Duration = Duration::from_millis(250);
+/// How long a checkpoint waits for them.
+const CHECKPOINT_WAIT: Duration = Duration::from_secs(10);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The produce logs of a shard.
@@ -161,6 +163,19 @@ impl ProduceLogs {
         };
         _ = Box::pin(timeout(ARRIVAL, arrival)).await;
         self.waiting_now(topic)
+    }
+
+    /// Makes sure that no crash repeats the messages that were accepted before this call.
+    pub(super) async fn sync_checkpoints(&self) -> Result<(), BrokerError> {
+        let begun = Instant::now();
+        for log in self.all() {
+            while !log.sync_checkpoint().await? {
+                if begun.elapsed() > CHECKPOINT_WAIT {
+                    return Err(stuck(&log.failing()));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// See [`ProduceLog::close`].

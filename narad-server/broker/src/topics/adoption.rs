@@ -5,11 +5,16 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use narad_backup::TopicRecord;
 use narad_core::{identity::Incarnation, store::TopicDirectory};
-use narad_meta::{GivenSettings, Group, Topic, TopicSettings, UpTo};
+use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettings, UpTo};
 use narad_security::Caller;
+use tokio::sync::oneshot;
 
 use super::Topics;
-use crate::BrokerError;
+use crate::{
+    BrokerError,
+    routing::{HAND_OVER, Tenure, TopicRef},
+    shard::{BackedUp, Prepared, Shard},
+};
 
 /// The likely minimum number of partitions of an adopted topic: our default, and the minimum of other engines. A
 /// partition that was never used has no directory.
@@ -37,30 +42,69 @@ impl Topics {
             let (caller, name) = (caller.clone(), directory.to_owned());
             self.change(|topics| async move {
                 let _route = topics.routes.lock().await;
+                topics.check_is_single()?;
+                let first = topics.shards.first()?;
                 // Its topic may just have been deleted. That delete would then end the adopted one too.
-                topics.deletes.ended(&topics.adoptable(name.clone()).await?.topic).await;
-                let directory = topics.adoptable(name).await?;
-                let record = topics.shards.restored_record(&directory).await?;
-                let settings = match &record {
-                    Some(record) => record.complete(settings),
-                    None => settings,
-                };
-                let settings = fitting(settings, &directory)?;
+                topics.deletes.ended(&topics.adoptable(&first.shard, name.clone()).await?.topic).await;
                 topics
-                    .check_dead_letter(&caller, &directory.topic, &settings, &TopicSettings::default(), None)
-                    .await?;
-                let id = directory.incarnation.unwrap_or_else(|| Incarnation::new(rand::random()));
-                let mut topic = topics.new_topic(&caller, id, &directory.topic, settings).await?;
-                // Which partitions have messages is found out once they are open.
-                (topic.history, topic.is_adopted, topic.adoption) =
-                    (None, true, rand::random_range(1..=u32::MAX));
-                if let Some(record) = &record {
-                    topics.restore(&mut topic, record).await?;
-                }
-                topics.take_over(&directory, topic, record).await
+                    .take_over(&first.shard, &caller, name, settings, rand::random_range(1..=u32::MAX))
+                    .await
             })
             .await
         })
+    }
+
+    /// Makes a topic of the files that shard 0 has `staged` during `tenure`. After a failure, they are no directory of
+    /// a topic. With a bucket, the topic is shared.
+    ///
+    /// # Errors
+    /// As [`create`](Self::create); `Away` if a shard is away that may have files of the deleted topic.
+    pub(crate) async fn add_restored(
+        self: &Arc<Self>,
+        tenure: &Tenure,
+        caller: Caller,
+        source: Arc<BackedUp>,
+        staged: &Prepared,
+        adoption: u32,
+    ) -> Result<(), BrokerError> {
+        let name = TopicName::new(&source.name).map_err(|_| BrokerError::TopicName(source.name.clone()))?;
+        let planned = Topic::new(name, staged.id, TopicSettings::default(), 0);
+        self.deletes.ended(&planned.name).await;
+        let meta = self.shards.first()?.shard.metadata().clone();
+        if meta.is_deleted(planned.id).await? {
+            self.shards.forget_deleted(TopicRef::of(&planned)).await?;
+        }
+        self.shards.check_keys(staged.codec.as_ref(), None).await?;
+        let route = self.lock_routes().await?;
+        let tenure = tenure.id;
+        let (ended, outcome) = oneshot::channel();
+        let topics = Arc::clone(self);
+        let add = async move {
+            let _route = route;
+            topics.prepare(&planned).await?;
+            // Another tenure has removed the staged files.
+            let first = topics.shards.first()?;
+            if first.tenure.id != tenure {
+                return Err(BrokerError::ShuttingDown);
+            }
+            let shard = &first.shard;
+            let _no_tidying = shard.tidying.lock().await;
+            let durability = topics.shards.has_bucket().then_some(Durability::Shared);
+            let settings = GivenSettings { durability, ..GivenSettings::default() };
+            let added = async {
+                shard.install(&source).await?;
+                topics.take_over(shard, &caller, source.name.clone(), settings, adoption).await
+            };
+            let added = added.await;
+            if added.is_err() {
+                // After a failure, the next open of the shard does it.
+                _ = shard.uninstall(&source.name).await;
+            }
+            added.map(drop)
+        };
+        // A change that takes long answers before it has ended.
+        let answered = self.change(|_| async move { Ok(ended.send(add.await).is_ok()) }).await;
+        outcome.await.unwrap_or_else(|_| answered.and(Err(BrokerError::Stopped)))
     }
 
     /// Returns the directories that belong to no topic.
@@ -68,15 +112,20 @@ impl Topics {
     /// # Errors
     /// `ClusterRefuses`: a node has only copies of shards, and they come and go.
     pub(crate) async fn directories(&self) -> Result<Vec<TopicDirectory>, BrokerError> {
+        self.check_is_single()?;
+        self.shards.first()?.shard.directories().await
+    }
+
+    fn check_is_single(&self) -> Result<(), BrokerError> {
         if self.shards.is_node() {
             return Err(BrokerError::ClusterRefuses("only a single broker adopts directories".to_owned()));
         }
-        self.shards.directories().await
+        Ok(())
     }
 
     /// Returns the directory called `name`, if it belongs to no topic, and the name and the id of its topic are free.
-    async fn adoptable(&self, name: String) -> Result<TopicDirectory, BrokerError> {
-        let found = self.directories().await?.into_iter().find(|directory| directory.entry == name);
+    async fn adoptable(&self, shard: &Shard, name: String) -> Result<TopicDirectory, BrokerError> {
+        let found = shard.directories().await?.into_iter().find(|directory| directory.entry == name);
         let Some(directory) = found else { return Err(BrokerError::NoDirectory(name)) };
         if let Some(topic) = self.meta.topic(&directory.topic).await? {
             return Err(BrokerError::NameTaken { existing: topic.name, directory: name });
@@ -109,14 +158,33 @@ impl Topics {
         Ok(())
     }
 
-    /// Gives `topic` the directory, and stores it with the schema and the groups of `record`.
+    /// Stores the topic of the directory `name` in shard 0, with the schema and the groups of its record.
     async fn take_over(
         &self,
-        directory: &TopicDirectory,
-        topic: Topic,
-        record: Option<TopicRecord>,
+        shard: &Arc<Shard>,
+        caller: &Caller,
+        name: String,
+        settings: GivenSettings,
+        adoption: u32,
     ) -> Result<Topic, BrokerError> {
-        let _held = self.shards.adopt(directory, &topic).await?;
+        let directory = self.adoptable(shard, name).await?;
+        let record = shard.restored_record(&directory).await?;
+        let settings = match &record {
+            Some(record) => record.complete(settings),
+            None => settings,
+        };
+        let settings = fitting(settings, &directory)?;
+        self.check_dead_letter(caller, &directory.topic, &settings, &TopicSettings::default(), None).await?;
+        let id = directory.incarnation.unwrap_or_else(|| Incarnation::new(rand::random()));
+        let mut topic = self.new_topic(caller, id, &directory.topic, settings).await?;
+        // Which partitions have messages is found out once they are open.
+        (topic.history, topic.is_adopted, topic.adoption) = (None, true, adoption);
+        if let Some(record) = &record {
+            self.restore(&mut topic, record).await?;
+        }
+
+        let _held = shard.hold_retention(topic.id);
+        shard.adopt(&directory, &topic).await?;
         let schema = record.as_ref().and_then(|record| record.schema.clone());
         // A group keeps its id, and does not expire right away, however long it was idle.
         let last_active_ms = self.runtime.clock().unix_ms();
@@ -125,10 +193,14 @@ impl Topics {
             .flat_map(|record| record.groups(topic.id))
             .map(|group| Group { last_active_ms, ..group })
             .collect();
-        let topic = self.meta.create_topic_with_groups(topic, schema, groups).await?;
+        // Only this shard's own metastore is sure to be stored after the files.
+        let topic = shard.metadata().create_topic_with_groups(topic, schema, groups).await?;
+        self.shards.reach(topic.version, HAND_OVER).await?;
         let entry = self.same(&topic).await?;
         self.shards.catch_up(&entry.hosted).await?;
-        self.shards.finish_adoption(&entry.hosted, record.is_some()).await?;
+        if let Some(hosted) = shard.topic(&topic.name).await? {
+            shard.finish_adoption(&hosted, record.is_some()).await?;
+        }
         tracing::info!(topic = %topic.name, id = %topic.id, directory = %directory.entry, "adopted a directory");
         Ok(topic)
     }

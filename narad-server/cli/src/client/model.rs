@@ -50,6 +50,21 @@ pub(crate) struct Backup {
     pub(crate) rest: Map<String, Value>,
 }
 
+/// The restore of a topic.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Restore {
+    pub(crate) id: String,
+    pub(crate) topic: String,
+    /// `running`, `done` or `failed`.
+    pub(crate) state: String,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+    /// The segments that were damaged in the backup.
+    #[serde(default)]
+    pub(crate) damaged: Vec<String>,
+}
+
 /// A topic.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Topic {

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{
     Client, ClientError, Result,
-    model::{Backup, Members, Readiness},
+    model::{Backup, Members, Readiness, Restore},
 };
 
 impl Client {
@@ -36,6 +36,22 @@ impl Client {
     /// Returns the progress of a backup.
     pub(crate) async fn backup(&self, id: &str) -> Result<Backup> {
         self.json(self.request(Method::GET, &["backups", id])?).await
+    }
+
+    /// Begins to restore a topic of the backup `from`.
+    pub(crate) async fn begin_restore(
+        &self,
+        from: &str,
+        topic: &str,
+        new_name: Option<&str>,
+    ) -> Result<Restore> {
+        let body = json!({ "from": from, "topic": topic, "as": new_name });
+        self.json(self.request(Method::POST, &["restores"])?.json(&body)).await
+    }
+
+    /// Returns the status of a restore.
+    pub(crate) async fn restore(&self, id: &str) -> Result<Restore> {
+        self.json(self.request(Method::GET, &["restores", id])?).await
     }
 
     /// Cancels the backup that runs, and returns it. `None` if none runs.

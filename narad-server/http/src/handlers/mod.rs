@@ -15,6 +15,7 @@ pub(crate) mod message_json;
 pub(crate) mod messages;
 pub(crate) mod redrive;
 pub(crate) mod replay;
+pub(crate) mod restores;
 pub(crate) mod schemas;
 pub(crate) mod settle;
 pub(crate) mod tokens;

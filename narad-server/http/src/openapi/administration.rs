@@ -11,7 +11,8 @@ use super::{
 use crate::{
     METRICS, OPENAPI,
     handlers::{
-        access_keys, activity, backups, cluster, directories, health, local_partitions, tokens, topics, users,
+        access_keys, activity, backups, cluster, directories, health, local_partitions, restores, tokens,
+        topics, users,
     },
 };
 
@@ -227,6 +228,37 @@ pub(super) static ROUTES: &[Route] = &[
                 ..DELETE
             },
         ],
+    },
+    Route {
+        path: "/v1/restores",
+        handlers: || post(restores::begin),
+        operations: &[Operation {
+            id: "beginRestore",
+            summary: "Begin to restore one topic of a backup",
+            body: Body::Json(|requests| requests.subschema_for::<restores::NewRestore>()),
+            answers: &[Answer::json(202, "It has begun", |answers| {
+                answers.subschema_for::<restores::RestoreObject>()
+            })
+            .leads_to(&[Link {
+                operation: "describeRestore",
+                parameters: &[("restore", "$response.body#/id")],
+            }])],
+            errors: &[409],
+            ..POST
+        }],
+    },
+    Route {
+        path: "/v1/restores/{restore}",
+        handlers: || get(restores::describe),
+        operations: &[Operation {
+            id: "describeRestore",
+            summary: "Say whether a restore has ended, and how",
+            answers: &[Answer::json(200, "The restore", |answers| {
+                answers.subschema_for::<restores::RestoreObject>()
+            })],
+            errors: &[404],
+            ..GET
+        }],
     },
     Route {
         path: "/v1/directories",

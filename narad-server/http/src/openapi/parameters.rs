@@ -67,6 +67,7 @@ pub(crate) fn of_path(path: &str) -> Vec<Value> {
             "member" => "The node's name",
             "partition" => "The partition's number",
             "backup" => "The backup's id",
+            "restore" => "The restore's id",
             _ => "The directory's name below topics/",
         };
         let schema = if name == "token" {

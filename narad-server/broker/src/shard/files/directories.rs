@@ -188,7 +188,11 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
     }
 }
 
-async fn delete_files(shard: Arc<Shard>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
+pub(super) async fn delete_files(
+    shard: Arc<Shard>,
+    name: Arc<str>,
+    id: Incarnation,
+) -> Result<(), BrokerError> {
     let (store, deleted) = (shard.store.clone(), Arc::clone(&name));
     match shard.runtime.run_blocking(&name, move || store.delete_topic(&deleted, id)).await {
         // More directories of this topic may have been quarantined earlier.
@@ -234,7 +238,7 @@ async fn reclaim(shard: &Shard, which: impl Fn(&TopicDirectory) -> bool) {
 }
 
 /// Returns true if it is certain that a topic is deleted. It may have been restored since a copy of the metadata said so.
-async fn is_deleted(shard: &Shard, id: Incarnation) -> Result<bool, BrokerError> {
+pub(super) async fn is_deleted(shard: &Shard, id: Incarnation) -> Result<bool, BrokerError> {
     if !shard.meta.is_deleted(id).await? {
         return Ok(false);
     }
@@ -261,6 +265,7 @@ async fn remove_missed(shard: &Arc<Shard>) {
 pub(in crate::shard) fn tidy_periodically(shard: &Arc<Shard>) {
     periodically(shard, Duration::ZERO, RECLAIM_INTERVAL, |shard| async move {
         if shard.role != Role::First {
+            let _turn = shard.tidying.lock().await;
             remove_missed(&shard).await;
         }
         reclaim(&shard, |_| true).await;

@@ -3,7 +3,9 @@
 pub(super) mod directories;
 pub(super) mod durability;
 pub(super) mod loss;
+mod scratch;
 pub(super) mod separate;
+pub(super) mod staging;
 pub(super) mod transfer;
 pub(super) mod unreported;
 pub(super) mod upgrade;

@@ -1,25 +1,32 @@
-//! Extracts one topic from a data directory, so that another broker can adopt it.
+//! Extracts one topic from the files of a backup, so that a broker can adopt it.
 //!
-//! Some of its messages may still be only in the produce log. A shard that knows no other topic moves them to their
-//! partitions.
+//! Some of its messages may still be only in the produce logs. So each shard of the topic is opened alone, with metadata
+//! that know no other topic, until they are in their partitions. Then all partitions move to one directory.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use narad_backup::TopicRecord;
 use narad_core::{
-    disk::DiskExt,
+    disk::{Disk, DiskExt, OsDisk, if_there},
+    identity::{Incarnation, PartitionId},
     plugin::Registry,
-    runtime::Runtime,
-    store::{Store, TopicSpec},
+    runtime::{Runtime, RuntimeOptions},
+    store::{Store, TopicSpec, mark_directory},
 };
-use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TopicChange};
+use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, Topic};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use super::scratch::Scratch;
 use crate::{
     BrokerError,
     settings::BrokerSettings,
-    shard::{Common, Role, Shard, produce_logs::stuck, startup},
+    shard::{Common, Hosted, Role, Shard, ShardFiles, produce_logs::stuck, startup},
     tasks::blocking,
 };
 
@@ -27,86 +34,163 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How often the backlog is looked at.
 const LOOK: Duration = Duration::from_millis(10);
-/// How many topics are read from the metastore at a time.
-const PAGE: usize = 1000;
+
+/// Returns true if [`separate_topic`] needs this path of a backup.
+pub fn is_needed_for(topic: &str, path: &Path) -> bool {
+    let above = if path.starts_with("shards") { 2 } else { 0 };
+    let in_shard: PathBuf = path.iter().skip(above).collect();
+    ["meta", "ingress", "ingress-local"].iter().any(|dir| in_shard.starts_with(dir))
+        || in_shard.starts_with(Path::new("topics").join(topic))
+}
 
 /// Prepares the directory of the topic `name` for [adoption](crate::Session::adopt_topic), which then restores its
 /// messages, consumer positions, consumer groups and settings.
 ///
-/// The data directory in `settings` must contain `meta`, the produce logs and `topics/<name>`, and no other topic.
-/// Afterwards, only the topic's directory is usable. Returns true if its codecs are available and none of its frames is
-/// encrypted.
+/// The data directory in `settings` must contain `meta`, and of each shard the produce logs and `topics/<name>`, and no
+/// other topic. Afterwards, only its `topics/<name>` is usable, which has all partitions. Returns true if the topic's
+/// codecs are available and none of its frames is encrypted.
 ///
 /// # Errors
 /// `NoTopic`; `Waiting` if messages do not reach their partitions, for example because an encryption key is missing;
 /// any error of [`Broker::open`](crate::Broker::open).
 pub async fn separate_topic(
     registry: Registry,
-    mut settings: BrokerSettings,
+    settings: BrokerSettings,
     name: &str,
 ) -> Result<bool, BrokerError> {
-    let runtime = Runtime::default();
-    let (disk, data_dir) = (Arc::clone(runtime.disk()), settings.storage.data_dir.clone());
-    let record = {
-        let (disk, meta_dir) = (Arc::clone(&disk), data_dir.join("meta"));
-        let meta = blocking(move || RedbMetaStore::open(disk, &meta_dir)).await??;
-        let record = keep_only(&meta, name).await;
-        meta.close().await;
-        record?
-    };
-    // Send no notifications for restored messages.
-    settings.storage.wake = Value::from("silent");
-    let shard = Shard::open(runtime, &Common::new(registry, settings, |_| ()), Role::First, None).await?;
-    startup::open_partitions(&shard);
-    let spec = shard.catalog.topic(name).await?.spec().ok().map(|spec| TopicSpec::clone(spec));
-    let (store, opened) = (shard.store.clone(), spec.clone());
-    // The files state a partition's high watermark only after it was opened and closed.
-    blocking(move || store.open_all(opened.as_slice(), None)).await?;
-    let moved = empty_produce_logs(&shard).await;
-    let store = shard.store.clone();
-    let is_plain = blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await;
-    shard.close(PATIENCE).await?;
-    moved?;
-    let dir = data_dir.join("topics").join(name);
-    let write = move || {
+    let files = ShardFiles { disk: Arc::new(OsDisk), root: settings.storage.data_dir.clone() };
+    let common = Common::new(registry, settings, |_| ());
+    Ok(Box::pin(separate(&files, &common, name)).await?.is_plain)
+}
+
+/// What [`separate`] has found.
+pub(super) struct Separated {
+    pub(super) id: Incarnation,
+    /// True if it is certain that no frame is encrypted.
+    pub(super) is_plain: bool,
+    /// Why this process could not serve the topic, if it could not.
+    pub(super) unserved: Option<BrokerError>,
+}
+
+/// Like [`separate_topic`], for the data directory `files`.
+pub(super) async fn separate(
+    files: &ShardFiles,
+    common: &Common,
+    name: &str,
+) -> Result<Separated, BrokerError> {
+    let (topic, record) = read(files, name).await?;
+    let mut options = RuntimeOptions::default();
+    options.disk = Arc::new(Scratch(Arc::clone(&files.disk)));
+    let runtime = Runtime::new(options);
+    let mut separated = Separated { id: topic.id, is_plain: true, unserved: None };
+    for shard in topic.shards() {
+        let root = if shard == 0 { files.root.clone() } else { Role::Numbered(shard).dir(&files.root) };
+        let own = ShardFiles { root, ..files.clone() };
+        write_metadata(&own, alone_in(shard, &topic, &record)).await?;
+        let (hosted, is_plain) =
+            Box::pin(drain(&runtime, &common.for_scratch(own.root.clone()), name)).await?;
+        separated.is_plain &= is_plain;
+        separated.unserved = separated.unserved.or(hosted.check_served().err());
+        if shard != 0 {
+            on_files(files, move |files| files.take_partitions(&own, &hosted)).await?;
+        }
+    }
+    let write = move |ShardFiles { disk, root }: &ShardFiles| {
+        let dir = root.join("topics").join(&*topic.name);
         // A topic without messages may have no directory.
         disk.create_dir_all_durable(&dir)?;
-        record.write(&*disk, &dir)
+        mark_directory(&**disk, &dir, topic.id).map_err(io::Error::other)?;
+        // A crash at the end of an earlier restore may have left one.
+        if_there(TopicRecord::remove(&**disk, &dir))?;
+        record.write(&**disk, &dir)
     };
-    blocking(write).await?.map_err(|error| narad_core::Error::io("write", data_dir, error))?;
-    is_plain
+    on_files(files, write).await.map(|()| separated)
+}
+
+/// Runs `work` on the files of a restore, off the executor.
+pub(super) async fn on_files<T: Send + 'static>(
+    files: &ShardFiles,
+    work: impl FnOnce(&ShardFiles) -> io::Result<T> + Send + 'static,
+) -> Result<T, BrokerError> {
+    let (root, files) = (files.root.clone(), files.clone());
+    Ok(blocking(move || work(&files))
+        .await?
+        .map_err(|error| narad_core::Error::io("restore", root, error))?)
+}
+
+async fn open_metadata(files: &ShardFiles) -> Result<RedbMetaStore, BrokerError> {
+    let (disk, dir) = (Arc::clone(&files.disk), files.root.join("meta"));
+    Ok(blocking(move || RedbMetaStore::open(disk, &dir)).await??)
+}
+
+/// Reads a topic from the metadata of the backup.
+async fn read(files: &ShardFiles, name: &str) -> Result<(Topic, TopicRecord), BrokerError> {
+    let meta = open_metadata(files).await?;
+    let read = async {
+        let topic = meta.topic(name).await?.ok_or_else(|| BrokerError::NoTopic(name.to_owned()))?;
+        let schema = meta.schema(topic.id, topic.schema_version).await?;
+        let record = TopicRecord::new(&topic, schema, &meta.groups().await?);
+        Ok((topic, record))
+    };
+    let found = read.await;
+    meta.close().await;
+    found
+}
+
+/// Returns the topic for a shard that is opened as shard 0. It has no links, and keeps its messages for ever.
+fn alone_in(shard: u32, topic: &Topic, record: &TopicRecord) -> Topic {
+    let mut alone = topic.clone();
+    alone.settings.set(GivenSettings { retention: Some(Value::from("forever")), ..GivenSettings::default() });
+    let place = |partition| u32::from(topic.shard_of(PartitionId(partition)) != shard);
+    alone.places = (0..topic.settings.partitions).map(place).collect();
+    (alone.moved, alone.moves, alone.nodes) = Default::default();
+    (alone.owner, alone.parent, alone.children, alone.schema_version) = Default::default();
+    alone.history = record.history();
+    alone
+}
+
+/// Gives a shard new metadata, which have only `topic`.
+async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerError> {
+    on_files(files, |files| {
+        // The commit notes count, whichever run of a machine wrote them: see `Scratch`.
+        if_there(files.disk.remove_file(&files.root.join("ingress/produce/committed-boot")))?;
+        files.remove_all(&files.root.join("meta"))?;
+        files.disk.create_dir_all_durable(&files.root.join("meta"))
+    })
+    .await?;
+    let meta = open_metadata(files).await?;
+    let created = meta.create_topic(topic).await;
+    meta.close().await;
+    Ok(created.map(drop)?)
+}
+
+/// Moves the messages of a shard's produce logs to their partitions. Also returns true if no frame there is encrypted.
+async fn drain(
+    runtime: &Runtime,
+    common: &Arc<Common>,
+    name: &str,
+) -> Result<(Arc<Hosted>, bool), BrokerError> {
+    let shard = Shard::open(runtime.clone(), common, Role::First, None).await?;
+    startup::open_partitions(&shard);
+    let drain = async {
+        let hosted = shard.catalog.topic(name).await?;
+        let spec = hosted.spec().ok().map(|spec| TopicSpec::clone(spec));
+        let (store, opened) = (shard.store.clone(), spec.clone());
+        // The files state a partition's high watermark only after it was opened and closed.
+        blocking(move || store.open_all(opened.as_slice(), None)).await?;
+        empty_produce_logs(&shard).await?;
+        let store = shard.store.clone();
+        Ok((hosted, blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await?))
+    };
+    let drained = drain.await;
+    shard.close(PATIENCE).await?;
+    drained
 }
 
 /// Returns true if it is certain that no frame of the topic is encrypted, whatever codec the topic has today.
 fn has_only_plain_frames(store: &Store, spec: &TopicSpec) -> bool {
     let is_plain = |number| spec.readable.get(number).is_some_and(|codec| !codec.encrypts());
     store.codecs_in_use(spec).ok().flatten().is_some_and(|used| used.into_iter().all(is_plain))
-}
-
-/// Deletes all other topics from the metadata and returns the record of this one. Also sets its retention to `forever`.
-async fn keep_only(meta: &RedbMetaStore, name: &str) -> Result<TopicRecord, BrokerError> {
-    let Some(topic) = meta.topic(name).await? else { return Err(BrokerError::NoTopic(name.to_owned())) };
-    if !topic.places.is_empty() {
-        let reason = format!(
-            "{name} lies in the shards of a cluster, so it can be restored only with the whole backup"
-        );
-        return Err(BrokerError::invalid("topic", reason));
-    }
-    let schema = meta.schema(topic.id, topic.schema_version).await?;
-    let record = TopicRecord::new(&topic, schema, &meta.groups().await?);
-    loop {
-        let page = meta.topics(None, PAGE).await?;
-        let others: Vec<_> = page.iter().filter(|other| other.id != topic.id).collect();
-        if others.is_empty() {
-            break;
-        }
-        for other in others {
-            meta.delete_topic(&other.name, other.id).await?;
-        }
-    }
-    let forever = GivenSettings { retention: Some(Value::from("forever")), ..GivenSettings::default() };
-    meta.update_topic(name, topic.id, TopicChange::from(forever)).await?;
-    Ok(record)
 }
 
 /// Waits until every message is in its partition.

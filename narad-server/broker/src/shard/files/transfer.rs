@@ -182,6 +182,16 @@ impl ShardFiles {
         dirs.into_iter().filter(|dir| dir.starts_with(&self.root)).try_for_each(|dir| self.disk.sync_dir(dir))
     }
 
+    /// Installs all partitions that `hosted` has in `other`, a closed shard on the same disk.
+    pub(super) fn take_partitions(&self, other: &Self, hosted: &Hosted) -> io::Result<()> {
+        let (from, staging) =
+            (other.topic_dir(&hosted.topic.name)?, format!("new-{:016x}", rand::random::<u64>()));
+        if if_there(self.disk.metadata(&from))?.is_some() {
+            self.rename(&from, &self.moves_dir().join(&staging))?;
+        }
+        hosted.partitions_here().try_for_each(|partition| self.install(&staging, hosted, partition))
+    }
+
     /// Removes the old copies, and each staging directory but those to `keep`.
     pub(crate) fn remove_leftovers(&self, keep: impl Fn(&str) -> bool) -> io::Result<()> {
         let entries = if_there(self.disk.list(&self.moves_dir()))?.unwrap_or_default();
@@ -242,11 +252,16 @@ impl ShardFiles {
         self.rename(dir, &self.moves_dir().join(format!("old-{:016x}", rand::random::<u64>())))
     }
 
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+    pub(super) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.disk.create_dir_all_durable(parent_of(to))?;
         self.disk.rename(from, to)?;
         self.disk.sync_dir(parent_of(to))?;
         self.disk.sync_dir(parent_of(from))
+    }
+
+    /// Removes a directory with its content, if it exists.
+    pub(super) fn remove_all(&self, dir: &Path) -> io::Result<()> {
+        if_there(self.disk.metadata(dir))?.map_or(Ok(()), |found| self.remove_tree(dir, found.kind))
     }
 
     fn remove_tree(&self, path: &Path, kind: FileKind) -> io::Result<()> {
