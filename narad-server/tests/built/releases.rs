@@ -109,6 +109,18 @@ impl Served<'_> {
         request.send().await.unwrap().status().as_u16()
     }
 
+    /// Begins a backup or a restore, and waits until it is done.
+    async fn run(&self, path: &str, body: Value) {
+        let begun = self.request(Method::POST, path, &self.manifest.logins[0]).json(&body).send().await;
+        let mut job: Value = begun.unwrap().json().await.unwrap();
+        let began = Instant::now();
+        while job["state"] == "running" && began.elapsed() < Duration::from_secs(120) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            job = self.get(&format!("{path}/{}", job["id"].as_str().unwrap())).await;
+        }
+        assert_eq!(job["state"], "done", "{job}");
+    }
+
     /// Returns the topics that `/readyz` names.
     async fn degraded(&self) -> Vec<String> {
         let lines = self.get("/readyz").await["degraded"].as_array().cloned().unwrap_or_default();
@@ -213,6 +225,25 @@ async fn a_backup_of_a_release_is_restored_whole() {
 
         assert!(restored.status.success(), "{restored:?}");
         stored.serve(&data_dir).await.assert_whole(true).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_topic_of_a_backup_of_a_release_is_restored_alone() {
+    for release in &RELEASES[1..] {
+        let (stored, running) = (Stored::unpack(release, "backup"), Stored::unpack(release, "backup"));
+        let served = running.serve(&running.dir.join("data")).await;
+        // The messages of the child with a delay were still in its parent.
+        for (topic, sent) in stored.manifest.sent.iter().filter(|(topic, _)| *topic != "later") {
+            println!("{release} {topic}");
+            let delete =
+                served.request(Method::DELETE, &format!("/v1/topics/{topic}"), &stored.manifest.logins[0]);
+            assert_eq!(delete.send().await.unwrap().status(), 204);
+
+            served.run("/v1/restores", serde_json::json!({ "from": stored.dir, "topic": topic })).await;
+
+            served.assert_delivers(&format!("{topic}/consume?"), sent, true).await;
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The buckets of releases, served on a new machine.
 
 use std::{
+    ffi::OsStr,
     fs,
     time::{Duration, Instant},
 };
@@ -30,6 +31,15 @@ impl Stored {
         stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
         stored
     }
+
+    /// Restores a backup to a new prefix, which brokers then get as their bucket.
+    fn restore_to_new_bucket(&mut self, from: impl AsRef<OsStr>) {
+        let (mut restore, url) = (clean_env::narad(), "s3://bucket/new");
+        restore.envs(&self.manifest.variables).arg("restore").arg(from).args(["--bucket", url]);
+        let restored = block_in_place(|| restore.output()).unwrap();
+        assert!(restored.status.success(), "{restored:?}");
+        self.manifest.variables.insert("NARAD_BUCKET_URL".into(), url.into());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,15 +58,23 @@ async fn a_backup_of_a_release_is_restored_whole_to_a_bucket() {
     for release in &RELEASES[1..] {
         let mut stored = Stored::unpack(release, "backup");
         stored.manifest.variables.extend(store::start().await.unwrap());
-        stored.manifest.variables.insert("NARAD_BUCKET_URL".into(), "s3://bucket/narad".into());
-        let mut restore = clean_env::narad();
-        restore.envs(&stored.manifest.variables).arg("restore").arg(&stored.dir);
 
-        let restored = block_in_place(|| restore.args(["--bucket", "s3://bucket/narad"]).output()).unwrap();
+        stored.restore_to_new_bucket(stored.dir.clone());
 
-        assert!(restored.status.success(), "{release}: {restored:?}");
         stored.serve(&stored.scratch.path().join("empty")).await.assert_whole(true).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_with_several_shards_is_restored_whole_to_a_bucket() {
+    let (mut stored, backup) = (Stored::upload(RELEASES[2], "cluster").await, "s3://bucket/backup");
+    let served = stored.serve_with(&stored.scratch.path().join("first"), &["--take-over"]).await;
+    served.run("/v1/backups", serde_json::json!({ "to": backup })).await;
+    drop(served);
+
+    stored.restore_to_new_bucket(backup);
+
+    stored.serve(&stored.scratch.path().join("second")).await.assert_whole(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

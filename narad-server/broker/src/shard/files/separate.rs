@@ -12,7 +12,7 @@ use std::{
 
 use narad_backup::TopicRecord;
 use narad_core::{
-    disk::{Disk, DiskExt, OsDisk, if_there},
+    disk::{DiskExt, OsDisk, if_there},
     identity::{Incarnation, PartitionId},
     plugin::Registry,
     runtime::{Runtime, RuntimeOptions},
