@@ -87,6 +87,7 @@ impl Common {
             settings,
             others: Others::default(),
             thread_lender: OnceLock::new(),
+            reports: FirstMessages::default(),
             registry: Arc::clone(&self.registry),
             options: self.options.clone(),
         })
