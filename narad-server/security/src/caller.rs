@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_meta::{Action, Topic, User, UserLimits};
+use narad_meta::{Action, Grant, Topic, User, UserLimits};
 
 use crate::grants::{matches, name_of};
 
@@ -45,6 +45,25 @@ impl Caller {
             Some(hash) => current.tokens.iter().any(|token| *token.hash == **hash),
         };
         is_valid.then(|| Self { user: Some(current), token: self.token.clone() })
+    }
+
+    /// Returns this caller without the rights that `other` lacks.
+    pub(crate) fn limited_to(self, other: &Self) -> Self {
+        let Some(user) = self.user.as_deref().filter(|_| !other.is_root()) else { return self };
+        let mut user = user.clone();
+        user.root = false;
+        if !other.is_admin() {
+            // Of two patterns that share a topic, one matches the other.
+            let common = |grant: &Grant| {
+                let is_common =
+                    |pattern: &&String| self.may(grant.action, pattern) && other.may(grant.action, pattern);
+                let patterns: Vec<String> = grant.patterns.iter().filter(is_common).cloned().collect();
+                (!patterns.is_empty()).then_some(Grant { action: grant.action, patterns })
+            };
+            let users = [&self.user, &other.user].into_iter().flatten();
+            user.grants = users.flat_map(|user| &user.grants).filter_map(common).collect();
+        }
+        Self { user: Some(Arc::new(user)), token: self.token }
     }
 
     /// Returns the user's name; `None` while security is off. Topics that the caller creates belong to this name.
@@ -108,7 +127,7 @@ impl Caller {
 #[cfg(test)]
 mod tests {
     use narad_core::identity::Incarnation;
-    use narad_meta::{Grant, PasswordHash, TopicName, TopicSettings, UserName};
+    use narad_meta::{PasswordHash, TopicName, TopicSettings, UserName};
 
     use super::*;
 
@@ -129,6 +148,26 @@ mod tests {
             Topic::new(TopicName::new(name).unwrap(), Incarnation::new(1), TopicSettings::default(), 0);
         topic.owner = owner.map(Into::into);
         topic
+    }
+
+    #[test]
+    fn a_limited_caller_may_do_what_both_may() {
+        let callers = [
+            caller(&[]),
+            caller(&[(Action::Admin, &[])]),
+            caller(&[(Action::Produce, &["p-*"]), (Action::Consume, &["t"])]),
+            caller(&[(Action::Produce, &["p-1", "t"]), (Action::Consume, &["*"])]),
+        ];
+        for (one, other) in callers.iter().flat_map(|one| callers.iter().map(move |other| (one, other))) {
+            let limited = one.clone().limited_to(other);
+
+            assert_eq!(limited.is_admin(), one.is_admin() && other.is_admin());
+            for action in [Action::Produce, Action::Consume] {
+                for name in ["t", "p-1", "p-2"] {
+                    assert_eq!(limited.may(action, name), one.may(action, name) && other.may(action, name));
+                }
+            }
+        }
     }
 
     #[test]

@@ -31,8 +31,8 @@ impl Login {
         if version(&caller) == 0 {
             return Ok(Some(caller));
         }
-        // It can also give a stored user other grants. Those hold while the record stays the same.
-        let renewed = authenticator.renew(&caller).await?;
-        Ok(renewed.map(|renewed| if version(&renewed) == version(&caller) { caller } else { renewed }))
+        // It can also give a stored user other grants. Those hold while the record stays the same, and never grow.
+        let Some(renewed) = authenticator.renew(&caller).await? else { return Ok(None) };
+        Ok(Some(if version(&renewed) == version(&caller) { caller } else { renewed.limited_to(&caller) }))
     }
 }
