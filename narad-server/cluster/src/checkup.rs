@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use narad_broker::{ShardHost, cluster::Cluster};
-use narad_bucket::check_new_bucket;
 use narad_core::disk::Replica;
+use object_store::{ObjectStoreExt, PutPayload};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
@@ -95,12 +95,12 @@ impl Examiner {
             || self.shared.lease.trouble().is_some()
     }
 
-    /// Makes the check of a start. It writes, because a store can refuse writes and still answer reads.
+    /// Writes an empty object, because a store can refuse writes and still answer reads. Each node keeps to one name.
     async fn try_bucket(&self) -> Result<(), String> {
         let services = &self.shared.services;
-        let check = Box::pin(check_new_bucket(&*services.store, &services.prefix));
-        match timeout(self.timeout(), check).await {
-            Ok(checked) => checked.map_err(|error| error.to_string()),
+        let name = services.prefix.clone().join("check").join("nodes").join(self.shared.name());
+        match timeout(self.timeout(), services.store.put(&name, PutPayload::new())).await {
+            Ok(written) => written.map(drop).map_err(|error| error.to_string()),
             Err(_) => Err("no answer".to_owned()),
         }
     }

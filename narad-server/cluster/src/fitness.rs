@@ -57,8 +57,8 @@ pub(crate) fn unfit(state: &State) -> BTreeMap<&str, Cause<'_>> {
         |node: &str, other: &str| checkups.get(node).is_some_and(|its| its.unreached.contains(other));
     let are_linked = |one: &str, other: &str| !misses(one, other) && !misses(other, one);
     let side = |node: &str| checkups.keys().filter(|other| are_linked(node, other)).count();
-    let able =
-        checkups.iter().filter(|(node, its)| its.reaches_bucket == Some(true) && state.takes_shards(node));
+    let can_take = |node: &str| state.takes_shards(node) || state.is_paused(node);
+    let able = checkups.iter().filter(|(node, its)| its.reaches_bucket == Some(true) && can_take(node));
     let able: Vec<&str> = able.map(|(node, _)| *node).collect();
     if able.is_empty() {
         return BTreeMap::new();
@@ -158,7 +158,10 @@ impl Fitness {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Kept, Phase, Record};
+    use crate::{
+        plan,
+        state::{Kept, Phase, Record},
+    };
 
     const LEASE: Duration = Duration::from_secs(5);
     const SECOND: Duration = Duration::from_secs(1);
@@ -215,6 +218,21 @@ mod tests {
 
             assert_eq!(names(&state), expected, "{words}");
         }
+    }
+
+    #[test]
+    fn a_paused_node_takes_the_shards_that_an_unfit_one_would_have() {
+        let mut state = state("! .");
+        for (node, standing) in [("a", Standing::Unfit), ("b", Standing::Paused)] {
+            let record = &mut state.members.get_mut(node).unwrap().value;
+            (record.phase, record.standing) = (Phase::Joining, standing);
+        }
+        state.shards.value = 3;
+
+        assert_eq!(names(&state), "a");
+        assert_eq!(plan::claims(&state), [(1, "b"), (2, "b")]);
+        assert_eq!(plan::hand_overs(&state, "a"), [(0, Some("b"))]);
+        assert_eq!(plan::next_owner(&state, "a", 0, None), Some("b"));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    fitness::{self, Standing},
+    fitness,
     state::{Phase, State},
 };
 
@@ -50,6 +50,16 @@ impl<'a> Takers<'a> {
         Self::of(state, |name, _| state.takes_shards(name) && !unfit.contains_key(name))
     }
 
+    /// Returns the nodes that may be handed a shard of `node`. Paused ones are better than one that is unfit.
+    fn after(state: &'a State, node: &str) -> Self {
+        let willing = Self::willing(state);
+        if !willing.0.is_empty() || !state.is_unfit(node) {
+            return willing;
+        }
+        let unfit = fitness::unfit(state);
+        Self::of(state, |name, _| state.is_paused(name) && !unfit.contains_key(name))
+    }
+
     /// Gives a shard to the node that an operator has chosen, or else to the lightest.
     fn give(&mut self, state: &State, shard: u32) -> Option<&'a str> {
         let chosen = state.places.get(&shard);
@@ -67,7 +77,9 @@ impl<'a> Takers<'a> {
 pub(crate) fn claims(state: &State) -> Vec<(u32, &str)> {
     let choices = [
         Takers::willing(state),
-        Takers::of(state, |name, phase| phase == Phase::Joining && !state.drains.contains(name)),
+        Takers::of(state, |name, phase| {
+            phase == Phase::Joining && !state.drains.contains(name) && !state.is_unfit(name)
+        }),
         Takers::of(state, |_, phase| phase != Phase::Leaving),
     ];
     let Some(mut takers) = choices.into_iter().find(|takers| !takers.0.is_empty()) else { return Vec::new() };
@@ -78,10 +90,10 @@ pub(crate) fn claims(state: &State) -> Vec<(u32, &str)> {
 /// Returns the shards that `node` should give away now, each with its next owner. A node that stops gives them up even if
 /// there is none.
 pub(crate) fn hand_overs<'a>(state: &'a State, node: &str) -> Vec<(u32, Option<&'a str>)> {
-    let mut takers = Takers::willing(state);
+    let mut takers = Takers::after(state, node);
     let mut own: Vec<u32> = shards_of(state, node).collect();
     let is_leaving = state.members.get(node).is_some_and(|member| member.value.phase == Phase::Leaving);
-    let is_unfit = state.members.get(node).is_some_and(|member| member.value.standing == Standing::Unfit);
+    let is_unfit = state.is_unfit(node);
     if is_leaving || is_unfit || state.drains.contains(node) {
         takers.0.remove(node);
         // Shard 0 goes last: the next owners of the others need the leader. An unfit one is of no use to them.
@@ -137,7 +149,7 @@ pub(crate) fn next_owner<'a>(
     shard: u32,
     wanted: Option<&str>,
 ) -> Option<&'a str> {
-    let mut takers = Takers::willing(state);
+    let mut takers = Takers::after(state, node);
     takers.0.remove(node);
     wanted
         .and_then(|wanted| takers.0.get_key_value(wanted))

@@ -172,6 +172,18 @@ impl State {
             && !self.drains.contains(node)
     }
 
+    /// Returns true if `node` takes shards only when no other can, because it has failed a while ago.
+    pub(crate) fn is_paused(&self, node: &str) -> bool {
+        let is_paused =
+            |record: &Record| record.standing == Standing::Paused && record.phase != Phase::Leaving;
+        self.members.get(node).is_some_and(|member| is_paused(&member.value)) && !self.drains.contains(node)
+    }
+
+    /// Returns true if `node` says that it cannot work.
+    pub(crate) fn is_unfit(&self, node: &str) -> bool {
+        self.members.get(node).is_some_and(|member| member.value.standing == Standing::Unfit)
+    }
+
     /// Returns the members that have made a checkup, each with its outcome.
     pub(crate) fn checkups(&self) -> impl Iterator<Item = (&str, &Checkup)> {
         self.members.iter().filter_map(|(name, member)| Some((&**name, member.value.checkup.as_ref()?)))
