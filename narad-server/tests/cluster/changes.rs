@@ -154,10 +154,13 @@ fn cl_32_a_front_end_with_its_own_logins_decides_about_their_grants() {
         (never_stored.name, never_stored.version) = ("outsider".into(), 0);
         let topic = create(&cluster.session("a"), "t", json!({})).await;
 
-        let refusal = session_of(narrowed).delete_topic(&topic).await.unwrap_err();
+        let refusal = session_of(narrowed.clone()).delete_topic(&topic).await.unwrap_err();
+        let limits = from_value(json!({"max_topics": 1})).unwrap();
+        cluster.session("a").set_limits("ann", limits).await.unwrap();
+        let after_a_change = session_of(narrowed).delete_topic(&topic).await.unwrap_err();
         session_of(never_stored).delete_topic(&topic).await.unwrap();
 
-        assert_eq!(refusal.kind(), ErrorKind::Forbidden);
+        assert_eq!([refusal.kind(), after_a_change.kind()], [ErrorKind::Forbidden; 2]);
     });
 }
 
@@ -332,7 +335,7 @@ fn a_leader_that_is_replaced_in_the_middle_of_a_change_does_not_finish_it() {
 
         let (attached, ()) = tokio::join!(old.attach(&topic, &other, 0), Box::pin(replace));
 
-        assert!(matches!(attached, Err(BrokerError::Away(_))), "{attached:?}");
+        assert!(matches!(attached, Err(BrokerError::InDoubt(_))), "{attached:?}");
         // The node runs one change of routes at a time, so the attach has ended before this creation.
         new.order(Order::Place { shard: 0, node: "a".to_owned() }).await.unwrap();
         until("a leads", async || cluster.owners()[0] == "a").await;

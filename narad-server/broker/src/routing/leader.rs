@@ -4,10 +4,7 @@
 //! may have made other changes meanwhile.
 
 use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -44,7 +41,6 @@ tokio::task_local! {
 pub(super) struct Leading {
     /// Shard 0, as it was served when the change began.
     at: At,
-    may_have_written: AtomicBool,
 }
 
 impl Leading {
@@ -55,23 +51,14 @@ impl Leading {
 
     /// Writes to the metastore, unless this node has ceased to be the leader since the change began.
     pub(super) async fn write(&self, change: Change) -> Result<(u64, Bytes), BrokerError> {
-        self.may_have_written.store(true, SeqCst);
         let Some(_running) = self.at.served.begin_call(false) else { return Err(replaced()) };
         change.run(&self.at).await
     }
-
-    /// Waits until this node ceases to be the leader. Returns what the caller is told then.
-    async fn deposed(&self) -> BrokerError {
-        self.at.served.leaves().await;
-        if self.may_have_written.load(SeqCst) {
-            return BrokerError::InDoubt("the leader was replaced, and may have done it".to_owned());
-        }
-        replaced()
-    }
 }
 
+/// Some changes, such as a purge, begin in other shards. So the metastore cannot tell that nothing has happened.
 fn replaced() -> BrokerError {
-    BrokerError::Away("the leader was replaced; nothing was changed".to_owned())
+    BrokerError::InDoubt("the leader was replaced, and may have done it".to_owned())
 }
 
 impl Shards {
@@ -184,7 +171,7 @@ impl Call for RunChange {
             return Ok(None);
         }
         let sessions = at.shards.sessions.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)?;
-        let leading = Arc::new(Leading { at: at.clone(), may_have_written: false.into() });
+        let leading = Arc::new(Leading { at: at.clone() });
         let (shards, version) = (Arc::clone(&at.shards), at.served.version());
         let change = async move {
             let _running = running;
@@ -194,11 +181,11 @@ impl Call for RunChange {
         };
         tokio::select! {
             biased;
-            answer = run_to_completion(LEADING.scope(Some(Arc::clone(&leading)), change)) => {
+            answer = run_to_completion(LEADING.scope(Some(leading), change)) => {
                 Ok(Some((at.served.version(), answer?)))
             }
             // The shard cannot close before this call ends, and the change may be waiting for its next owner.
-            error = leading.deposed() => Err(error),
+            () = at.served.leaves() => Err(replaced()),
         }
     }
 }
