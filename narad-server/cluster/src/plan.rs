@@ -160,6 +160,7 @@ pub(crate) fn next_owner<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fitness::Standing;
     use crate::{
         fitness::Checkup,
         state::{Kept, Record, Report},

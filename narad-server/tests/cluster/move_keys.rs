@@ -1,11 +1,14 @@
 //! Idempotency keys and the names of single messages move with their partitions.
 
+use std::time::Duration;
+
 use narad_server::broker::{
     BrokerError, Envelope, IdempotencyKey, Message, Once, PartitionId, Session, TopicEdit,
 };
 use serde_json::json;
+use tokio::time::{sleep, timeout};
 
-use crate::sim_cluster::{Point, simulate};
+use crate::sim_cluster::{Outage, Point, simulate};
 use crate::support::{calm, create, message, move_to, partition_at, shard_at, start, stored, until_moved};
 
 async fn send(session: &Session, key: &str, batch: Vec<Message>) -> Result<(), BrokerError> {
@@ -65,6 +68,30 @@ fn cl_06_keys_of_several_pages_and_of_the_last_moment_move_and_survive_a_takeove
         send(&session, "late", one("late")).await.unwrap();
         assert!(matches!(send(&session, "late", one("other")).await, Err(BrokerError::KeyReused(_))));
         assert_eq!(stored(&cluster).await, 1201);
+    });
+}
+
+#[test]
+fn cl_06_a_key_does_not_move_before_the_bucket_has_its_message() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+        let one = || vec![message("one", Some(partition))];
+        let (keys, to) = (cluster.snares.set(Point::Before("move_keys")), shard_at(&cluster, "c"));
+        session.move_partition("t", partition, to).await.unwrap();
+        let keys = keys.await;
+        cluster.nodes["b"].to_bucket.set_outage(Some(Outage::Hangs));
+        timeout(Duration::from_millis(200), send(&session, "key", one())).await.unwrap_err();
+
+        drop(keys);
+        sleep(Duration::from_millis(200)).await;
+        cluster.kill("b");
+        cluster.etcd.expire("b");
+        until_moved(&cluster, "t", partition, to).await;
+        send(&session, "key", one()).await.unwrap();
+
+        assert_eq!(stored(&cluster).await, 1);
     });
 }
 

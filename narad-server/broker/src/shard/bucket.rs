@@ -120,6 +120,11 @@ impl Shard {
         self.bucket.hurry(Duration::ZERO, work).await
     }
 
+    /// Waits until the bucket has the commits that have succeeded.
+    pub(crate) async fn commits_settled(&self) -> Result<(), BrokerError> {
+        self.bucket.commits_settled().await
+    }
+
     /// Returns true if the data directory is kept in a bucket.
     pub(crate) fn has_bucket(&self) -> bool {
         self.patience().is_some()

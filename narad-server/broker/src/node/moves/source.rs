@@ -107,10 +107,14 @@ impl Call for ReadKeys {
     }
 
     async fn run(self, at: &At) -> Result<Travelling, BrokerError> {
-        if !self.is_frozen {
-            at.topic(&self.topic).await?;
+        let topic = (&*self.topic.name, self.topic.id);
+        if self.is_frozen {
+            return at.shard().keys_of(topic, self.partition, self.from).await;
         }
-        at.shard().keys_of((&self.topic.name, self.topic.id), self.partition, self.from).await
+        at.topic(&self.topic).await?;
+        let keys = at.shard().keys_of(topic, self.partition, self.from).await?;
+        // A key whose message this node takes with it in a crash would make the target drop the repeat.
+        at.shard().commits_settled().await.map(|()| keys)
     }
 }
 
