@@ -10,7 +10,7 @@ use crate::Broker;
 pub use crate::{
     routing::{NewRestore, RestoreReport},
     session::{ack_dead_letter, begin_restore, restore_report},
-    shard::is_needed_for,
+    shard::{is_needed_for, separate_from_backup},
 };
 
 /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three

@@ -43,10 +43,16 @@ pub fn restore_topic(
             restore.topic
         ))?;
     }
-    for path in &restore.damaged {
+    let Some(damaged) = restore.damaged else {
+        out.complain(format_args!(
+            "the broker was interrupted at the end, and no longer knows whether the backup had damaged segments"
+        ));
+        return Ok(Outcome::of(false));
+    };
+    for path in &damaged {
         out.complain(format_args!("{path} is damaged in the backup, and is restored as it is"));
     }
-    Ok(Outcome::of(restore.damaged.is_empty()))
+    Ok(Outcome::of(damaged.is_empty()))
 }
 
 /// Waits until a restore has ended.

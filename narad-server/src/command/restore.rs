@@ -15,14 +15,14 @@ use std::{
 
 use narad_broker::{
     BrokerError,
-    backup::{BackupDir, Manifest, Restored, damaged_segments, restore, separate_topic},
+    backup::{BackupDir, Manifest, Restored, damaged_segments, restore},
     check_plugins,
-    internal::is_needed_for,
+    internal::{is_needed_for, separate_from_backup},
     settings::BrokerSettings,
 };
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::{
-    disk::{Disk, OsDisk, parent_of},
+    disk::{Disk, OsDisk, if_there, parent_of},
     identity::Incarnation,
     store::{RESTORING, mark_directory},
     units::count::counted,
@@ -294,7 +294,7 @@ impl OneTopic<'_> {
                 copy_and_check(&backup, &manifest, wants, scratch).map_err(cannot_copy(from, self.data_dir))
             })
         })?;
-        let separated = separate_topic(builder.into_registry(), settings, self.topic).await;
+        let separated = separate_from_backup(builder.into_registry(), settings, self.topic).await;
         let is_plain = separated.map_err(|error| match error {
             BrokerError::NoTopic(name) => {
                 cannot_read(from)(io::Error::other(format!("the backup has no topic {name}")))
@@ -317,6 +317,8 @@ impl OneTopic<'_> {
                     .map_err(io::Error::other)?;
             }
             give_to_owner_of(self.data_dir, &found)?;
+            // A broker that was killed in a restore of this name would take the directory for its own, and remove it.
+            if_there(fs::remove_dir_all(to.with_file_name(format!("{RESTORING}~{}", self.name))))?;
             OsDisk.rename(&found, to)?;
             OsDisk.sync_dir(parent_of(to))
         })

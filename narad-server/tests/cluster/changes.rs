@@ -3,6 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use narad_broker::internal::{NewRestore, begin_restore};
 use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     testkit::{SimDisk, seed},
@@ -140,6 +141,19 @@ fn cl_30_each_change_needs_the_grants_that_the_leader_knows() {
         for (index, outcome) in outcomes.iter().enumerate() {
             assert!(matches!(outcome, Err(BrokerError::Forbidden(_))), "change {index}: {outcome:?}");
         }
+    });
+}
+
+#[test]
+fn cl_30_a_login_that_has_ended_begins_no_restore() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        add_admin(&cluster.session("a"), "ann").await.unwrap();
+        let ann = log_in(&cluster, "c", "ann").await;
+        cluster.session("a").set_password("ann", "another password".into(), None).await.unwrap();
+        let new = NewRestore { from: "sim://backup".to_owned(), topic: "t".to_owned(), new_name: None };
+
+        assert_eq!(begin_restore(&ann, new).await.unwrap_err().kind(), ErrorKind::Forbidden);
     });
 }
 

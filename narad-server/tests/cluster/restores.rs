@@ -70,7 +70,7 @@ async fn begin(cluster: &SimCluster, new_name: Option<&str>) -> Result<String, B
 async fn outcome(cluster: &SimCluster, id: &str) -> Result<(), String> {
     let look = async || restore_report(&cluster.session("b"), id.to_owned()).await.unwrap().outcome;
     until("the restore ends", async || look().await.is_some()).await;
-    look().await.unwrap().map(|damaged| assert_eq!(damaged, [""; 0]))
+    look().await.unwrap().map(|damaged| assert_eq!(damaged.unwrap_or_default(), [""; 0]))
 }
 
 async fn restore(cluster: &SimCluster, new_name: Option<&str>) -> Result<(), String> {
@@ -236,6 +236,8 @@ fn the_next_leader_knows_that_a_restore_has_finished() {
         kill_leader(&mut cluster).await;
 
         outcome(&cluster, &id).await.unwrap();
+        let report = restore_report(&cluster.session("b"), id).await.unwrap();
+        assert_eq!(report.outcome, Some(Ok(None)), "it cannot know of damage");
         assert_is_filled(&cluster.session("c"), "t").await;
     });
 }

@@ -15,16 +15,17 @@ use std::{
 use futures_util::future::BoxFuture;
 use narad_core::store::check_topic_name;
 use narad_meta::TopicName;
-use narad_security::Caller;
+use narad_security::{Caller, internal::Login};
 use parking_lot::Mutex;
 
 use super::job::check_place;
 use crate::{
     BrokerError,
-    routing::{NewRestore, RestoreCall, RestoreReport, Restorer, Served, Shards},
+    routing::{NewRestore, RestoreCall, RestoreReport, Restorer, Served, Shards, TAKEOVER},
     shard::BackedUp,
     tasks::run_to_completion,
     topics::Topics,
+    users::Users,
 };
 
 /// How many reports of earlier restores are kept.
@@ -34,6 +35,7 @@ const KEPT: usize = 20;
 pub(crate) struct Restores {
     shards: Arc<Shards>,
     topics: Arc<Topics>,
+    users: Arc<Users>,
     /// The newest first, each with the tenure of shard 0 in which it began.
     reports: Mutex<VecDeque<(u64, RestoreReport)>>,
     is_closed: AtomicBool,
@@ -41,13 +43,6 @@ pub(crate) struct Restores {
 
 fn id_of(adoption: u32) -> String {
     format!("{adoption:08x}")
-}
-
-/// Returns the caller for `user`, if that is still an admin. The node that has asked may know older users.
-async fn admin(first: &Served, user: Option<Arc<str>>) -> Result<Caller, BrokerError> {
-    let Some(user) = user else { return Ok(Caller::anybody()) };
-    let caller = first.shard.metadata().user(&user).await?.map(|user| Caller::user(Arc::new(user)));
-    caller.filter(Caller::is_admin).ok_or_else(|| BrokerError::forbidden("this needs the grant admin"))
 }
 
 impl Restorer for Restores {
@@ -58,7 +53,7 @@ impl Restorer for Restores {
     ) -> BoxFuture<'static, Result<RestoreReport, BrokerError>> {
         Box::pin(async move {
             match call {
-                RestoreCall::Begin(user, new) => self.begin(first, user, new).await,
+                RestoreCall::Begin(login, new) => self.begin(first, *login, new).await,
                 RestoreCall::Report(id) => self.report(&first, &id).await,
             }
         })
@@ -66,10 +61,19 @@ impl Restorer for Restores {
 }
 
 impl Restores {
-    pub(crate) fn start(shards: Arc<Shards>, topics: Arc<Topics>) -> Arc<Self> {
-        let restores = Arc::new(Self { shards, topics, reports: Mutex::default(), is_closed: false.into() });
+    pub(crate) fn start(shards: Arc<Shards>, topics: Arc<Topics>, users: Arc<Users>) -> Arc<Self> {
+        let restores =
+            Arc::new(Self { shards, topics, users, reports: Mutex::default(), is_closed: false.into() });
         restores.shards.set_restorer(Arc::<Self>::downgrade(&restores));
         restores
+    }
+
+    /// Returns the caller of `login`, if that is still an admin. The node that has asked may know older users.
+    async fn admin(&self, first: &Served, login: Login) -> Result<Caller, BrokerError> {
+        let version = *first.shard.metadata().version().borrow();
+        self.shards.reach(version, TAKEOVER).await?;
+        let caller = login.renew(&self.users.authenticator).await?;
+        caller.filter(Caller::is_admin).ok_or_else(|| BrokerError::forbidden("this needs the grant admin"))
     }
 
     /// Starts a restore.
@@ -79,10 +83,10 @@ impl Restores {
     async fn begin(
         self: &Arc<Self>,
         first: Arc<Served>,
-        user: Option<Arc<str>>,
+        login: Login,
         NewRestore { from, topic, new_name }: NewRestore,
     ) -> Result<RestoreReport, BrokerError> {
-        let caller = admin(&first, user).await?;
+        let caller = self.admin(&first, login).await?;
         check_place(&self.shards, "from", &from)?;
         let (is_copy, name) = (new_name.is_some(), new_name.unwrap_or_else(|| topic.clone()));
         if TopicName::new(&name).is_err() || check_topic_name(&name).is_err() {
@@ -121,7 +125,7 @@ impl Restores {
                 tracing::error!(from, error, "the restore of a topic failed");
             }
             if let Some((_, report)) = restores.reports.lock().front_mut() {
-                report.outcome = Some(outcome);
+                report.outcome = Some(outcome.map(Some));
             }
         });
         Ok(report)
@@ -168,7 +172,7 @@ impl Restores {
             return known.ok_or_else(|| BrokerError::NoRestore(id.to_owned()));
         };
         first.shard.seal().await?;
-        Ok(RestoreReport { id: id.to_owned(), topic: topic.name.to_string(), outcome: Some(Ok(Vec::new())) })
+        Ok(RestoreReport { id: id.to_owned(), topic: topic.name.to_string(), outcome: Some(Ok(None)) })
     }
 
     /// Asks a running restore to stop.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
+use narad_security::internal::Login;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -29,15 +30,16 @@ pub struct RestoreReport {
     pub id: String,
     /// The name that the topic gets.
     pub topic: String,
-    /// `None` while it runs. Then the segments that were damaged in the backup, or why it has failed.
-    pub outcome: Option<Result<Vec<String>, String>>,
+    /// `None` while it runs. Then the segments that were damaged in the backup, or why it has failed. Only the
+    /// process that has finished it knows those segments.
+    pub outcome: Option<Result<Option<Vec<String>>, String>>,
 }
 
 /// What an admin asks of shard 0.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum RestoreCall {
-    /// Begins a restore for this user; `None` while security is off.
-    Begin(Option<Arc<str>>, NewRestore),
+    /// Begins a restore for this caller.
+    Begin(Box<Login>, NewRestore),
     /// Asks for the restore with this id.
     Report(String),
 }

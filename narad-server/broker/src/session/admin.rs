@@ -2,7 +2,7 @@
 
 use narad_core::store::TopicDirectory;
 use narad_meta::{GivenSettings, Topic};
-use narad_security::audit::Change;
+use narad_security::{audit::Change, internal::Login};
 
 use super::Session;
 use crate::{
@@ -85,7 +85,7 @@ pub async fn begin_restore(session: &Session, new: NewRestore) -> Result<Restore
     let change = change.with("from", without_password(&new.from));
     let begin = |session: Session| async move {
         session.check_admin()?;
-        session.parts.shards.restore(RestoreCall::Begin(session.caller.name().cloned(), new)).await
+        session.parts.shards.restore(RestoreCall::Begin(Box::new(Login::of(&session.caller)), new)).await
     };
     session.audited(change, begin).await
 }

@@ -32,7 +32,7 @@ mod topics;
 mod writes;
 
 pub use self::{
-    files::separate::{is_needed_for, separate_topic},
+    files::separate::{is_needed_for, separate_from_backup, separate_topic},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
     repeats::{idempotency::IdempotencyKey, once::Once},

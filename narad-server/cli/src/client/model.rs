@@ -60,9 +60,9 @@ pub(crate) struct Restore {
     /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
-    /// The segments that were damaged in the backup.
-    #[serde(default)]
-    pub(crate) damaged: Vec<String>,
+    /// The segments that were damaged in the backup, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) damaged: Option<Vec<String>>,
 }
 
 /// A topic.

@@ -50,7 +50,8 @@ pub(crate) struct RestoreObject {
     /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    /// The segments that were damaged in the backup, once it is done. They are restored as they are.
+    /// The segments that were damaged in the backup, once it is done. They are restored as they are. Absent if that
+    /// is no longer known.
     #[serde(skip_serializing_if = "Option::is_none")]
     damaged: Option<Vec<String>>,
 }
@@ -59,7 +60,7 @@ impl From<RestoreReport> for RestoreObject {
     fn from(RestoreReport { id, topic, outcome }: RestoreReport) -> Self {
         let (state, error, damaged) = match outcome {
             None => (State::Running, None, None),
-            Some(Ok(damaged)) => (State::Done, None, Some(damaged)),
+            Some(Ok(damaged)) => (State::Done, None, damaged),
             Some(Err(error)) => (State::Failed, Some(error), None),
         };
         Self { id, topic, state, error, damaged }

@@ -1,4 +1,4 @@
-//! Extracts one topic from the files of a backup, so that a broker can adopt it.
+//! Extracts one topic from a data directory, so that a broker can adopt it.
 //!
 //! Some of its messages may still be only in the produce logs. So each shard of the topic is opened alone, with metadata
 //! that know no other topic, until they are in their partitions. Then all partitions move to one directory.
@@ -12,7 +12,7 @@ use std::{
 
 use narad_backup::TopicRecord;
 use narad_core::{
-    disk::{DiskExt, OsDisk, if_there},
+    disk::{Disk, DiskExt, OsDisk, if_there},
     identity::{Incarnation, PartitionId},
     plugin::Registry,
     runtime::{Runtime, RuntimeOptions},
@@ -58,7 +58,28 @@ pub async fn separate_topic(
     settings: BrokerSettings,
     name: &str,
 ) -> Result<bool, BrokerError> {
-    let files = ShardFiles { disk: Arc::new(OsDisk), root: settings.storage.data_dir.clone() };
+    separate_on(Arc::new(OsDisk), registry, settings, name).await
+}
+
+/// Like [`separate_topic`], for files that are all from one instant. Then no message is stored twice.
+///
+/// # Errors
+/// As [`separate_topic`].
+pub async fn separate_from_backup(
+    registry: Registry,
+    settings: BrokerSettings,
+    name: &str,
+) -> Result<bool, BrokerError> {
+    separate_on(Arc::new(Scratch(Arc::new(OsDisk))), registry, settings, name).await
+}
+
+async fn separate_on(
+    disk: Arc<dyn Disk>,
+    registry: Registry,
+    settings: BrokerSettings,
+    name: &str,
+) -> Result<bool, BrokerError> {
+    let files = ShardFiles { disk, root: settings.storage.data_dir.clone() };
     let common = Common::new(registry, settings, |_| ());
     Ok(Box::pin(separate(&files, &common, name)).await?.is_plain)
 }
@@ -80,7 +101,7 @@ pub(super) async fn separate(
 ) -> Result<Separated, BrokerError> {
     let (topic, record) = read(files, name).await?;
     let mut options = RuntimeOptions::default();
-    options.disk = Arc::new(Scratch(Arc::clone(&files.disk)));
+    options.disk = Arc::clone(&files.disk);
     let runtime = Runtime::new(options);
     let mut separated = Separated { id: topic.id, is_plain: true, unserved: None };
     for shard in topic.shards() {
@@ -153,7 +174,9 @@ fn alone_in(shard: u32, topic: &Topic, record: &TopicRecord) -> Topic {
 async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerError> {
     on_files(files, |files| {
         // The commit notes count, whichever run of a machine wrote them: see `Scratch`.
-        if_there(files.disk.remove_file(&files.root.join("ingress/produce/committed-boot")))?;
+        if files.disk.replica().is_some() {
+            if_there(files.disk.remove_file(&files.root.join("ingress/produce/committed-boot")))?;
+        }
         files.remove_all(&files.root.join("meta"))?;
         files.disk.create_dir_all_durable(&files.root.join("meta"))
     })

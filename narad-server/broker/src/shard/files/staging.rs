@@ -19,6 +19,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{
     directories::{delete_files, is_deleted},
+    scratch::Scratch,
     separate::{Separated, is_needed_for, on_files, separate},
 };
 use crate::{
@@ -89,7 +90,8 @@ impl Shard {
         let copied = copied.await.map_err(|_| BrokerError::Stopped)?;
         let damaged = copied.map_err(|error| BrokerError::invalid("from", error.to_string()))?;
 
-        let separated = Box::pin(separate(&files, &self.common, &source.topic)).await;
+        let scratch = ShardFiles { disk: Arc::new(Scratch(Arc::clone(&files.disk))), ..files.clone() };
+        let separated = Box::pin(separate(&scratch, &self.common, &source.topic)).await;
         let Separated { id, is_plain, unserved } = separated.map_err(|error| match error {
             BrokerError::NoTopic(name) => {
                 BrokerError::invalid("from", format!("the backup has no topic {name}"))
