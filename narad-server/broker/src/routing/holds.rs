@@ -144,6 +144,10 @@ impl Call for Hold {
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         let ending = at.ending(self.id);
+        if matches!(self.lock, Lock::NoCopies) {
+            // A fact that is reported between the snapshots of shard 0 and of this shard would be in neither.
+            at.shard().report(None).await?;
+        }
         let guard = at.served.lock(&self.lock).await?;
         require_member(at).await?;
         let holder = at.clone();

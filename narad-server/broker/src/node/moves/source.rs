@@ -186,7 +186,7 @@ impl Freeze {
         at.shard().close_partitions().await?;
         at.shard().check_drained().await?;
         // The target learns from the metadata what the partition has.
-        at.shard().report().await?;
+        at.shard().report(Some(hosted.topic.id)).await?;
         // A node that takes the shard over from now on finds the attempt switching, and ends it.
         at.shard().seal().await?;
         Ok(Frozen { listing: list(at, &self.attempt.topic, self.partition).await?, has_default_group })

@@ -177,10 +177,12 @@ impl Catalog {
 }
 
 impl Shard {
-    /// Gives the leader all facts that it may lack. Call it before a partition leaves the shard.
-    pub(crate) async fn report(&self) -> Result<(), BrokerError> {
+    /// Gives the leader the facts that it may lack: all, or `only` those of one topic. Call it before a partition leaves
+    /// the shard.
+    pub(crate) async fn report(&self, only: Option<Incarnation>) -> Result<(), BrokerError> {
         let catalog = &self.catalog;
-        let facts: Vec<Fact> = catalog.unreported.facts.lock().iter().cloned().collect();
+        let is_meant = |fact: &&Fact| only.is_none_or(|id| fact.id == id);
+        let facts: Vec<Fact> = catalog.unreported.facts.lock().iter().filter(is_meant).cloned().collect();
         if facts.is_empty() {
             return Ok(());
         }
@@ -215,7 +217,7 @@ pub(in crate::shard) fn report_periodically(shard: &Arc<Shard>) {
         tokio::select! {
             biased;
             () = shard.consumes_stopped() => {}
-            reported = shard.report() => if let Err(error) = reported {
+            reported = shard.report(None) => if let Err(error) = reported {
                 tracing::debug!(%error, "the leader has not heard of the first messages of some partitions yet");
             }
         }
