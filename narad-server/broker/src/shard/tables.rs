@@ -14,7 +14,7 @@ use narad_meta::{MetaError, Table, TableChange, Topic, internal};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, oneshot, watch},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -28,6 +28,8 @@ use crate::{BrokerError, tasks::blocking};
 const MAX_BYTES: usize = 64 << 20;
 /// What each table and each key counts beside its text.
 const OVERHEAD: usize = 32;
+/// For how long commits do not ask a leader again that has not said which topics are deleted.
+const SWEEP_RETRY: Duration = Duration::from_secs(30);
 /// How long a close waits for the running commit.
 const CLOSING: Duration = Duration::from_secs(5);
 
@@ -75,6 +77,8 @@ struct Writer {
     bytes: usize,
     /// The version of the metadata at which the tables of deleted topics were last dropped.
     swept_at: Seen,
+    /// When the leader last failed to say which topics are deleted.
+    failed_sweep: Option<Instant>,
 }
 
 fn size((name, scope): &Key, table: &Table) -> usize {
@@ -217,6 +221,9 @@ impl Tables {
     /// Drops the tables of deleted topics, and returns the others. The file keeps them until it is written anew.
     async fn sweep(&self, writer: &mut Writer) -> Result<&Mutex<BTreeMap<Key, Table>>, BrokerError> {
         let all = self.all().await?;
+        if writer.failed_sweep.is_some_and(|at| at.elapsed() < SWEEP_RETRY) {
+            return Ok(all);
+        }
         let (changed, seen) = self.meta.since(writer.swept_at);
         let is_delete = |key: &internal::Key| matches!(key, internal::Key::Deleted(_));
         if changed.is_none_or(|changed| changed.keys().any(is_delete)) {
@@ -227,6 +234,7 @@ impl Tables {
             let is_deleted = |id| deleted.as_ref().is_ok_and(|deleted| deleted.contains(&id));
             all.retain(|(_, scope), _| !scope.topic_id().is_some_and(is_deleted));
             writer.bytes = all.iter().map(|(key, table)| size(key, table)).sum();
+            writer.failed_sweep = deleted.is_err().then(Instant::now);
             writer.swept_at = deleted.map_or(Seen::default(), |_| seen);
         } else {
             writer.swept_at = seen;
