@@ -71,18 +71,10 @@ pub struct View {
     /// The shards that their owner gives away, or has been given and does not serve yet. Not promised.
     #[doc(hidden)]
     pub hand_overs: Vec<u32>,
-    /// True if all members read the parked messages of a produce log. Those of 6e924cd7 do not. Not promised.
+    /// True if no member is of 6e924cd7, which lacks some calls, and reads neither parked messages nor the directory
+    /// `unreported`. Not promised.
     #[doc(hidden)]
-    pub know_parked_messages: bool,
-    /// True if all members run changes as a whole at the leader. Those of 6e924cd7 do not. Not promised.
-    #[doc(hidden)]
-    pub run_changes_at_leader: bool,
-    /// True if all members read the directory `unreported` of a shard. Not promised.
-    #[doc(hidden)]
-    pub know_unreported: bool,
-    /// True if all members answer a consume for all their shards in one call. Not promised.
-    #[doc(hidden)]
-    pub know_looks: bool,
+    pub all_are_new: bool,
 }
 
 impl View {

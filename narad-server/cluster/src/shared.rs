@@ -183,10 +183,7 @@ impl Shared {
             standing,
             checkup,
             local_shards,
-            knows_parked_messages: true,
-            runs_changes_as_leader: true,
-            knows_unreported: true,
-            knows_looks: true,
+            is_after_6e924cd7: true,
         }
     }
 

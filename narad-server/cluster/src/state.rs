@@ -80,14 +80,8 @@ pub(crate) struct Record {
     pub(crate) checkup: Option<Checkup>,
     /// The shards that lie on its disk.
     pub(crate) local_shards: Vec<u32>,
-    /// True if it reads the parked messages of a produce log.
-    pub(crate) knows_parked_messages: bool,
-    /// True if it runs the changes of other nodes as the leader.
-    pub(crate) runs_changes_as_leader: bool,
-    /// True if it reads the directory `unreported` of a shard.
-    pub(crate) knows_unreported: bool,
-    /// True if it answers a consume for all its shards in one call.
-    pub(crate) knows_looks: bool,
+    /// Absent from the record of that release.
+    pub(crate) is_after_6e924cd7: bool,
 }
 
 /// What the last owner of a shard says about it.
@@ -220,10 +214,7 @@ impl State {
         };
         let mut view = View::default();
         view.members = self.members.iter().map(member).collect();
-        view.know_parked_messages = self.members.values().all(|member| member.value.knows_parked_messages);
-        view.run_changes_at_leader = self.members.values().all(|member| member.value.runs_changes_as_leader);
-        view.know_unreported = self.members.values().all(|member| member.value.knows_unreported);
-        view.know_looks = self.members.values().all(|member| member.value.knows_looks);
+        view.all_are_new = self.members.values().all(|member| member.value.is_after_6e924cd7);
         view.local_shards = crate::local::owners(self);
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
@@ -253,9 +244,9 @@ mod tests {
             State::of(Listing { revision: 1, entries }).view(1)
         };
         let old = r#"{"protocols":[1,1],"phase":"ready"}"#;
-        let new = r#"{"protocols":[1,1],"phase":"ready","knows_parked_messages":true}"#;
+        let new = r#"{"protocols":[1,1],"phase":"ready","is_after_6e924cd7":true}"#;
 
-        assert!(!view_of([new, old]).know_parked_messages);
-        assert!(view_of([new, new]).know_parked_messages);
+        assert!(!view_of([new, old]).all_are_new);
+        assert!(view_of([new, new]).all_are_new);
     }
 }

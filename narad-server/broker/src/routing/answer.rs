@@ -80,7 +80,7 @@ impl Shards {
     /// A caller of 6e924cd7 gives a hand-over only 3 s, but waits for as long as its call is not answered.
     async fn until_caller_should_retry(&self, shard: u32) {
         sleep(OPENING).await;
-        if self.view().is_some_and(|view| !view.know_parked_messages && view.hand_overs.contains(&shard)) {
+        if self.view().is_some_and(|view| !view.all_are_new && view.hand_overs.contains(&shard)) {
             sleep(PLANNED / 2).await;
         }
     }

@@ -35,14 +35,9 @@ impl Neighbours {
 }
 
 impl Shards {
-    /// Returns true unless a member is of 6e924cd7, which does not know these calls.
-    pub(super) fn all_know_looks(&self) -> bool {
-        self.view().is_none_or(|view| view.know_looks)
-    }
-
     /// Groups `shards` by their owner, and keeps their order otherwise.
     pub(super) fn by_node(&self, shards: &[u32]) -> Vec<Neighbours> {
-        if !self.all_know_looks() {
+        if self.has_old_nodes() {
             return shards.iter().copied().map(Neighbours::alone).collect();
         }
         let view = self.view();
@@ -59,7 +54,7 @@ impl Shards {
 
     /// Returns those of `shards` that may have messages. Leases none.
     pub(super) async fn look(self: &Arc<Self>, shards: Neighbours, queue: &Queue) -> Vec<u32> {
-        if !self.all_know_looks() || queue.is_repeatable() {
+        if self.has_old_nodes() || queue.is_repeatable() {
             return shards.all();
         }
         let call = Look { queue: queue.clone(), shards: shards.all() };

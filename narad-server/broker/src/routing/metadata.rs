@@ -132,11 +132,11 @@ impl OtherShards for Shards {
     }
 
     fn know_parked_messages(&self) -> bool {
-        self.view().is_none_or(|view| view.know_parked_messages)
+        !self.has_old_nodes()
     }
 
     fn know_unreported(&self) -> bool {
-        self.view().is_some_and(|view| view.know_unreported)
+        self.is_node() && !self.has_old_nodes()
     }
 
     fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {

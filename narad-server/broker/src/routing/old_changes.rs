@@ -14,7 +14,7 @@ use crate::{BrokerError, shard::OtherShards};
 impl Shards {
     /// Returns true if this node must run a change itself. It then has the leader's users and topics.
     pub(crate) async fn changes_beside_old_nodes(self: &Arc<Self>) -> Result<bool, BrokerError> {
-        if self.view().is_none_or(|view| view.run_changes_at_leader) {
+        if !self.has_old_nodes() {
             return Ok(false);
         }
         Arc::clone(self).confirm_metadata().await.map(|()| true)

@@ -190,7 +190,7 @@ impl Job<'_> {
     async fn copy_keys(&self, mut from: Bookmark, is_frozen: bool) -> Result<Bookmark, BrokerError> {
         let Target { shards, number, tenure, .. } = self.target;
         // A source of 6e924cd7 does not know the call.
-        let is_known = shards.view().is_some_and(|view| view.know_parked_messages);
+        let is_known = shards.view().is_some_and(|view| view.all_are_new);
         let mut is_done = !is_known || self.topic.is_forgotten(self.from);
         while !is_done {
             let read = ReadKeys {
