@@ -344,10 +344,14 @@ impl SharedLog {
         at: Position,
         reason: &'static str,
     ) -> Result<Bytes, Error> {
-        match read.map_err(Error::Unavailable)? {
-            Some(content) => Ok(content),
-            None if self.has_successor().await => Err(Error::Replaced),
-            None => Err(Error::Damaged { at, reason }),
+        if let Some(content) = read.map_err(Error::Unavailable)? {
+            return Ok(content);
+        }
+        // Only an answer shows that there is no such owner.
+        match store::read(&*self.store, &self.successor(), self.deadline()).await {
+            Ok(Some(_)) => Err(Error::Replaced),
+            Ok(None) => Err(Error::Damaged { at, reason }),
+            Err(error) => Err(Error::Unavailable(error)),
         }
     }
 
