@@ -29,7 +29,7 @@ impl Coordinator for AmongOldNodes {
         let mut listing = self.etcd.list().await?;
         for entry in &mut listing.entries {
             if entry.key.strip_prefix("member/").is_some_and(|member| member != self.name) {
-                entry.value = entry.value.replace("\"knows_", "\"unknown_");
+                entry.value = entry.value.replace("is_after_6e924cd7", "unknown");
             }
         }
         Ok(listing)
