@@ -30,7 +30,6 @@ use narad_server::{
     config::Config,
     security::Caller,
 };
-use object_store::ObjectStore;
 use tokio::time::sleep;
 
 use self::{
@@ -53,8 +52,6 @@ pub(crate) struct SimCluster {
     pub(crate) network: SimNetwork,
     pub(crate) snares: Snares,
     pub(crate) bucket: SimBucket,
-    /// The nodes that reach the bucket in a way of their own.
-    pub(crate) stores: BTreeMap<&'static str, Arc<dyn ObjectStore>>,
     pub(crate) backups: SimDisk,
     pub(crate) config: Config,
     pub(crate) options: Options,
@@ -98,7 +95,6 @@ impl SimCluster {
             network,
             snares,
             bucket,
-            stores: BTreeMap::new(),
             backups,
             config,
             options,
@@ -141,8 +137,7 @@ impl SimCluster {
         (options.name, options.addr, options.advertise) =
             (name.to_owned(), (self.advertises)(addr), format!("http://{addr}"));
         config.node.id = name.to_owned();
-        let store = self.stores.get(name).cloned().unwrap_or_else(|| Arc::new(self.bucket.clone()));
-        let to_bucket = ToBucket::new(store);
+        let to_bucket = ToBucket::new(Arc::new(self.bucket.clone()));
         let store = Arc::new(to_bucket.clone());
         let coordinator: Arc<dyn Coordinator> = if self.has_old_nodes {
             Arc::new(AmongOldNodes { etcd, name: name.to_owned() })
