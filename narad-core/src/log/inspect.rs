@@ -7,7 +7,10 @@ use std::{ops::ControlFlow, ops::Range, path::Path, sync::Arc};
 
 use bytes::Bytes;
 
-use super::recover::{SegmentFile, Survey, survey};
+use super::{
+    listing::SegmentFile,
+    recover::{Survey, survey},
+};
 use crate::{
     disk::{Disk, File, FileExt, OpenMode},
     error::{Error, Result},

@@ -31,6 +31,7 @@ mod handle;
 mod hot;
 pub mod inspect;
 mod lifecycle;
+mod listing;
 #[cfg(all(test, feature = "shuttle"))]
 mod models;
 mod notify;

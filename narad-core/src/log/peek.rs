@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    recover::{SegmentFile, list_segments},
+    listing::{SegmentFile, list_segments},
     watermark::{self, Stated},
 };
 use crate::{

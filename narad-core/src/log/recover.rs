@@ -11,8 +11,8 @@ use std::{
 };
 
 use super::{
-    files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, passed_over_base, segment_base},
-    tail,
+    files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM},
+    listing::{Listed, SegmentFile, list},
     watermark::{self, Stated},
 };
 use crate::{
@@ -29,15 +29,6 @@ use crate::{
 
 /// Commit times further ahead of the clock than this are ignored.
 const FUTURE_LIMIT_MS: i64 = 3_600_000;
-
-/// A segment file, as its name and its directory entry describe it.
-#[derive(Debug, Clone)]
-pub(super) struct SegmentFile {
-    pub(super) base: Offset,
-    pub(super) path: PathBuf,
-    pub(super) len: u64,
-    pub(super) modified_ms: i64,
-}
 
 /// The active segment, read from end to end.
 #[derive(Debug)]
@@ -160,48 +151,6 @@ impl Survey {
     pub(super) fn high_watermark(&self) -> Offset {
         self.stated.unwrap_or(self.next)
     }
-}
-
-/// The segments of a directory, oldest first.
-pub(super) fn list_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentFile>> {
-    list(disk, dir).map(|listed| listed.segments)
-}
-
-/// What a directory contains.
-#[derive(Debug, Default)]
-struct Listed {
-    /// Oldest first.
-    segments: Vec<SegmentFile>,
-    /// True if there are copies of tails that earlier opens cut off.
-    has_copies: bool,
-    /// The highest first offset of the segments that were set aside. All offsets before it were in use once.
-    set_aside_base: Offset,
-}
-
-/// Lists a directory. Ignores everything that is not the log's own.
-fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
-    let entries = disk.list(dir).map_err(|error| Error::io("list", dir, error))?;
-    let mut listed = Listed::default();
-    for entry in entries {
-        listed.has_copies |= tail::is_copy(&entry.name);
-        let base = passed_over_base(&entry.name).unwrap_or_default();
-        listed.set_aside_base = listed.set_aside_base.max(base);
-        let base = segment_base(&entry.name).filter(|_| entry.kind == FileKind::File);
-        let Some(base) = base else {
-            tracing::debug!(dir = %dir.display(), name = ?entry.name, "not a segment");
-            continue;
-        };
-        let path = dir.join(&entry.name);
-        if base == Offset::MAX {
-            let reason = "a segment cannot begin at the largest offset".to_owned();
-            return Err(Error::Unusable { path, reason });
-        }
-        let metadata = disk.metadata(&path).map_err(|error| Error::io("stat", &path, error))?;
-        let (len, modified_ms) = (metadata.len, metadata.modified_ms);
-        listed.segments.push(SegmentFile { base, path, len, modified_ms });
-    }
-    listed.segments.sort_by_key(|segment| segment.base);
-    Ok(listed)
 }
 
 /// Surveys a partition's directory. Reads only the active segment, and the one before it if the active one is empty. If

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Log, recover::list_segments};
+use super::{Log, listing::list_segments};
 use crate::{
     disk::{File, OpenMode, ThrottledFile},
     error::{Error, Result},

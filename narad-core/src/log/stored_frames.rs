@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use super::recover::list_segments;
+use super::listing::list_segments;
 use crate::{
     disk::{File, FileExt, OpenMode, ThrottledFile},
     error::{Error, Result},

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use super::recover::SegmentFile;
+use super::listing::SegmentFile;
 use crate::{format::Offset, segment::Segment, units::duration};
 
 /// The segments, oldest first; the last one is active if the log has an active one.

@@ -9,8 +9,9 @@ use super::{
     active::Active,
     buffer::Drained,
     files::segment_path,
+    listing::SegmentFile,
     preallocate::Preallocation,
-    recover::{ActiveSurvey, SegmentFile},
+    recover::ActiveSurvey,
     roll::{create_segment, set_aside},
     watermark::WatermarkFile,
 };
