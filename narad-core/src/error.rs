@@ -81,13 +81,31 @@ pub enum Error {
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
 
-    /// The offset lies below the oldest record kept: retention deleted it.
+    /// The offset lies below the oldest record kept: retention or a trim deleted it.
     #[error("offset {offset} has expired; the oldest kept is {oldest}")]
     Expired {
         /// The requested offset.
         offset: Offset,
         /// The oldest offset kept.
         oldest: Offset,
+    },
+
+    /// Compaction has removed the record. Nothing is lost: go on at `next`.
+    #[error("record {offset} was removed by compaction; go on at {next}")]
+    Removed {
+        /// The requested offset.
+        offset: Offset,
+        /// The next offset that may have a record.
+        next: Offset,
+    },
+
+    /// The batch would not have got the expected offset, and was not written. Read what is new, and decide again.
+    #[error("the log continues at offset {next}, and not at {expected}")]
+    Conflict {
+        /// The offset that the caller expected.
+        expected: Offset,
+        /// The offset that the batch would have got.
+        next: Offset,
     },
 
     /// The offset is at or above the high watermark: there is no committed record yet.
@@ -151,10 +169,10 @@ pub enum Error {
         what: &'static str,
     },
 
-    /// Another process has the data directory open. Stop it, or use another directory.
+    /// Another log or store has the directory open, in this process or another. Close that one, or use another directory.
     #[error("{} is in use by {holder}", path.display())]
     Locked {
-        /// The data directory.
+        /// The directory.
         path: PathBuf,
         /// The process that holds it, if known: `process 4711`.
         holder: String,

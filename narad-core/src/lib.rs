@@ -41,6 +41,8 @@ pub mod disk;
 pub mod error;
 pub mod format;
 pub mod identity;
+#[doc(hidden)]
+pub mod internal;
 pub mod plugin;
 pub mod units;
 

@@ -40,6 +40,7 @@ pub fn default_plugins() -> Result<Registry, RegistryError> {
     narad_retention::register(&mut registry)?;
     narad_retention_consumed::register(&mut registry)?;
     narad_retention_size::register(&mut registry)?;
+    narad_compaction::register(&mut registry)?;
     narad_sync_policies::register(&mut registry)?;
     #[cfg(feature = "wake-http")]
     narad_wake_http::register(&mut registry)?;

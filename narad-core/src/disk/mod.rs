@@ -6,6 +6,8 @@
 #[cfg(feature = "engine")]
 mod descriptors;
 mod ext;
+#[cfg(feature = "engine")]
+mod lock;
 mod os;
 #[cfg(feature = "engine")]
 mod read_throttle;
@@ -18,6 +20,8 @@ mod traits;
 #[cfg(feature = "engine")]
 pub(crate) use descriptors::{DescriptorHolder, RetryingDisk};
 pub use ext::{DiskExt, FileExt, if_there, named, parent_of};
+#[cfg(feature = "engine")]
+pub(crate) use lock::lock_dir;
 pub use os::OsDisk;
 #[cfg(feature = "engine")]
 pub(crate) use read_throttle::{ReadThrottle, ThrottledFile};

@@ -18,6 +18,9 @@ pub const MAX_FRAME_BYTES: u32 = 268_435_456;
 /// The codec id in the header that means: the codec's number is stored before the payload.
 pub const EXTENDED_CODEC: u8 = 7;
 
+/// The flag of a sparse frame: it has gaps among its records, and its count is the number of offsets that it covers.
+pub(crate) const SPARSE: u8 = 0b0000_1000;
+
 const CODEC_MASK: u8 = 0b0000_0111;
 const CRC_START: usize = 2;
 const CRC_END: usize = 23;
@@ -69,9 +72,9 @@ pub enum StoredCodec {
 /// A decoded frame header. It is valid only if the CRC matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// Bits 0-2 codec id, 3-7 reserved.
+    /// Bits 0-2 codec id, 3 sparse, 4-7 reserved.
     pub flags: u8,
-    /// Records in the frame, ≥ 1.
+    /// Records in the frame, ≥ 1. A sparse frame also counts those that compaction has removed.
     pub count: u32,
     /// The offset of the first record.
     pub base: Offset,
@@ -169,6 +172,12 @@ impl FrameHeader {
         self.flags == 0
     }
 
+    /// Returns true if the frame has gaps among its records.
+    #[cfg(feature = "engine")]
+    pub(crate) fn is_sparse(&self) -> bool {
+        self.flags & SPARSE != 0
+    }
+
     /// Returns true if a flag is set that this version does not know.
     #[cfg(feature = "engine")]
     pub(crate) fn is_of_newer_format(&self) -> bool {
@@ -182,10 +191,10 @@ impl FrameHeader {
 
     /// Returns the codec according to the flags.
     pub fn codec(&self) -> StoredCodec {
-        if self.flags & !CODEC_MASK != 0 {
+        if self.flags & !(CODEC_MASK | SPARSE) != 0 {
             return StoredCodec::Reserved(self.flags);
         }
-        CodecNumber::new(u32::from(self.flags)).map_or(StoredCodec::Extended, StoredCodec::Plain)
+        CodecNumber::new(u32::from(self.flags & CODEC_MASK)).map_or(StoredCodec::Extended, StoredCodec::Plain)
     }
 
     /// Returns the number of the frame's codec, from the header or from before the payload. `stored` is the beginning

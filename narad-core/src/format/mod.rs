@@ -12,9 +12,12 @@ mod cursor;
 #[cfg(feature = "engine")]
 mod details;
 mod frame;
+#[cfg(feature = "engine")]
+mod gap;
 mod headers;
 #[cfg(feature = "engine")]
 mod headers_json;
+pub(crate) mod name;
 mod offset;
 mod parts;
 mod positions;
@@ -44,5 +47,9 @@ pub use details::DetailsRecord;
 
 #[cfg(feature = "engine")]
 pub(crate) use crc::{crc32c, crc32c_append};
+#[cfg(feature = "engine")]
+pub(crate) use frame::SPARSE;
+#[cfg(feature = "engine")]
+pub(crate) use gap::{Gap, SparseEntries, sparse_entries, write_entry};
 #[cfg(feature = "engine")]
 pub(crate) use record::record_starts;

@@ -29,7 +29,7 @@ pub struct RecordRef<'a> {
 impl<'a> RecordRef<'a> {
     /// Reads one record without its length prefix.
     #[inline]
-    pub(super) fn parse(record: &'a [u8]) -> Result<Self, RecordError> {
+    pub(crate) fn parse(record: &'a [u8]) -> Result<Self, RecordError> {
         let (&version, rest) = record.split_first().ok_or(RecordError::Version)?;
         match version {
             RECORD_VERSION => {}

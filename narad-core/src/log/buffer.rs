@@ -2,8 +2,6 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use smallvec::SmallVec;
-
 use crate::{
     error::{Error, Result},
     format::{Batch, Offset},
@@ -18,9 +16,6 @@ pub(super) const DRAIN_RECORDS: usize = 1000;
 pub(super) const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 /// Appends are refused while this many bytes wait for the disk.
 const LIMIT_BYTES: u64 = 64 << 20;
-
-/// The offsets of each batch of a commit.
-pub(super) type Offsets = SmallVec<[Range<Offset>; 1]>;
 
 /// The buffer, and whether the log accepts records.
 #[derive(Debug)]
@@ -136,12 +131,11 @@ impl Buffer {
         Ok(offsets)
     }
 
-    /// Takes everything out, followed by the batches of a commit, and returns the offsets of each batch.
-    pub(super) fn drain(&mut self, batches: &mut [Batch]) -> Result<(Drained, Offsets)> {
+    /// Takes everything out, followed by the batches of a commit.
+    pub(super) fn drain(&mut self, batches: &mut [Batch]) -> Result<Drained> {
         let count = batches.iter().map(|batch| batch.len() as u64).sum::<u64>();
         let base = self.drained_base();
-        self.next.checked_add(count).ok_or_else(past_the_end)?;
-        let offsets = batches.iter().map(|batch| self.assign(batch.len())).collect::<Result<_>>()?;
+        self.next = self.next.checked_add(count).ok_or_else(past_the_end)?;
         let batch = match batches {
             [only] if self.batch.is_empty() => std::mem::take(only),
             _ => {
@@ -154,7 +148,7 @@ impl Buffer {
             }
         };
         self.since = None;
-        Ok((Drained { base, batch }, offsets))
+        Ok(Drained { base, batch })
     }
 
     /// Puts back records that could not be encoded, in front of those appended since.

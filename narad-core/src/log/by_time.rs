@@ -23,7 +23,7 @@ pub struct OffsetAt {
 }
 
 impl Log {
-    /// Finds the first record that was committed at or after `unix_ms`. Unreadable records are skipped. Reads at most
+    /// Finds the first record that was committed at or after `unix_ms`. Unreadable and removed records are skipped. Reads at most
     /// one segment, and the beginning of a few others.
     ///
     /// Commit times decrease only where a log was opened while its newest record was more than an hour ahead of the
@@ -35,8 +35,8 @@ impl Log {
     pub fn offset_at(&self, unix_ms: i64) -> Result<OffsetAt> {
         loop {
             match self.0.offset_at(unix_ms) {
-                // Retention has deleted a segment that the search was about to read.
-                Err(Error::Expired { .. }) => {}
+                // A segment that the search was about to read was deleted, replaced or cut.
+                Err(Error::Expired { .. } | Error::NotYet { .. }) => {}
                 outcome => return outcome,
             }
         }
@@ -45,7 +45,7 @@ impl Log {
     /// Like [`offset_at`](Self::offset_at), on the runtime's workers.
     pub fn offset_at_async(&self, unix_ms: i64) -> impl Future<Output = Result<OffsetAt>> + Send + use<> {
         let has_sealed = self.0.view.read().segments.len() > 1;
-        let (log, scan) = (self.clone(), has_sealed.then_some(Scan::ByTime(self.0.cache_id)));
+        let (log, scan) = (self.clone(), has_sealed.then_some(Scan::ByTime(self.0.cache_id.get())));
         self.0.runtime.run(Arc::clone(&self.0.group), scan, move || log.offset_at(unix_ms))
     }
 }
@@ -92,13 +92,14 @@ impl Inner {
                 None => high = middle,
             }
         }
-        Ok(likely)
+        // A trim can end inside a segment.
+        Ok(likely.start.max(oldest).min(end)..likely.end.max(oldest).min(end))
     }
 
     /// Returns the commit time of a segment's first record, if it can be read.
-    fn first_commit(&self, segment: &Segment) -> Result<Option<i64>> {
+    fn first_commit(&self, segment: &Arc<Segment>) -> Result<Option<i64>> {
         segment.first_commit(self.read_context(&self.codecs())).map_err(|error| {
-            if self.is_gone(segment.base()) {
+            if self.view.read().position(segment).is_none() {
                 self.gone(segment.base())
             } else {
                 Error::io("read", segment.path(), error)
@@ -149,7 +150,10 @@ impl Inner {
                 At::Lost(resume, _) => resume,
                 At::Frame(frame) => {
                     let (start, end) = (frame.base().max(range.start), frame.end().min(range.end));
-                    let offsets = (start.get()..end.get()).filter_map(Offset::new);
+                    let offsets = frame
+                        .entries()
+                        .map(|(offset, _)| offset)
+                        .filter(|offset| (start..end).contains(offset));
                     let records: Vec<_> = offsets.filter_map(|offset| frame.record(offset).ok()).collect();
                     if !records.is_empty() {
                         return Ok(records);

@@ -12,7 +12,8 @@ use smallvec::SmallVec;
 
 use super::{
     Inner,
-    buffer::{Drained, Gate, Offsets},
+    buffer::{Drained, Gate},
+    claim::Claim,
     commit_observer::CommitObserver,
     group_commit::{Leading, Next, Outcome, QueuedCommit, Turn, callers},
     group_delay::{GroupDelay, TOO_LONG},
@@ -36,10 +37,13 @@ const STAMPED_EARLY: usize = 256;
 
 /// The result of a successful cycle.
 struct Committed {
-    offsets: Offsets,
+    /// One for each member.
+    outcomes: Outcomes,
     /// True if the high watermark moved.
     advanced: bool,
 }
+
+type Outcomes = SmallVec<[Outcome; 1]>;
 
 /// A finished cycle whose members have not received their outcome yet.
 #[derive(Default)]
@@ -89,6 +93,7 @@ impl Inner {
         self: &Arc<Self>,
         mut batch: Batch,
         observer: Option<Arc<dyn CommitObserver>>,
+        claim: Option<Arc<Claim>>,
     ) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
         if batch.len() >= STAMPED_EARLY {
             batch.stamp(self.runtime.clock().unix_ms());
@@ -100,7 +105,10 @@ impl Inner {
             }
             outcome
         });
-        async move { entered?.await.unwrap_or(Err(Error::Closed)) }
+        async move {
+            let _claim = claim;
+            entered?.await.unwrap_or(Err(Error::Closed))
+        }
     }
 
     fn check_commit(&self, batch: &Batch) -> Result<()> {
@@ -160,7 +168,7 @@ impl Inner {
         clock.monotonic()
     }
 
-    /// Runs one cycle. All its members share the outcome, whatever it is. The caller announces a moved high watermark
+    /// Runs one cycle. If it fails, all its members share the error. The caller announces a moved high watermark
     /// after it has given up the lead, because a subscriber may commit in turn.
     fn run_cycle(&self, mut members: Vec<QueuedCommit>, began: Duration) -> Cycle {
         if members.is_empty() {
@@ -179,11 +187,15 @@ impl Inner {
         let outcome =
             cycle.unwrap_or_else(|_| Err(self.poison(Error::Internal { what: "a commit panicked" })));
         match outcome {
-            Ok(Committed { offsets, advanced }) => {
-                for (member, offsets) in members.iter().zip(&offsets) {
-                    member.observer.iter().for_each(|observer| observer.committed(offsets.clone()));
+            Ok(Committed { outcomes, advanced }) => {
+                for (member, outcome) in members.iter().zip(&outcomes) {
+                    match (&member.observer, outcome) {
+                        (Some(observer), Ok(offsets)) => observer.committed(offsets.clone()),
+                        (Some(observer), Err(_)) => observer.failed(),
+                        (None, _) => {}
+                    }
                 }
-                Cycle { outcomes: members.into_iter().zip(offsets.into_iter().map(Ok)).collect(), advanced }
+                Cycle { outcomes: members.into_iter().zip(outcomes).collect(), advanced }
             }
             Err(error) => {
                 members.iter().flat_map(|member| &member.observer).for_each(|observer| observer.failed());
@@ -196,17 +208,18 @@ impl Inner {
     /// Writes and commits everything appended so far, followed by the batches of `members`.
     fn cycle(&self, batches: &mut [Batch], members: &[QueuedCommit]) -> Result<Committed> {
         let mut writer = self.writer.lock();
-        let (drained, offsets) = {
+        let (drained, outcomes) = {
             let mut buffer = self.buffer.lock();
             buffer.check_open()?;
-            buffer.drain(batches)?
+            let outcomes = place(buffer.next(), batches, members);
+            (buffer.drain(batches)?, outcomes)
         };
         if drained.batch.is_empty() && !writer.has_pending() {
             // Nothing was appended: records hidden since the last close stay hidden.
-            return Ok(Committed { offsets, advanced: false });
+            return Ok(Committed { outcomes, advanced: false });
         }
-        for (member, offsets) in members.iter().zip(&offsets) {
-            if let Some(observer) = &member.observer {
+        for (member, outcome) in members.iter().zip(&outcomes) {
+            if let (Some(observer), Ok(offsets)) = (&member.observer, outcome) {
                 observer.begins(offsets.start);
             }
         }
@@ -215,7 +228,7 @@ impl Inner {
         let outcome = match self.make_durable(&mut writer, drained) {
             Ok(()) => {
                 self.advance(&mut writer, end);
-                Ok(Committed { offsets, advanced: true })
+                Ok(Committed { outcomes, advanced: true })
             }
             Err(failure) => Err(self.abandon(&mut writer, failure)),
         };
@@ -260,7 +273,7 @@ impl Inner {
     /// Removes everything that a failed commit left, and returns the error for its callers.
     fn abandon(&self, writer: &mut MutexGuard<'_, Writer>, failure: Failure) -> Error {
         let high_watermark = self.high_watermark();
-        self.runtime.cache().cut_from(self.cache_id, high_watermark);
+        self.runtime.cache().cut_from(self.cache_id.get(), high_watermark);
         let error = match failure {
             Failure::Clean(error) => error,
             Failure::Poison(error) => {
@@ -307,7 +320,21 @@ impl Inner {
         self.writes_to_cache.fetch_sub(1, Ordering::Relaxed);
         let (count, raw) = batch.into_parts();
         if let Ok(frame) = DecodedFrame::new(base, count, raw.into()) {
-            self.runtime.cache().insert(self.cache_id, Arc::new(frame));
+            self.runtime.cache().insert(self.cache_id.get(), Arc::new(frame));
         }
     }
+}
+
+/// Returns the offsets of batches that follow each other from `next` on. Empties a batch that expects another offset.
+fn place(mut next: Offset, batches: &mut [Batch], members: &[QueuedCommit]) -> Outcomes {
+    let place = |(batch, member): (&mut Batch, &QueuedCommit)| {
+        if let Some(expected) = member.expected.filter(|expected| *expected != next) {
+            *batch = Batch::new();
+            return Err(Error::Conflict { expected, next });
+        }
+        let start = next;
+        next = start.saturating_add(batch.len() as u64);
+        Ok(start..next)
+    };
+    batches.iter_mut().zip(members).map(place).collect()
 }

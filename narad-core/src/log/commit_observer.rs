@@ -1,4 +1,4 @@
-//! Reports a batch's offsets to the caller before the log writes the batch.
+//! Lets the caller learn a batch's offsets before the log writes the batch, or insist on them.
 
 use std::{fmt::Debug, ops::Range, sync::Arc};
 
@@ -24,6 +24,11 @@ pub trait CommitObserver: Debug + Send + Sync {
         let _ = offsets;
     }
 
+    /// Returns the offset that the batch must get. Otherwise its commit fails with `Conflict`, and no other does.
+    fn expects(&self) -> Option<Offset> {
+        None
+    }
+
     /// Returns how many callers wait for the batch. A sync policy counts each of them.
     #[doc(hidden)]
     fn callers(&self) -> usize {
@@ -31,7 +36,40 @@ pub trait CommitObserver: Debug + Send + Sync {
     }
 }
 
+/// The observer of [`Log::commit_at`].
+#[derive(Debug)]
+struct Expecting(Offset);
+
+impl CommitObserver for Expecting {
+    fn begins(&self, _: Offset) {}
+
+    fn failed(&self) {}
+
+    fn expects(&self) -> Option<Offset> {
+        Some(self.0)
+    }
+}
+
 impl Log {
+    /// Like [`commit`](Self::commit), but only if the batch gets the offset `expected`. Of callers that expect the same
+    /// offset, at most one succeeds.
+    ///
+    /// # Errors
+    /// `Conflict`, with the offset that the batch would have got. Nothing of it was written, and no other commit fails
+    /// because of it. Otherwise as `commit`.
+    pub fn commit_at(&self, expected: Offset, batch: Batch) -> Result<Range<Offset>> {
+        self.0.commit(batch, Some(Arc::new(Expecting(expected))))
+    }
+
+    /// Like [`commit_at`](Self::commit_at), on the runtime's workers.
+    pub fn commit_at_async(
+        &self,
+        expected: Offset,
+        batch: Batch,
+    ) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
+        self.commit_observed_async(batch, Some(Arc::new(Expecting(expected))))
+    }
+
     /// Like [`commit`](Self::commit). Reports the batch's offsets to `observer` before the write.
     #[doc(hidden)]
     pub fn commit_observed(
@@ -48,6 +86,6 @@ impl Log {
         batch: Batch,
         observer: Option<Arc<dyn CommitObserver>>,
     ) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
-        self.0.commit_async(batch, observer)
+        self.0.commit_async(batch, observer, self.1.clone())
     }
 }

@@ -115,7 +115,7 @@ impl Inner {
             (buffer.is_full(), buffer.since())
         };
         if is_full || since.is_some_and(|since| since + DRAIN_INTERVAL <= now) {
-            let (drained, _) = self.buffer.lock().drain(&mut [])?;
+            let drained = self.buffer.lock().drain(&mut [])?;
             let records = drained.batch.len() as u64;
             let encoded = match self.ensure_segment(writer, drained.base) {
                 Ok(()) => writer.encode(drained, self.write_context(&self.codecs())).map(drop),

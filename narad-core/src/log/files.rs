@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{disk::Disk, format::Offset};
+use crate::{disk::Disk, format::Offset, internal::SegmentName};
 
 /// The high watermark at the last close.
 pub(crate) const HWM: &str = "hwm";
@@ -14,23 +14,33 @@ pub(crate) const HWM: &str = "hwm";
 pub(crate) const CONSUMER_OFFSET: &str = "consumer.offset";
 /// The frontier and what was settled above it.
 pub(crate) const CONSUMER_AHEAD: &str = "consumer.ahead";
+/// The offset below which the log was trimmed.
+pub(super) const START: &str = "start";
+/// How far the log is compacted.
+pub(super) const COMPACTION: &str = "compaction";
 
-const DIGITS: usize = 20;
-const EXTENSION: &str = ".log";
+/// The end of the name of a segment that is still being written. It ends in `.log`, so that a replica treats it as one.
+const UNFINISHED: &str = "tmp.log";
 
 /// The file of the segment that begins at `base`.
 pub(crate) fn segment_path(dir: &Path, base: Offset) -> PathBuf {
-    dir.join(format!("{:0DIGITS$}{EXTENSION}", base.get()))
+    dir.join(SegmentName { base, rewritten: None }.to_string())
 }
 
-/// Returns the first offset of the segment with that name, or `None` for any other name. The name must have exactly
-/// twenty digits, as written.
+/// Returns the first offset of the segment with that name, or `None` for any other name.
 pub(crate) fn segment_base(name: &OsStr) -> Option<Offset> {
-    let digits = name.to_str()?.strip_suffix(EXTENSION)?;
-    if digits.len() != DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    Offset::new(digits.parse().ok()?)
+    SegmentName::parse(name).map(|name| name.base)
+}
+
+/// Returns the name under which the segment at `path` is written, until it is whole.
+pub(super) fn unfinished_path(path: &Path) -> PathBuf {
+    path.with_extension(UNFINISHED)
+}
+
+/// Returns true for a name that [`unfinished_path`] gives.
+pub(super) fn is_unfinished(name: &OsStr) -> bool {
+    let stem = name.to_str().and_then(|name| name.strip_suffix(UNFINISHED));
+    stem.is_some_and(|stem| segment_base(format!("{stem}log").as_ref()).is_some())
 }
 
 /// Part of the names of segments that were set aside because they hold no record of their own.
@@ -43,9 +53,8 @@ pub(super) fn passed_over_name(disk: &dyn Disk, path: &Path) -> PathBuf {
 
 /// Returns the first offset of the segment that was set aside under that name, or `None` for any other name.
 pub(super) fn passed_over_base(name: &OsStr) -> Option<Offset> {
-    let (segment, why) = name.to_str()?.split_at_checked(DIGITS + EXTENSION.len())?;
-    segment_base(OsStr::new(segment))
-        .filter(|_| why.strip_prefix('.').is_some_and(|why| why.starts_with(PASSED_OVER)))
+    let (segment, why) = name.to_str()?.rsplit_once('.')?;
+    segment_base(OsStr::new(segment)).filter(|_| why.starts_with(PASSED_OVER))
 }
 
 /// Returns an unused name next to the segment at `path`. It contains `why` and is not a segment's name.

@@ -62,6 +62,8 @@ pub(super) struct QueuedCommit {
     pub(super) span: Span,
     /// Receives the batch's offsets.
     pub(super) observer: Option<Arc<dyn CommitObserver>>,
+    /// See [`CommitObserver::expects`].
+    pub(super) expected: Option<Offset>,
     callers: usize,
     waiter: Waiter,
 }
@@ -147,7 +149,8 @@ pub(super) enum Turn {
 impl QueuedCommit {
     fn new(batch: Batch, observer: Option<Arc<dyn CommitObserver>>, waiter: Waiter) -> Self {
         let callers = observer.as_ref().map_or(1, |observer| observer.callers());
-        Self { batch, span: Span::current(), observer, callers, waiter }
+        let expected = observer.as_ref().and_then(|observer| observer.expects());
+        Self { batch, span: Span::current(), observer, expected, callers, waiter }
     }
 
     /// Sends the outcome to the waiting caller.

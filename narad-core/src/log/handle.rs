@@ -13,7 +13,9 @@ use event_listener::Event;
 use super::{
     Appended, LogOptions, LogStats, ReadBatch, Subscription, Swept,
     buffer::{Buffer, Gate},
+    claim::Claim,
     codecs::Codecs,
+    compaction::Compaction,
     group_commit::GroupCommit,
     hot::HotSet,
     view::{Times, View},
@@ -21,13 +23,14 @@ use super::{
 };
 use crate::{
     clock::Clock,
+    disk::File,
     error::{Error, Result},
     format::{Batch, Offset, Record},
     identity::LogIdentity,
     metrics::LogMetrics,
     plugin::{Regroup, RetentionPolicy, WakeReason},
     runtime::{Runtime, Scan, TimerEntry},
-    segment::CacheId,
+    segment::CurrentId,
     sync::{
         Mutex, RwLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
@@ -39,15 +42,16 @@ use crate::{
 /// Dropping the last handle does not close the log. Without a [`close`](Self::close), the next open recovers as after a
 /// crash, which loses nothing that was committed.
 ///
-/// A log does no maintenance by itself: [`sweep`](Self::sweep) applies its retention, [`reopen`](Self::reopen) repairs
-/// it after a failed fsync. A [`Store`](crate::store::Store) calls both for all of its logs from time to time.
+/// A log does no maintenance by itself: [`sweep`](Self::sweep) applies its retention, [`compact`](Self::compact) its
+/// compaction, and [`reopen`](Self::reopen) repairs it after a failed fsync. A [`Store`](crate::store::Store) does all
+/// that for its logs from time to time.
 ///
 /// Every call has a blocking form, which runs in the caller's thread. Where it may touch a file, there is also an async
 /// form, which runs on the runtime's workers.
 #[derive(Debug, Clone)]
-pub struct Log(pub(super) Arc<Inner>);
+pub struct Log(pub(super) Arc<Inner>, pub(super) Option<Arc<Claim>>);
 
-/// Lock order: `writer`, then `buffer`, then `view`, then a segment's own. Only `writer`, the produce lock, is held
+/// Lock order: `writer`, then `unlinking`, then `buffer` or `unlink_again`, then `view`, then a segment's own. Only `writer`, the produce lock, is held
 /// across an fsync, and no reader takes it.
 #[derive(Debug)]
 pub(super) struct Inner {
@@ -57,7 +61,7 @@ pub(super) struct Inner {
     pub(super) options: LogOptions,
     pub(super) codecs: RwLock<Arc<Codecs>>,
     pub(super) metrics: Arc<LogMetrics>,
-    pub(super) cache_id: CacheId,
+    pub(super) cache_id: CurrentId,
     /// The pool group that limits how many workers this log can use.
     pub(super) group: Arc<str>,
     /// The offset of the next record at open.
@@ -88,14 +92,17 @@ pub(super) struct Inner {
     pub(super) cycle_since: Mutex<Option<Duration>>,
     /// Only the leader of a commit locks it.
     pub(super) regroup: Mutex<Regroup>,
-    /// Expired segments whose unlink failed.
+    /// Files that have left the view, in the order in which they must be unlinked.
     pub(super) unlink_again: Mutex<Vec<PathBuf>>,
-    /// Held while segments are unlinked by path. Once the log is closed, those paths may belong to another log.
+    /// Held while files are changed by path. Once the log is closed, those paths may belong to another log.
     pub(super) unlinking: Mutex<()>,
     /// True if the directory holds copies of tails that recovery cut off.
     pub(super) has_copies: AtomicBool,
     /// See [`LogStats::lost_at_open`].
     pub(super) lost_at_open: u64,
+    pub(super) compaction: Compaction,
+    /// See [`LogOptions::lock_dir`]. It is the last field so that it is dropped last.
+    pub(super) dir_lock: Mutex<Option<Box<dyn File>>>,
 }
 
 impl Log {
@@ -103,14 +110,17 @@ impl Log {
     /// torn tail; damage in the middle is kept and never served. After an unclean close, all records in valid frames
     /// become visible, durably.
     ///
-    /// Nothing stops a second log, in this process or another, from opening the same directory, and the two would
-    /// overwrite each other. A [`Store`](crate::store::Store) takes a lock to prevent this.
+    /// The log locks the directory until it is closed or dropped. A [`Store`](crate::store::Store) locks its data
+    /// directory instead, so do not open the partitions of an open store this way.
     ///
     /// # Errors
-    /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
-    /// the largest offset, `InvalidArgument` when two codecs have the same number.
+    /// `Locked` while another log has the directory, in this process or another. `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
+    /// the largest offset, `InvalidArgument` when two codecs have the same number, or for `may_truncate` with
+    /// `compaction`.
     pub fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Self> {
-        Inner::open(runtime, dir, options).map(Self)
+        let log = Inner::open(runtime, dir, options)?;
+        let claim = log.options.lock_dir.then(|| Arc::new(Claim(Arc::clone(&log))));
+        Ok(Self(log, claim))
     }
 
     /// Like [`open`](Self::open), on the runtime's workers.
@@ -148,13 +158,14 @@ impl Log {
     /// Like [`commit`](Self::commit), on the runtime's workers. The call itself queues the batch. Dropping the future
     /// before its cycle has started removes the batch; after that, the batch is committed anyway.
     pub fn commit_async(&self, batch: Batch) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
-        self.0.commit_async(batch, None)
+        self.commit_observed_async(batch, None)
     }
 
     /// Reads one record.
     ///
     /// # Errors
-    /// `NotYet` at and above the high watermark, `Expired` below the oldest record kept, `Corrupt` for a damaged or
+    /// `NotYet` at and above the high watermark, `Expired` below the oldest record kept, `Removed` after compaction,
+    /// `Corrupt` for a damaged or
     /// missing record, `UnknownCodec`, `Io`, and `Closed` for every offset once the log is closed.
     pub fn read(&self, offset: Offset) -> Result<Record> {
         self.0.read(offset)
@@ -167,10 +178,11 @@ impl Log {
 
     /// Reads the records from `from` on: at most `max_records`, and no more than `max_bytes` of keys, payloads and
     /// headers, but at least one record if there is any. Each frame is decoded once. Empty at the high watermark.
+    /// Skips what compaction has removed.
     ///
     /// # Errors
     /// `Expired` when `from` lies below the oldest record kept, `Io` when nothing could be read, `Closed`. Unreadable
-    /// records are not an error: they are skipped and reported in the result.
+    /// records are not an error: they are skipped and reported in the result. [`records`](Self::records) fails at them.
     pub fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
         self.0.read_batch(from, max_records, max_bytes)
     }
@@ -189,7 +201,7 @@ impl Log {
     /// Drops the frames whose last record lies in `range` from the cache. Call it after reading records that will not
     /// be read again soon, so that they take no memory and displace no others.
     pub fn uncache(&self, range: std::ops::Range<Offset>) {
-        self.0.runtime.cache().forget_ending_in(self.0.cache_id, range);
+        self.0.runtime.cache().forget_ending_in(self.0.cache_id.get(), range);
     }
 
     /// Returns `known` at once if there is one, or else the result of `read`, which runs on a worker and begins at
@@ -322,7 +334,7 @@ impl Log {
     }
 
     /// Closes every file descriptor of a log that is idle and clean: nothing is appended, unsynced or uncommitted, no
-    /// commit is running, and the log is not poisoned. Returns true if the log now holds none. A read in progress keeps
+    /// commit is running, and the log is not poisoned. Returns true if the log now holds none but its lock. A read in progress keeps
     /// its own. Also frees the memory kept for the next frames. Never waits.
     ///
     /// Nothing else changes. The next write or read opens its file again, so it can fail for lack of a descriptor

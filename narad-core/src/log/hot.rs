@@ -2,7 +2,7 @@
 //!
 //! Opening a file again is cheap. To rebuild an index, a read has to scan the segment from its start.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
 use crate::{format::Offset, segment::Segment, sync::Mutex};
 
@@ -47,10 +47,10 @@ impl HotSet {
         }
     }
 
-    /// Forgets the segments that begin below `oldest`. An unlinked file takes space until it is closed, which happens
+    /// Forgets the segments that begin in `range`. An unlinked file takes space until it is closed, which happens
     /// when its last reader has dropped the segment too.
-    pub(super) fn forget_below(&self, oldest: Offset) {
-        self.0.lock().retain(|(segment, _)| segment.base() >= oldest);
+    pub(super) fn forget(&self, range: Range<Offset>) {
+        self.0.lock().retain(|(segment, _)| !range.contains(&segment.base()));
     }
 
     /// Forgets everything.

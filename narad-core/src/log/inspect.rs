@@ -52,6 +52,11 @@ pub enum Inspected<'a> {
         /// Why.
         reason: UnreadableReason,
     },
+    /// Offsets whose records compaction has removed. Nothing is lost.
+    Removed {
+        /// The offsets.
+        offsets: Range<Offset>,
+    },
     /// Offsets that no frame holds.
     Gap {
         /// The offsets.
@@ -115,6 +120,8 @@ pub type Visit<'v> = dyn FnMut(Inspected<'_>) -> ControlFlow<()> + 'v;
 
 struct Inspection<'a, 'v> {
     context: ReadContext<'a>,
+    /// What lies below this offset was trimmed, and is not reported.
+    start: Offset,
     visit: &'a mut Visit<'v>,
 }
 
@@ -131,7 +138,7 @@ pub fn inspect(
     visit: &mut Visit<'_>,
 ) -> Result<Summary> {
     let context = ReadContext { disk, codecs, log: name };
-    let Survey { sealed, active, oldest, next, stated, committed, .. } =
+    let Survey { sealed, active, oldest, next, stated, committed, start, .. } =
         survey(context, dir, OpenMode::Read, None)?;
     let summary = Summary {
         oldest_offset: oldest,
@@ -143,14 +150,14 @@ pub fn inspect(
         damaged_tail_bytes: active.as_ref().map_or(0, |active| active.damaged_bytes()),
         prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
     };
-    let mut inspection = Inspection { context, visit };
+    let mut inspection = Inspection { context, start, visit };
     let ends = sealed.iter().skip(1).map(|next| next.base);
     let last_end = active.as_ref().map_or(next, |active| active.segment.base);
     for (segment, end) in sealed.iter().zip(ends.chain([last_end])) {
         let file = disk
             .open(&segment.path, OpenMode::Read)
             .map_err(|error| Error::io("open", &segment.path, error))?;
-        let flow = inspection.segment(segment, file.into(), segment.len, Bounds::sealed(end), end)?;
+        let flow = inspection.segment(segment, file.into(), segment.len, segment.bounds(Some(end)), end)?;
         if flow.is_break() {
             return Ok(summary);
         }
@@ -231,17 +238,16 @@ impl Inspection<'_, '_> {
         };
         let codec = header.codec_number(bytes.get(HEADER_LEN..).unwrap_or_default());
         let Some(codec) = codec else { return Ok(ControlFlow::Continue(())) };
-        let mut offset = header.base;
-        while offset < header.end() {
+        for (offset, _) in frame.entries() {
             let after = offset.saturating_add(1);
             let flow = match frame.record(offset) {
                 Ok(record) => self.report(Inspected::Record { record, codec, segment: path }),
+                Err(Unreadable::Removed(next)) => self.report(Inspected::Removed { offsets: offset..next }),
                 Err(why) => self.report(Inspected::Unreadable { offsets: offset..after, reason: why.into() }),
             };
             if flow.is_break() {
                 return Ok(flow);
             }
-            offset = after;
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -254,15 +260,25 @@ impl Inspection<'_, '_> {
         if offsets.is_empty() { ControlFlow::Continue(()) } else { self.report(Inspected::Gap { offsets }) }
     }
 
-    fn report(&mut self, what: Inspected<'_>) -> ControlFlow<()> {
-        (self.visit)(what)
+    fn report(&mut self, mut what: Inspected<'_>) -> ControlFlow<()> {
+        let is_trimmed = match &mut what {
+            Inspected::Record { record, .. } => record.offset < self.start,
+            Inspected::Unreadable { offsets, .. }
+            | Inspected::Removed { offsets }
+            | Inspected::Gap { offsets } => {
+                offsets.start = offsets.start.max(self.start);
+                offsets.is_empty()
+            }
+            _ => false,
+        };
+        if is_trimmed { ControlFlow::Continue(()) } else { (self.visit)(what) }
     }
 }
 
 impl From<Unreadable> for UnreadableReason {
     fn from(why: Unreadable) -> Self {
         match why {
-            Unreadable::Corrupt(_) => Self::Corrupt,
+            Unreadable::Lost(_) | Unreadable::Corrupt(_) | Unreadable::Removed(_) => Self::Corrupt,
             Unreadable::UnknownCodec(number) => Self::UnknownCodec(number),
             Unreadable::MissingResource(..) => Self::Lacking,
         }

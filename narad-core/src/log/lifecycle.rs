@@ -6,25 +6,27 @@ use super::{
     Inner, LogOptions,
     buffer::{Buffer, Gate},
     codecs::Codecs,
+    compaction::{Compaction, stale_marks},
     group_commit::GroupCommit,
     hot::HotSet,
     notify::{announcements, is_silent},
     observe::{Recovering, open_span},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
+    replace::sync_dir,
     tail,
     view::View,
     watermark::WatermarkFile,
     writer::{Failure, Writer},
 };
 use crate::{
-    disk::{Disk, OpenMode},
+    disk::{Disk, OpenMode, lock_dir},
     error::{Error, Result},
     format::Offset,
     plugin::WakeReason,
     runtime::Runtime,
-    segment::ReadContext,
+    segment::{CurrentId, ReadContext},
     sync::{
-        Mutex, RwLock,
+        Mutex, MutexGuard, RwLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
 };
@@ -33,14 +35,24 @@ impl Inner {
     /// Opens the partition in `dir` and recovers from a crash.
     pub(super) fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Arc<Self>> {
         let codecs = Codecs::new(Arc::clone(&options.codec), options.readable.clone(), runtime.metrics())?;
+        let compaction = Compaction::new(&options)?;
         let is_silent = is_silent(&*options.wake);
         let options = options.timed(runtime.metrics());
         let span = open_span(&options.identity);
         let _entered = span.enter();
         let disk = &**runtime.disk();
         ensure_dir(disk, dir)?;
+        let dir_lock = options.lock_dir.then(|| lock_dir(disk, dir)).transpose()?;
         let context = ReadContext { disk, codecs: &codecs.readable, log: &options.identity };
         let mut survey = survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()))?;
+        if survey.has_renamed || options.may_truncate {
+            // The last process may have died before its sync. A power loss must not undo what this one has seen.
+            sync_dir(disk, dir)?;
+        }
+        let mut leftovers = std::mem::take(&mut survey.leftovers);
+        if survey.has_marks {
+            leftovers.extend(stale_marks(disk, dir, survey.next));
+        }
         for _ in 0..survey.invalid_state_files {
             runtime.metrics().error("storage", "state_file");
         }
@@ -81,7 +93,7 @@ impl Inner {
         let log = Arc::new(Self {
             runtime: runtime.clone(),
             dir: dir.to_owned(),
-            cache_id: runtime.cache().new_id(),
+            cache_id: CurrentId::new(runtime.cache()),
             group: Arc::clone(&options.identity.name),
             retention: RwLock::new(Arc::clone(&options.retention)),
             partitions: AtomicU32::new(options.partitions),
@@ -105,11 +117,14 @@ impl Inner {
             pass_queued: AtomicBool::new(false),
             cycle_since: Mutex::new(None),
             regroup: Mutex::default(),
-            unlink_again: Mutex::default(),
+            unlink_again: Mutex::new(leftovers),
             unlinking: Mutex::default(),
             has_copies: AtomicBool::new(has_copies),
             lost_at_open,
+            compaction,
+            dir_lock: Mutex::new(dir_lock),
         });
+        _ = log.unlink_detached();
         if log.retention.read().roll_age().is_some() {
             log.learn_first_write(&mut log.writer.lock());
         }
@@ -153,17 +168,15 @@ impl Inner {
         let mut fresh =
             Writer::new(writer.watermark.clone(), writer.newest_ms, self.options.prepare_segments);
         let recovered = found.next;
-        let (mut view, _) = adopt(found, Offset::ZERO, &mut fresh);
-        // Segments that a sweep detached and could not unlink are still on disk, and must stay out of the view.
-        view.drop_below(self.view.read().oldest());
+        let (view, _) = adopt(found, Offset::ZERO, &mut fresh);
         fresh.succeed(&writer);
         let next = fresh.discard(&**self.runtime.disk(), boundary, recovered.max(boundary))?;
         if recovered < boundary {
             tracing::error!(log = %self.options.identity, %recovered, %boundary, "committed records are missing after a failed fsync");
         }
-        self.runtime.cache().cut_from(self.cache_id, boundary);
+        self.runtime.cache().cut_from(self.cache_id.get(), boundary);
         self.hot.clear();
-        self.change_segments(|before| *before = view);
+        self.change_segments(|before| before.renew_end(view));
         *writer = fresh;
         let mut buffer = self.buffer.lock();
         buffer.discard(next, boundary);
@@ -183,25 +196,31 @@ impl Inner {
 
     /// Drains, syncs, writes the exact boundary and closes every file. The log is closed even if a step fails.
     pub(super) fn close(&self) -> Result<()> {
-        let closed = {
-            let mut writer = self.writer.lock();
-            if matches!(self.buffer.lock().gate(), Gate::Closed) {
-                return Ok(());
-            }
-            let outcome = self.close_files(&mut writer);
-            self.buffer.lock().set_gate(Gate::Closed);
-            writer.active = None;
+        let mut writer = self.writer.lock();
+        if matches!(self.buffer.lock().gate(), Gate::Closed) {
+            return Ok(());
+        }
+        let closed = self.close_files(&mut writer);
+        self.shut(writer);
+        closed
+    }
+
+    /// Closes the log without touching a file.
+    pub(super) fn shut(&self, mut writer: MutexGuard<'_, Writer>) {
+        self.buffer.lock().set_gate(Gate::Closed);
+        writer.active = None;
+        {
             let mut view = self.view.write();
             self.closed.store(true, Ordering::Release);
             view.segments.clear();
-            outcome
-        };
+        }
+        drop(writer);
         self.wait_for_unlink();
+        self.dir_lock.lock().take();
         self.settle_debts();
         self.hot.clear();
-        self.runtime.cache().forget(self.cache_id);
+        self.runtime.cache().forget(self.cache_id.get());
         self.announce(WakeReason::Closed);
-        closed
     }
 
     fn close_files(&self, writer: &mut Writer) -> Result<()> {
@@ -212,7 +231,7 @@ impl Inner {
                 self.cut_unknown_tail(writer);
                 return Ok(());
             }
-            let (drained, _) = buffer.drain(&mut [])?;
+            let drained = buffer.drain(&mut [])?;
             buffer.set_gate(Gate::Closed);
             drained
         };
@@ -276,11 +295,12 @@ fn sync_file(disk: &dyn Disk, path: &Path) -> Result<()> {
 
 /// Passes the result of a survey to the writer and to the readers.
 fn adopt(survey: Survey, boundary: Offset, writer: &mut Writer) -> (View, Offset) {
-    let Survey { sealed, active, oldest, passed_over, next, newest_ms, .. } = survey;
+    let Survey { sealed, active, oldest, passed_over, next, newest_ms, start, .. } = survey;
     writer.passed_over = passed_over;
     let sealed_end = active.as_ref().map_or(next, |active| active.segment.base);
     let mut view = View::recovered(&sealed, sealed_end);
     view.oldest_if_empty = oldest;
+    view.start = start;
     if let Some(active) = active {
         let has_tail = boundary < next || active.tail_bytes() > 0;
         let segment = writer.resume(active, has_tail, newest_ms);

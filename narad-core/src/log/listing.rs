@@ -1,24 +1,44 @@
-//! Lists the files of a partition's directory. Changes nothing.
+//! Lists the files of a partition's directory, and says which segments count. Changes nothing.
 
-use std::path::{Path, PathBuf};
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use super::{
-    files::{passed_over_base, segment_base},
+    files::{COMPACTION, START, is_unfinished, passed_over_base},
     tail,
 };
 use crate::{
     disk::{Disk, FileKind},
     error::{Error, Result},
     format::Offset,
+    internal::{Rewritten, SegmentName},
+    segment::Bounds,
 };
 
 /// A segment file, as its name and its directory entry describe it.
 #[derive(Debug, Clone)]
 pub(super) struct SegmentFile {
     pub(super) base: Offset,
+    pub(super) rewritten: Option<Rewritten>,
     pub(super) path: PathBuf,
     pub(super) len: u64,
     pub(super) modified_ms: i64,
+}
+
+impl SegmentFile {
+    /// Returns the bounds for a walk. `end` is where the next segment begins, if there is one.
+    pub(super) fn bounds(&self, end: Option<Offset>) -> Bounds {
+        match (self.rewritten, end) {
+            (Some(rewritten), _) => {
+                Bounds { is_sparse: true, ..Bounds::sealed(end.unwrap_or(rewritten.end)) }
+            }
+            (None, Some(end)) => Bounds::sealed(end),
+            (None, None) => Bounds::active(Offset::ZERO),
+        }
+    }
 }
 
 /// The segments of a directory, oldest first.
@@ -29,10 +49,14 @@ pub(super) fn list_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentFi
 /// What a directory contains.
 #[derive(Debug, Default)]
 pub(super) struct Listed {
-    /// Oldest first.
+    /// Oldest first, without those that a rewritten one replaces.
     pub(super) segments: Vec<SegmentFile>,
+    /// Segments that are replaced or unfinished.
+    pub(super) leftovers: Vec<PathBuf>,
     /// True if there are copies of tails that earlier opens cut off.
     pub(super) has_copies: bool,
+    pub(super) has_start: bool,
+    pub(super) has_marks: bool,
     /// The highest first offset of the segments that were set aside. All offsets before it were in use once.
     pub(super) set_aside_base: Offset,
 }
@@ -45,20 +69,41 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
         listed.has_copies |= tail::is_copy(&entry.name);
         let base = passed_over_base(&entry.name).unwrap_or_default();
         listed.set_aside_base = listed.set_aside_base.max(base);
-        let base = segment_base(&entry.name).filter(|_| entry.kind == FileKind::File);
-        let Some(base) = base else {
+        let path = dir.join(&entry.name);
+        let is_file = entry.kind == FileKind::File;
+        let Some(SegmentName { base, rewritten }) = SegmentName::parse(&entry.name).filter(|_| is_file)
+        else {
             tracing::debug!(dir = %dir.display(), name = ?entry.name, "not a segment");
+            listed.has_start |= is_file && entry.name == START;
+            listed.has_marks |= is_file && entry.name == COMPACTION;
+            listed.leftovers.extend((is_file && is_unfinished(&entry.name)).then_some(path));
             continue;
         };
-        let path = dir.join(&entry.name);
         if base == Offset::MAX {
             let reason = "a segment cannot begin at the largest offset".to_owned();
             return Err(Error::Unusable { path, reason });
         }
         let metadata = disk.metadata(&path).map_err(|error| Error::io("stat", &path, error))?;
         let (len, modified_ms) = (metadata.len, metadata.modified_ms);
-        listed.segments.push(SegmentFile { base, path, len, modified_ms });
+        listed.segments.push(SegmentFile { base, rewritten, path, len, modified_ms });
     }
+    listed.leftovers.extend(take_replaced(&mut listed.segments));
     listed.segments.sort_by_key(|segment| segment.base);
     Ok(listed)
+}
+
+/// Takes out each segment that begins in the range of a rewritten one with a higher number. A replaced segment replaces
+/// nothing.
+fn take_replaced(segments: &mut Vec<SegmentFile>) -> Vec<PathBuf> {
+    segments.sort_by_key(|segment| Reverse(segment.rewritten.map(|rewritten| rewritten.number)));
+    let mut ranges = BTreeMap::new();
+    let replaced = segments.extract_if(.., |segment| {
+        let is_replaced =
+            ranges.range(..=segment.base).next_back().is_some_and(|(_, end)| segment.base < *end);
+        if !is_replaced && let Some(rewritten) = segment.rewritten {
+            ranges.insert(segment.base, rewritten.end);
+        }
+        is_replaced
+    });
+    replaced.map(|segment| segment.path).collect()
 }

@@ -1,4 +1,4 @@
-//! The log of one partition: recovery, appends, commits, reads, retention and notifications.
+//! The log of one partition: recovery, appends, commits, reads, retention, compaction and notifications.
 //!
 //! Knows nothing of topics, incarnations or consumers.
 //!
@@ -20,11 +20,14 @@ mod active;
 mod appended;
 mod buffer;
 mod by_time;
+mod claim;
 mod codecs;
 mod commit;
 mod commit_observer;
+mod compaction;
 mod drain;
 pub(crate) mod files;
+mod follow;
 mod group_commit;
 mod group_delay;
 mod handle;
@@ -40,14 +43,19 @@ mod options;
 mod peek;
 mod preallocate;
 mod read;
+mod records;
 mod recover;
 mod release;
+mod replace;
 mod results;
 mod retain;
 mod roll;
 mod stored_codecs;
 mod stored_frames;
 mod tail;
+mod trim;
+mod truncate;
+mod unlink;
 mod view;
 mod watermark;
 mod writer;
@@ -57,14 +65,18 @@ pub(crate) use self::retain::{not_held, with_wanted};
 pub use self::{
     by_time::OffsetAt,
     commit_observer::CommitObserver,
+    compaction::Compacted,
+    follow::Follow,
     handle::Log,
     notify::Subscription,
     options::{LogOptions, SEGMENT_BYTES},
     peek::{ClosedStats, peek, peek_segments},
+    records::Records,
     results::{Appended, LogStats, ReadBatch},
     retain::Swept,
 };
 pub(crate) use self::{
+    compaction::{Order, Reach, check_same_policy, is_compaction_due, no_policy},
     files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, segment_base, segment_path},
     stored_codecs::KnownCodecs,
     stored_frames::visit_frames,

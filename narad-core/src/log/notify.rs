@@ -29,7 +29,12 @@ impl Inner {
     pub(super) fn announce(&self, reason: WakeReason) {
         self.announced.notify(usize::MAX);
         if !self.is_silent {
-            self.runtime.announce(&self.options.wake, &self.options.identity, reason);
+            self.runtime.announce_at(
+                &self.options.wake,
+                &self.options.identity,
+                reason,
+                self.high_watermark(),
+            );
         }
     }
 }

@@ -6,8 +6,8 @@ use crate::{
     identity::LogIdentity,
     metrics::Metrics,
     plugin::{
-        BatchedSync, Codec, CodecSet, RetentionDecision, RetentionPolicy, RetentionView, SilentWake,
-        SyncPolicy, WakeNotifier,
+        BatchedSync, Codec, CodecSet, CompactionPolicy, RetentionDecision, RetentionPolicy, RetentionView,
+        SilentWake, SyncPolicy, WakeNotifier,
     },
 };
 
@@ -28,6 +28,14 @@ pub struct LogOptions {
     pub sync: Arc<dyn SyncPolicy>,
     /// Decides which segments may be deleted.
     pub retention: Arc<dyn RetentionPolicy>,
+    /// Decides which records [`Log::compact`](super::Log::compact) removes. `None` by default.
+    pub compaction: Option<Arc<dyn CompactionPolicy>>,
+    /// True to allow [`Log::truncate`](super::Log::truncate), and a trim beyond the end, as a Raft log needs. Such a log
+    /// is never compacted.
+    pub may_truncate: bool,
+    /// True to refuse a second writer, by a lock on the file `LOCK`. That takes one descriptor. Turn it off only if
+    /// something else makes sure that one log at a time has the directory.
+    pub lock_dir: bool,
     /// How many partitions the topic has, for `retention`. 1 for a log without a topic.
     pub partitions: u32,
     /// Called when the log may have records to deliver: after a commit, a call to `wake`, or a close.
@@ -55,6 +63,9 @@ impl LogOptions {
             readable: CodecSet::new(),
             sync: Arc::new(BatchedSync::default()),
             retention: Arc::new(KeepEverything),
+            compaction: None,
+            may_truncate: false,
+            lock_dir: true,
             partitions: 1,
             wake: Arc::new(SilentWake),
             segment_bytes: SEGMENT_BYTES,

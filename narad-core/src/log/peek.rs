@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    listing::{SegmentFile, list_segments},
+    listing::{Listed, SegmentFile, list, list_segments},
+    trim::read_start,
     watermark::{self, Stated},
 };
 use crate::{
@@ -53,14 +54,15 @@ fn holds_records(segment: &SegmentFile) -> bool {
     segment.len >= HEADER_LEN as u64
 }
 
-/// Returns the state of a closed partition. Lists the directory, reads file metadata, and reads eight bytes.
+/// Returns the state of a closed partition. Lists the directory, reads file metadata, and reads a few bytes.
 ///
 /// # Errors
 /// `Io` when the directory cannot be listed (`NotFound` when there is none).
 pub fn peek(runtime: &Runtime, dir: &Path) -> Result<ClosedStats> {
     let disk = &**runtime.disk();
-    let segments = list_segments(disk, dir)?;
-    let oldest = segments.first().map_or(Offset::ZERO, |segment| segment.base);
+    let Listed { segments, has_start, .. } = list(disk, dir)?;
+    let start = if has_start { read_start(disk, dir)?.unwrap_or_default() } else { Offset::ZERO };
+    let oldest = segments.first().map_or(start, |segment| segment.base.max(start));
     let newest = segments.last().map_or(Offset::ZERO, |segment| segment.base);
     let holds_records = segments.iter().any(holds_records);
     let stated = match watermark::read(disk, dir) {
@@ -72,7 +74,7 @@ pub fn peek(runtime: &Runtime, dir: &Path) -> Result<ClosedStats> {
         segments: segments.len(),
         oldest,
         // If there is no record, the boundary is the first offset of the newest segment.
-        high_watermark: stated.or((!holds_records).then_some(newest)),
+        high_watermark: stated.or((!holds_records).then_some(newest.max(start))),
         bytes: segments.iter().map(|segment| segment.len).sum(),
         oldest_segment_ms: segments.first().map(|segment| segment.modified_ms),
         dir: dir.to_owned(),

@@ -7,7 +7,7 @@ use crate::{
     error::{Error, Result},
     format::{Offset, Record},
     runtime::Scan,
-    segment::{DecodedFrame, Found, Joining, READ_CHUNK, ReadContext, ReadWindow, Unreadable},
+    segment::{CacheId, DecodedFrame, Found, Joining, READ_CHUNK, ReadContext, ReadWindow, Unreadable},
     sync::atomic::Ordering,
 };
 
@@ -48,7 +48,7 @@ impl Inner {
         if let Err(error) = self.check_visible(offset) {
             return Some(Err(error));
         }
-        let frame = self.runtime.cache().get(self.cache_id, offset)?;
+        let frame = self.runtime.cache().get(self.cache_id.get(), offset)?;
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         Some(self.record(&frame, offset))
     }
@@ -63,9 +63,9 @@ impl Inner {
 
     /// Returns a window for reading `records` records at `from`. If the record before them is cached, the reader
     /// probably goes on, so small frames are decoded ahead.
-    fn window(&self, from: Offset, records: usize, chunk: usize) -> ReadWindow {
+    pub(super) fn window(&self, from: Offset, records: usize, chunk: usize) -> ReadWindow {
         let before = from.get().checked_sub(1).and_then(Offset::new).filter(|_| records < READ_AHEAD);
-        let goes_on = before.is_some_and(|before| self.runtime.cache().contains(self.cache_id, before));
+        let goes_on = before.is_some_and(|before| self.runtime.cache().contains(self.cache_id.get(), before));
         match if goes_on { READ_AHEAD } else { records } {
             ..=1 => ReadWindow::new(chunk),
             records => ReadWindow::onwards(chunk, Joining { records, below: self.high_watermark() }),
@@ -85,7 +85,7 @@ impl Inner {
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         let mut is_whole = true;
         let gathered = self.gather(from, max_records, max_bytes, |offset| {
-            let frame = self.runtime.cache().get(self.cache_id, offset);
+            let frame = self.runtime.cache().get(self.cache_id.get(), offset);
             is_whole = frame.is_some();
             Ok(frame.map(At::Frame))
         });
@@ -112,7 +112,8 @@ impl Inner {
         {
             let frame = match frame_at(batch.next) {
                 Ok(Some(At::Frame(frame))) => frame,
-                Ok(None) => break,
+                // A truncate has lowered the high watermark.
+                Ok(None) | Err(Error::NotYet { .. }) => break,
                 Ok(Some(At::Lost(resume, error))) => {
                     tracing::debug!(log = %self.options.identity, from = %batch.next, to = %resume, %error, "unreadable");
                     let lost = batch.next..resume.min(end);
@@ -131,7 +132,7 @@ impl Inner {
                 && batch.records.len() < max_records
                 && batch.unreadable.len() < MOST_UNREADABLE
             {
-                let after = batch.next.saturating_add(1);
+                let mut after = batch.next.saturating_add(1);
                 match frame.record(batch.next) {
                     Ok(record) => {
                         let size = record.size();
@@ -141,6 +142,7 @@ impl Inner {
                         bytes += size;
                         batch.records.push(record);
                     }
+                    Err(Unreadable::Removed(next)) => after = next,
                     Err(_) => batch.unreadable.push(batch.next..after),
                 }
                 batch.next = after;
@@ -152,7 +154,8 @@ impl Inner {
     /// Returns the scan that a read at `offset` would have to make or wait for.
     pub(super) fn scan_for(&self, offset: Offset) -> Option<Scan> {
         let (segment, is_active) = self.view.read().find(offset)?;
-        (!is_active && !segment.is_indexed_to(offset)).then(|| Scan::Sealed(self.cache_id, segment.base()))
+        (!is_active && !segment.is_indexed_to(offset))
+            .then(|| Scan::Sealed(self.cache_id.get(), segment.base()))
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -163,7 +166,7 @@ impl Inner {
         if self.is_closed() { Err(Error::Closed) } else { Ok(()) }
     }
 
-    fn check_visible(&self, offset: Offset) -> Result<()> {
+    pub(super) fn check_visible(&self, offset: Offset) -> Result<()> {
         let view = self.view.read();
         if self.is_closed() {
             return Err(Error::Closed);
@@ -179,42 +182,46 @@ impl Inner {
     pub(super) fn frame_at(&self, wanted: Range<Offset>, window: &mut ReadWindow) -> Result<At> {
         let offset = wanted.start;
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
-        if let Some(frame) = self.runtime.cache().get(self.cache_id, offset) {
-            return Ok(At::Frame(frame));
+        loop {
+            let id = self.cache_id.get();
+            if let Some(frame) = self.runtime.cache().get(id, offset) {
+                return Ok(At::Frame(frame));
+            }
+            let found = self.frame_in_file(id, wanted.clone(), window);
+            if let Ok(At::Frame(frame)) = &found {
+                self.runtime.cache().insert_read(id, frame, offset);
+                // A close or a sweep may have dropped this log's frames from the cache before this one was added.
+                self.check_visible(offset)
+                    .inspect_err(|_| self.runtime.cache().cut_below(id, frame.end()))?;
+                return found;
+            }
+            // The file may have gone or changed between the look-up and the read. That is no damage.
+            self.check_visible(offset)?;
+            if self.options.may_truncate {
+                self.wait_for_unlink();
+            }
+            if self.cache_id.get() == id {
+                return found;
+            }
         }
-        let part = self.runtime.cache().miss(self.cache_id, wanted);
+    }
+
+    fn frame_in_file(&self, id: CacheId, wanted: Range<Offset>, window: &mut ReadWindow) -> Result<At> {
+        let offset = wanted.start;
+        let part = self.runtime.cache().miss(id, wanted);
         let found = self.view.read().find(offset);
         let Some((segment, is_active)) = found else { return Err(self.gone(offset)) };
         if !is_active {
             self.hot.touch(&segment, self.runtime.clock().monotonic());
         }
-        let found = segment.read(offset, part, self.read_context(&self.codecs()), window);
-        match found {
-            Ok(Found::Frame(frame)) => {
-                let frame = Arc::new(frame);
-                self.runtime.cache().insert_read(self.cache_id, &frame, offset);
-                // A close or a sweep may have dropped this log's frames from the cache before this one was added.
-                self.check_visible(offset)
-                    .inspect_err(|_| self.runtime.cache().cut_below(self.cache_id, frame.end()))?;
-                Ok(At::Frame(frame))
-            }
-            // Retention or a close removed it between the look-up and the read: the missing data is not damage.
-            _ if self.is_gone(offset) => Err(self.gone(offset)),
+        match segment.read(offset, part, self.read_context(&self.codecs()), window)? {
+            Found::Frame(frame) => Ok(At::Frame(Arc::new(frame))),
             // The records are intact: a reader that skipped them would miss them for good.
-            Ok(Found::Lost(_, why @ Unreadable::MissingResource(..))) => {
-                Err(why.error(offset, segment.path()))
+            Found::Lost(_, why @ Unreadable::MissingResource(..)) => Err(why.error(offset, segment.path())),
+            Found::Lost(range, why) => {
+                Ok(At::Lost(range.end.max(offset.saturating_add(1)), why.error(offset, segment.path())))
             }
-            Ok(Found::Lost(range, why)) => {
-                let resume = range.end.max(offset.saturating_add(1));
-                Ok(At::Lost(resume, why.error(offset, segment.path())))
-            }
-            Err(error) => Err(error),
         }
-    }
-
-    pub(super) fn is_gone(&self, offset: Offset) -> bool {
-        let view = self.view.read();
-        self.is_closed() || offset < view.oldest()
     }
 
     pub(super) fn gone(&self, offset: Offset) -> Error {
@@ -222,8 +229,11 @@ impl Inner {
         if self.is_closed() { Error::Closed } else { Error::Expired { offset, oldest: view.oldest() } }
     }
 
-    fn record(&self, frame: &DecodedFrame, offset: Offset) -> Result<Record> {
+    pub(super) fn record(&self, frame: &DecodedFrame, offset: Offset) -> Result<Record> {
         frame.record(offset).map_err(|why| {
+            if let Unreadable::Removed(next) = why {
+                return Error::Removed { offset, next };
+            }
             let found = self.view.read().find(offset);
             let path = found.map_or_else(|| self.dir.clone(), |(segment, _)| segment.path().to_owned());
             why.error(offset, &path)

@@ -13,6 +13,7 @@ use std::{
 use super::{
     files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM},
     listing::{Listed, SegmentFile, list},
+    trim::read_start,
     watermark::{self, Stated},
 };
 use crate::{
@@ -134,6 +135,13 @@ pub(super) struct Survey {
     /// Empty files with a segment's name between two segments. They must be removed: once retention has deleted the
     /// segments before them, the oldest would look like a segment that was cut short.
     pub(super) overtaken: Vec<PathBuf>,
+    /// The offset below which the log was trimmed.
+    pub(super) start: Offset,
+    /// See [`Listed::leftovers`].
+    pub(super) leftovers: Vec<PathBuf>,
+    /// True if the log was trimmed or compacted. A process may have died before the names of those files were durable.
+    pub(super) has_renamed: bool,
+    pub(super) has_marks: bool,
 }
 
 impl Survey {
@@ -161,7 +169,50 @@ pub(super) fn survey(
     mode: OpenMode,
     read_throttle: Option<&Arc<ReadThrottle>>,
 ) -> Result<Survey> {
-    let Listed { mut segments, has_copies, set_aside_base } = list(context.disk, dir)?;
+    let Listed { segments, leftovers, has_copies, has_start, has_marks, set_aside_base } =
+        list(context.disk, dir)?;
+    let has_renamed = has_start || segments.iter().any(|segment| segment.rewritten.is_some());
+    let start = if has_start { read_start(context.disk, dir)? } else { Some(Offset::ZERO) };
+    if start.is_none() {
+        tracing::warn!(dir = %dir.display(), "the file `start` is damaged; the oldest segment counts");
+    }
+    let floors =
+        Floors { oldest: start.unwrap_or_default(), next: set_aside_base.max(start.unwrap_or_default()) };
+    let found = survey_segments(context, dir, (mode, read_throttle), segments, floors)?;
+    let invalid_state_files = found.invalid_state_files + u64::from(start.is_none());
+    Ok(Survey {
+        invalid_state_files,
+        has_copies,
+        start: floors.oldest,
+        leftovers,
+        has_renamed,
+        has_marks,
+        ..found
+    })
+}
+
+/// The least that the offsets of a log can be, whatever its segments say.
+#[derive(Debug, Clone, Copy)]
+struct Floors {
+    oldest: Offset,
+    next: Offset,
+}
+
+fn survey_segments(
+    context: ReadContext<'_>,
+    dir: &Path,
+    (mode, read_throttle): (OpenMode, Option<&Arc<ReadThrottle>>),
+    mut segments: Vec<SegmentFile>,
+    floors: Floors,
+) -> Result<Survey> {
+    if let Some(rewritten) = segments.last().and_then(|last| last.rewritten) {
+        return Ok(without_active(
+            context.disk,
+            dir,
+            segments,
+            Floors { next: floors.next.max(rewritten.end), ..floors },
+        ));
+    }
     let last = segments.pop();
     // A file too short for a frame is left over from an interrupted roll if it lies between two others. If it is the
     // oldest file, it was truncated: its records are lost, and retention did not delete them.
@@ -169,7 +220,7 @@ pub(super) fn survey(
     let overtaken =
         segments.extract_if(.., |segment| segment.len < HEADER_LEN as u64 && Some(segment.base) != oldest);
     let overtaken = overtaken.map(|segment| segment.path).collect();
-    let Some(last) = last else { return empty(context.disk, dir, set_aside_base) };
+    let Some(last) = last else { return empty(context.disk, dir, floors.next) };
 
     let found = watermark::read(context.disk, dir);
     let committed = found.committed();
@@ -183,7 +234,10 @@ pub(super) fn survey(
         && let Some(before) = segments.last()
     {
         // The newest file holds no frame, so the previous one tells where the records end.
-        let bounds = Bounds::active(committed.max(active.segment.base));
+        let bounds = match before.rewritten {
+            Some(_) => before.bounds(Some(active.segment.base)),
+            None => Bounds::active(committed.max(active.segment.base)),
+        };
         let (before, last_frame) = walk(context, before.clone(), OpenMode::Read, read_throttle, bounds)?;
         before.log_damages();
         damages += before.damages.len() as u64;
@@ -193,11 +247,12 @@ pub(super) fn survey(
         next = if keep_active { next } else { before.place.expected };
         newest_ms = last_frame.map(|newest| last_commit_ms(context, &newest)).transpose()?;
     }
-    if set_aside_base > next {
-        // An earlier open died before it created the next segment.
-        (next, active.is_damaged) = (set_aside_base, true);
+    if floors.next > next {
+        // An earlier open or a trim died before it created the next segment.
+        (next, active.is_damaged) = (floors.next, true);
     }
-    let oldest = segments.first().map_or(active.segment.base, |segment| segment.base).min(next);
+    let oldest =
+        segments.first().map_or(active.segment.base, |segment| segment.base).max(floors.oldest).min(next);
     let stated = found.boundary(oldest, next);
     if committed > next {
         damages = damages.max(1);
@@ -225,9 +280,18 @@ pub(super) fn survey(
         committed,
         invalid_state_files,
         damages,
-        has_copies,
         overtaken,
+        ..Survey::default()
     })
+}
+
+/// Surveys a log whose newest segment is a rewritten one. That takes no frames: the segments after it are lost.
+fn without_active(disk: &dyn Disk, dir: &Path, sealed: Vec<SegmentFile>, floors: Floors) -> Survey {
+    let next = floors.next;
+    tracing::error!(dir = %dir.display(), %next, "the newest segment is missing");
+    let oldest = sealed.first().map_or(next, |segment| segment.base).max(floors.oldest);
+    let committed = watermark::read(disk, dir).committed();
+    Survey { sealed, oldest, next, committed, damages: 1, ..Survey::default() }
 }
 
 /// The last valid frame of a segment.
@@ -332,10 +396,10 @@ fn is_cut_short(file: &dyn File, place: Place, len: u64, committed: Offset) -> i
     Ok(complete.crc_with(&stored) != header.crc)
 }
 
-/// Surveys a directory without a segment: its offsets continue from its state files, and from the name of a segment
-/// that was set aside. There is no other source, so an unreadable state file fails the open. If offsets started over,
+/// Surveys a directory without a segment: its offsets continue from its state files, and from `floor`.
+/// There is no other source, so an unreadable state file fails the open. If offsets started over,
 /// consumers would treat new records as settled.
-fn empty(disk: &dyn Disk, dir: &Path, set_aside_base: Offset) -> Result<Survey> {
+fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
     let mut invalid_state_files = 0;
     let mut said = |name: &str, limit: usize, says: fn(&[u8]) -> Option<Option<Offset>>| {
         let path = dir.join(name);
@@ -354,7 +418,7 @@ fn empty(disk: &dyn Disk, dir: &Path, set_aside_base: Offset) -> Result<Survey> 
         slots.newest().map(|(_, record)| record.acked.last().copied().or(record.frontier))
     })?;
     let settled = [frontier, ahead].into_iter().flatten().map(|offset| offset.saturating_add(1));
-    let next = settled.chain(watermark).max().unwrap_or_default().max(set_aside_base);
+    let next = settled.chain(watermark).max().unwrap_or_default().max(floor);
     if next > Offset::ZERO {
         tracing::warn!(dir = %dir.display(), %next, "no segment is left; offsets go on from what the state files imply");
     }

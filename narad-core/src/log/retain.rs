@@ -4,7 +4,6 @@ use std::{
     borrow::Cow,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
-    path::Path,
 };
 
 use super::{
@@ -12,8 +11,7 @@ use super::{
     view::{Entry, Times},
 };
 use crate::{
-    disk::Doomed,
-    error::{Error, Result},
+    error::Result,
     format::Offset,
     plugin::{RetentionDecision, RetentionView, SegmentInfo},
     sync::atomic::Ordering,
@@ -47,8 +45,10 @@ impl Log {
         hold: Hold<'_>,
     ) -> Result<Swept> {
         self.0.hot.trim(self.0.runtime.clock().monotonic());
+        // A crash may have ended a trim early.
+        self.0.detach_trimmed();
         let swept = self.0.detach_expired(frontier, wanted, hold);
-        self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
+        _ = self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
         swept
     }
 }
@@ -95,34 +95,45 @@ impl Inner {
         // Whatever the policy says, only visible records can expire.
         let visible = infos.iter().take_while(|info| info.end <= high_watermark).count();
         let expired = not_held(infos.get(..decision.expire.min(visible)).unwrap_or_default(), hold);
+        self.expire(expired, decision.reason)
+    }
+
+    /// Detaches the oldest segments, which may include the active one.
+    pub(super) fn expire(&self, expired: &[SegmentInfo], reason: &'static str) -> Result<Swept> {
         let Some((last, before)) = expired.split_last() else { return Ok(Swept::default()) };
         // The successor of the last segment must exist before that segment is deleted, so that offsets never start
         // over. If it cannot be created, for example on a full disk, the other segments are deleted anyway.
         let successor_exists = if last.sealed { self.ensure_active(last) } else { self.seal_expired(last) };
         let expired = if matches!(successor_exists, Ok(true)) { expired } else { before };
-        let swept = self.detach(expired, decision.reason);
+        let swept = self.detach(expired, reason);
         successor_exists.map(|_| swept)
     }
 
     /// Removes expired segments from the view; they are unlinked later.
     fn detach(&self, expired: &[SegmentInfo], reason: &'static str) -> Swept {
-        let (Some(first), Some(last)) = (expired.first(), expired.last()) else { return Swept::default() };
-        let gone = self.detach_below(last.end);
+        let Some(last) = expired.last() else { return Swept::default() };
+        // The queue is locked first, so that it has the segments in their order.
+        let mut waiting = self.unlink_again.lock();
+        // A pass may have joined an expired segment with a later one meanwhile. That one stays.
+        let gone = self.change_segments(|view| view.take_below(last.end));
+        waiting.extend(gone.iter().map(|entry| entry.segment.path().to_owned()));
+        drop(waiting);
+        let (Some(first), Some(last)) = (gone.first(), gone.last()) else { return Swept::default() };
+        let end = last.segment.end();
         let swept = Swept {
             segments: gone.len(),
             bytes: gone.iter().map(|entry| entry.segment.len()).sum(),
-            records: last.end.since(first.start),
+            records: end.since(first.segment.base()),
         };
-        self.hot.forget_below(last.end);
-        self.runtime.cache().cut_below(self.cache_id, last.end);
+        self.hot.forget(Offset::ZERO..end);
+        self.runtime.cache().cut_below(self.cache_id.get(), end);
         self.runtime.metrics().deleted(&self.metrics, reason, swept.bytes, swept.records);
-        self.unlink_again.lock().extend(gone.iter().map(|entry| entry.segment.path().to_owned()));
         swept
     }
 
     /// Returns the segments as a policy sees them. The active one comes last, and only if everything in it is
     /// committed.
-    fn segment_infos(&self) -> Vec<SegmentInfo> {
+    pub(super) fn segment_infos(&self) -> Vec<SegmentInfo> {
         // Takes the writer's lock briefly, before the view's: a sweep never delays a commit.
         let active_times = self.writer.try_lock().and_then(|writer| {
             let active = writer.active.as_ref().filter(|_| !writer.has_uncommitted())?;
@@ -180,15 +191,14 @@ impl Inner {
             let Times::File(modified) = entry.times else { continue };
             let (Some(first), Some(last)) = (first_of(index), first_of(index + 1)) else { continue };
             let (first, last) = (first.unwrap_or(modified), last.unwrap_or(modified));
-            learned.push((entry.segment.base(), Times::Known { first: first.min(last), last }));
+            learned.push((&entry.segment, Times::Known { first: first.min(last), last }));
         }
         if learned.is_empty() {
             return;
         }
         let mut view = self.view.write();
-        for (base, times) in learned {
-            let index = view.segments.binary_search_by_key(&base, |entry| entry.segment.base());
-            if let Some(same) = index.ok().and_then(|index| view.segments.get_mut(index)) {
+        for (segment, times) in learned {
+            if let Some(same) = view.position(segment).and_then(|index| view.segments.get_mut(index)) {
                 same.times = times;
             }
         }
@@ -218,55 +228,5 @@ impl Inner {
             self.roll(&mut writer, self.start)?;
         }
         Ok(true)
-    }
-
-    fn detach_below(&self, end: Offset) -> Vec<Entry> {
-        self.change_segments(|view| {
-            let keep = view.segments.partition_point(|entry| entry.segment.base() < end);
-            let keep = if view.has_active { keep.min(view.segments.len().saturating_sub(1)) } else { keep };
-            view.segments.drain(..keep).collect()
-        })
-    }
-
-    /// Unlinks detached segments, oldest first, each one durably before the next, so that no failure or crash leaves a
-    /// hole in the directory. A failed unlink is counted and retried by the next sweep. Stops when the log is closed,
-    /// because another log may then use the directory, with segments of the same names. The next open finds the
-    /// segments that are left.
-    fn unlink_detached(&self) {
-        let _unlinking = self.unlinking.lock();
-        let mut paths = std::mem::take(&mut *self.unlink_again.lock()).into_iter();
-        while let Some(path) = paths.next() {
-            if self.is_closed() {
-                return;
-            }
-            if let Err(error) = self.unlink(&path) {
-                tracing::warn!(path = %path.display(), %error, "an expired segment could not be unlinked; trying again");
-                self.runtime.metrics().error("storage", "retention_unlink");
-                let mut waiting = self.unlink_again.lock();
-                let newer = std::mem::take(&mut *waiting);
-                waiting.extend(std::iter::once(path).chain(paths).chain(newer));
-                return;
-            }
-        }
-    }
-
-    /// Durably unlinks a segment and then frees its space. If the space were freed first, a power loss could bring the
-    /// name back.
-    fn unlink(&self, path: &Path) -> Result<()> {
-        let disk = self.runtime.disk();
-        let doomed = Doomed::open(&**disk, path);
-        match disk.remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Error::io("unlink", path, error));
-            }
-            _ => disk.sync_dir(&self.dir).map_err(|error| Error::io("fsync", &self.dir, error))?,
-        }
-        self.runtime.reclaimer().reclaim(doomed);
-        Ok(())
-    }
-
-    /// Waits for an unlink in progress. After a close, no further one starts.
-    pub(super) fn wait_for_unlink(&self) {
-        drop(self.unlinking.lock());
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -11,15 +11,15 @@ use super::{Log, listing::list_segments};
 use crate::{
     disk::{File, OpenMode, ThrottledFile},
     error::{Error, Result},
-    format::{CodecNumber, Offset},
+    format::CodecNumber,
     runtime::Runtime,
-    segment::{Bounds, stored_codecs},
+    segment::stored_codecs,
 };
 
 /// The codecs found in a partition's sealed segments, so that each segment is read only once. The key is the segment's
-/// first offset; the value holds the length of the file at that time.
+/// path; the value holds the length of the file at that time.
 #[derive(Debug, Default)]
-pub(crate) struct KnownCodecs(BTreeMap<Offset, (u64, BTreeSet<CodecNumber>)>);
+pub(crate) struct KnownCodecs(BTreeMap<PathBuf, (u64, BTreeSet<CodecNumber>)>);
 
 impl KnownCodecs {
     /// Returns the codecs of all frames in the partition's directory; `None` if one of them is of a newer format.
@@ -27,10 +27,10 @@ impl KnownCodecs {
         let disk = &**runtime.disk();
         let segments = list_segments(disk, dir)?;
         let mut all = BTreeSet::new();
-        self.0.retain(|base, _| segments.iter().any(|segment| segment.base == *base));
+        self.0.retain(|path, _| segments.iter().any(|segment| segment.path == *path));
         let ends = segments.iter().skip(1).map(|next| Some(next.base)).chain([None]);
         for (segment, end) in segments.iter().zip(ends) {
-            if let Some((len, codecs)) = self.0.get(&segment.base)
+            if let Some((len, codecs)) = self.0.get(&segment.path)
                 && *len == segment.len
             {
                 all.extend(codecs);
@@ -38,11 +38,11 @@ impl KnownCodecs {
             }
             let file: Arc<dyn File> = match disk.open(&segment.path, OpenMode::Read) {
                 Ok(file) => Arc::new(ThrottledFile::new(file.into(), Arc::clone(runtime.read_throttle()))),
-                // Retention has just deleted it.
+                // Retention has just deleted it, or a pass has rewritten it with the present codec.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(Error::io("open", &segment.path, error)),
             };
-            let bounds = end.map_or(Bounds::active(Offset::ZERO), Bounds::sealed);
+            let bounds = segment.bounds(end);
             let read = |error| Error::io("read", &segment.path, error);
             let len = segment.len.min(file.len().map_err(read)?);
             let Some(codecs) = stored_codecs(&file, len, segment.base, bounds).map_err(read)? else {
@@ -51,7 +51,7 @@ impl KnownCodecs {
             all.extend(&codecs);
             // The last segment may get more frames.
             if end.is_some() {
-                self.0.insert(segment.base, (segment.len, codecs));
+                self.0.insert(segment.path.clone(), (segment.len, codecs));
             }
         }
         Ok(Some(all))

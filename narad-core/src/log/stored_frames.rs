@@ -6,9 +6,9 @@ use super::listing::list_segments;
 use crate::{
     disk::{File, FileExt, OpenMode, ThrottledFile},
     error::{Error, Result},
-    format::{FrameHeader, HEADER_LEN, Offset},
+    format::{FrameHeader, HEADER_LEN},
     runtime::Runtime,
-    segment::{Bounds, Place, Step, Walk},
+    segment::{Place, Step, Walk},
 };
 
 /// How many of the newest segments are read to their end. The newest one may have no frame yet.
@@ -33,7 +33,7 @@ pub(crate) fn visit_frames(
         };
         let read = |error| Error::io("read", &segment.path, error);
         let next = segments.get(index + 1);
-        let bounds = next.map_or(Bounds::active(Offset::ZERO), |next| Bounds::sealed(next.base));
+        let bounds = segment.bounds(next.map(|next| next.base));
         let len = segment.len.min(file.len().map_err(read)?);
         let mut walk = Walk::new(Arc::clone(&file), len, Place { pos: 0, expected: segment.base }, bounds);
         loop {

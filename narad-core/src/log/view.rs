@@ -12,6 +12,8 @@ pub(super) struct View {
     pub(super) has_active: bool,
     /// The first offset kept if there is no segment.
     pub(super) oldest_if_empty: Offset,
+    /// The offset below which the log was trimmed. It can lie inside a segment.
+    pub(super) start: Offset,
 }
 
 /// A segment, and when it was written.
@@ -58,7 +60,7 @@ impl View {
             times: Times::File(file.modified_ms),
             ahead_since: None,
         });
-        Self { segments: entries.collect(), has_active: false, oldest_if_empty: end }
+        Self { segments: entries.collect(), oldest_if_empty: end, ..Self::default() }
     }
 
     /// Seals the active segment, if there is one, and adds its successor.
@@ -90,16 +92,33 @@ impl View {
 
     /// The oldest offset kept.
     pub(super) fn oldest(&self) -> Offset {
-        self.segments.front().map_or(self.oldest_if_empty, |entry| entry.segment.base())
+        self.segments.front().map_or(self.oldest_if_empty, |entry| entry.segment.base()).max(self.start)
     }
 
-    /// Removes the segments that begin below `oldest`, except the active one.
-    pub(super) fn drop_below(&mut self, oldest: Offset) {
-        let gone = self.segments.partition_point(|entry| entry.segment.base() < oldest);
-        let kept_active =
-            if self.has_active { self.segments.len().saturating_sub(1) } else { self.segments.len() };
-        self.segments.drain(..gone.min(kept_active));
-        self.oldest_if_empty = self.oldest_if_empty.max(oldest);
+    /// Takes the newest segments from a new survey. The sealed ones stay as they are: the directory may also have those
+    /// that wait to be unlinked.
+    pub(super) fn renew_end(&mut self, found: Self) {
+        let from = self.active().into_iter().chain(found.active()).map(|active| active.base()).min();
+        let is_new = |entry: &Entry| from.is_some_and(|from| entry.segment.base() >= from);
+        self.segments.retain(|entry| !is_new(entry));
+        self.segments.extend(found.segments.into_iter().filter(is_new));
+        self.has_active = found.has_active;
+    }
+
+    /// Takes out the sealed segments that end at or below `end`.
+    pub(super) fn take_below(&mut self, end: Offset) -> Vec<Entry> {
+        let count = self.sealed().take_while(|entry| entry.segment.end() <= end).count();
+        self.segments.drain(..count).collect()
+    }
+
+    pub(super) fn sealed(&self) -> impl Iterator<Item = &Entry> {
+        self.segments.iter().take(self.segments.len().saturating_sub(self.has_active.into()))
+    }
+
+    /// Returns the index of `segment`, unless it was deleted or replaced.
+    pub(super) fn position(&self, segment: &Arc<Segment>) -> Option<usize> {
+        let index = self.segments.partition_point(|entry| entry.segment.base() < segment.base());
+        self.segments.get(index).filter(|entry| Arc::ptr_eq(&entry.segment, segment)).map(|_| index)
     }
 
     /// Returns the segment that contains `offset`, and true if it is the active one.

@@ -48,6 +48,26 @@ pub(super) struct WriteContext<'a> {
     pub(super) now_ms: i64,
 }
 
+impl WriteContext<'_> {
+    /// Appends one frame to `out`, for records that were in one before.
+    pub(super) fn encode(
+        &self,
+        base: Offset,
+        count: u32,
+        raw: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<FrameHeader> {
+        encode_frame(self.codec, self.log, base, count, raw, out).map_err(|error| match error {
+            EncodeError::Failed(error) => error,
+            EncodeError::TooLarge => too_large(raw),
+        })
+    }
+}
+
+fn too_large(raw: &[u8]) -> Error {
+    Error::RecordTooLarge { bytes: raw.len() as u64 + HEADER_LEN as u64, limit: MAX_FRAME_BYTES.into() }
+}
+
 /// Writes frames to the active segment, and tracks which of them are synced and committed.
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -108,7 +128,7 @@ impl Writer {
         has_tail: bool,
         newest_ms: Option<i64>,
     ) -> Arc<Segment> {
-        let SegmentFile { base, path, modified_ms, len } = survey.segment;
+        let SegmentFile { base, path, modified_ms, len, .. } = survey.segment;
         let file = Arc::clone(&survey.file);
         let is_empty = survey.place.pos == 0;
         let segment = Segment::active(base, path.clone(), survey.file, survey.index, survey.place.pos);
@@ -171,10 +191,7 @@ impl Writer {
                 }
                 Ok(())
             }
-            Err(EncodeError::TooLarge) => {
-                let limit = u64::from(MAX_FRAME_BYTES);
-                Err(Error::RecordTooLarge { bytes: raw.len() as u64 + HEADER_LEN as u64, limit })
-            }
+            Err(EncodeError::TooLarge) => Err(too_large(raw)),
         }
     }
 

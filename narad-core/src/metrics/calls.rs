@@ -14,7 +14,7 @@ use crate::clock::Clock;
 /// The calls of one operation of one plugin, in all logs.
 #[derive(Debug)]
 pub struct PluginCalls {
-    /// `codec`, `retention`, `sync` or `wake`.
+    /// `codec`, `compaction`, `retention`, `sync` or `wake`.
     pub kind: &'static str,
     /// The plugin's name.
     pub plugin: Arc<str>,

@@ -10,7 +10,7 @@ use super::{
     Deleted,
     histogram::{Histogram, HistogramSnapshot, WAIT_BOUNDS},
 };
-use crate::{identity::LogIdentity, sync::Mutex};
+use crate::{Error, identity::LogIdentity, sync::Mutex};
 
 /// The counters of a log, in this process.
 #[derive(Debug)]
@@ -24,6 +24,22 @@ pub struct LogMetrics {
     cut_bytes: AtomicU64,
     gaps: AtomicU64,
     deleted: Mutex<BTreeMap<&'static str, Deleted>>,
+    /// Boxed, because most logs are never compacted.
+    compaction: Mutex<Option<Box<CompactionStats>>>,
+}
+
+/// The state of a log's compaction, when its policy was last asked.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct CompactionStats {
+    /// Bytes of the segments with dirty records.
+    pub dirty_bytes: u64,
+    /// The first write of the oldest of these segments, in Unix milliseconds.
+    pub dirty_since_ms: Option<i64>,
+    /// Records that passes have removed since the process started.
+    pub removed_records: u64,
+    /// Why the last pass failed, if it did.
+    pub failure: Option<Error>,
 }
 
 /// Recovery statistics of a log, summed over its opens since the process started.
@@ -52,6 +68,7 @@ impl LogMetrics {
             cut_bytes: AtomicU64::new(0),
             gaps: AtomicU64::new(0),
             deleted: Mutex::default(),
+            compaction: Mutex::default(),
         }
     }
 
@@ -90,6 +107,15 @@ impl LogMetrics {
     /// Returns what retention deleted, by reason.
     pub fn deletions(&self) -> Vec<(&'static str, Deleted)> {
         self.deleted.lock().iter().map(|(reason, sum)| (*reason, *sum)).collect()
+    }
+
+    /// Returns the state of its compaction, or `None` if no policy was asked yet.
+    pub fn compaction(&self) -> Option<CompactionStats> {
+        self.compaction.lock().as_deref().cloned()
+    }
+
+    pub(crate) fn note_compaction(&self, change: impl FnOnce(&mut CompactionStats)) {
+        change(self.compaction.lock().get_or_insert_default());
     }
 
     pub(crate) fn synced(&self, took: Duration) {

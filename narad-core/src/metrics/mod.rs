@@ -15,6 +15,6 @@ mod timed;
 pub use self::{
     calls::PluginCalls,
     histogram::{CALL_BOUNDS, Histogram, HistogramSnapshot, WAIT_BOUNDS},
-    log::{LogMetrics, Recovered},
+    log::{CompactionStats, LogMetrics, Recovered},
     registry::{Deleted, Metrics},
 };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Metrics, PluginCalls};
 use crate::{
-    format::CodecNumber,
+    format::{CodecNumber, Offset},
     identity::LogIdentity,
     plugin::{
         Codec, CodecSet, CommitWait, FrameContext, NextCommit, PluginError, RetentionDecision,
@@ -174,6 +174,10 @@ impl WakeNotifier for TimedWake {
 
     fn wake(&self, log: &LogIdentity, reason: WakeReason) {
         self.wake.time(|| self.inner.wake(log, reason));
+    }
+
+    fn wake_at(&self, log: &LogIdentity, reason: WakeReason, high_watermark: Offset) {
+        self.wake.time(|| self.inner.wake_at(log, reason, high_watermark));
     }
 
     fn is_prompt(&self) -> bool {

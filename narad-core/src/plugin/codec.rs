@@ -20,7 +20,7 @@ pub struct FrameContext<'a> {
     pub log: &'a LogIdentity,
     /// The offset of the frame's first record.
     pub base_offset: Offset,
-    /// The number of records in the frame, at least 1.
+    /// The number of records in the frame, at least 1. It includes those that compaction has removed from it.
     pub count: u32,
     /// The length of the records before encoding: 1 byte to 256 MiB.
     pub uncompressed_len: u32,
@@ -99,7 +99,7 @@ pub trait StoredFrames {
 /// The records of one frame, one after the other. [`format::records`](crate::format::records) reads them in place,
 /// and [`Batch::push_parts`](crate::format::Batch::push_parts) writes records in the same form. Besides a key and a
 /// payload, a record can have headers and a create time. If `records` returns an error, keep the bytes as they are: a
-/// later version of the engine can write a later version of records.
+/// compacted frame has gaps among its records, and a later version of the engine can write a later version of records.
 ///
 /// # Example
 ///

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Codec, RetentionPolicy, SyncPolicy, WakeNotifier};
+use super::{Codec, CompactionPolicy, RetentionPolicy, SyncPolicy, WakeNotifier};
 
 /// A kind of plugin, named by its trait: `dyn Codec`, `dyn RetentionPolicy` and so on. [`Registry::build`] returns an
 /// `Arc` of it.
@@ -47,6 +47,7 @@ kinds! {
     Retention: RetentionPolicy, "retention policy";
     Sync: SyncPolicy, "sync policy";
     Wake: WakeNotifier, "wake notifier";
+    Compaction: CompactionPolicy, "compaction policy";
 }
 
 /// The crate that a plugin comes from, and its version. [`origin!`](crate::origin) returns it for the calling crate.

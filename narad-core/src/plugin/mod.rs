@@ -6,6 +6,7 @@
 //! in [`Codec::check_keys`], which are off the message path.
 
 mod codec;
+mod compaction;
 mod context;
 mod dir;
 mod error;
@@ -24,6 +25,7 @@ mod wake;
 #[doc(hidden)]
 pub use crate::identity::{Incarnation, LogIdentity, PartitionId};
 pub use codec::{Codec, CodecSet, FrameContext, Sample, StoredFrames};
+pub use compaction::{CompactionPolicy, CompactionView, Role};
 pub use context::{MAX_NESTING, PluginContext};
 pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir, PluginFiles, PluginPlace, Visit};
 pub use error::{PluginError, RegistryError};

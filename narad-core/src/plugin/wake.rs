@@ -2,7 +2,7 @@
 
 use std::{any::Any, fmt::Debug};
 
-use crate::identity::LogIdentity;
+use crate::{format::Offset, identity::LogIdentity};
 
 /// Why a log may have records to deliver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -25,6 +25,8 @@ pub enum WakeReason {
 ///    it. So a slow notifier gets fewer calls, but misses nothing.
 /// 3. `wake` must not block, because all logs of the process share the thread. The engine catches and logs panics.
 /// 4. `wake` can call all methods of the log except `close`.
+/// 5. The engine reaches `wake` through [`wake_at`](Self::wake_at). Implement that too if you need the high watermark. A
+///    notifier that wraps others forwards both.
 ///
 /// # Example
 ///
@@ -55,6 +57,13 @@ pub trait WakeNotifier: Any + Debug + Send + Sync + 'static {
 
     /// Tells the notifier that `log` may have records to deliver.
     fn wake(&self, log: &LogIdentity, reason: WakeReason);
+
+    /// Like [`wake`](Self::wake), with the log's high watermark after the change. A merged notification has the highest
+    /// one. Commits of several threads can be announced out of order, so keep the highest that you have seen.
+    fn wake_at(&self, log: &LogIdentity, reason: WakeReason, high_watermark: Offset) {
+        _ = high_watermark;
+        self.wake(log, reason);
+    }
 
     /// Returns true if `wake` is so fast that a commit can call it, for example because it only sets a flag and wakes a
     /// task. Consumers then learn of a record one thread switch earlier. The engine calls such a notifier for each

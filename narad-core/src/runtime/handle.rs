@@ -20,6 +20,7 @@ use super::{
 use crate::{
     clock::Clock,
     disk::{DescriptorHolder, Disk, ReadThrottle, Reclaimer, RetryingDisk, Snapshot, SnapshotDisk},
+    format::Offset,
     identity::LogIdentity,
     metrics::Metrics,
     plugin::{WakeNotifier, WakeReason},
@@ -210,7 +211,18 @@ impl Runtime {
     /// this thread if the notifier is prompt, and otherwise on the runtime's own thread. Use it in a notifier that
     /// forwards notifications to others.
     pub fn announce(&self, notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
-        self.0.common.notifications.announce(notifier, log, reason);
+        self.0.common.notifications.announce(notifier, log, reason, None);
+    }
+
+    /// Like [`announce`](Self::announce), for [`WakeNotifier::wake_at`].
+    pub fn announce_at(
+        &self,
+        notifier: &Arc<dyn WakeNotifier>,
+        log: &LogIdentity,
+        reason: WakeReason,
+        high_watermark: Offset,
+    ) {
+        self.0.common.notifications.announce(notifier, log, reason, Some(high_watermark));
     }
 
     /// Registers `holder`, which is asked to close descriptors when an open finds none.

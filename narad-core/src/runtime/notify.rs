@@ -9,6 +9,7 @@ use std::{
 };
 
 use crate::{
+    format::Offset,
     identity::LogIdentity,
     plugin::{WakeNotifier, WakeReason},
     sync::{Condvar, Mutex, thread},
@@ -39,6 +40,7 @@ struct Call {
     notifier: Arc<dyn WakeNotifier>,
     log: LogIdentity,
     reason: WakeReason,
+    high_watermark: Option<Offset>,
 }
 
 impl Notifications {
@@ -48,13 +50,20 @@ impl Notifications {
     }
 
     /// Calls `notifier`. If an identical notification is still queued, this one is merged into it.
-    pub(crate) fn announce(&self, notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
+    pub(crate) fn announce(
+        &self,
+        notifier: &Arc<dyn WakeNotifier>,
+        log: &LogIdentity,
+        reason: WakeReason,
+        high_watermark: Option<Offset>,
+    ) {
         if !self.threaded || notifier.is_prompt() {
-            return call(notifier, log, reason);
+            return call(notifier, log, reason, high_watermark);
         }
-        let call = Call { notifier: Arc::clone(notifier), log: log.clone(), reason };
+        let call = Call { notifier: Arc::clone(notifier), log: log.clone(), reason, high_watermark };
         let mut state = self.shared.state.lock();
-        if state.queue.iter().any(|waiting| waiting.same_as(&call)) {
+        if let Some(waiting) = state.queue.iter_mut().find(|waiting| waiting.same_as(&call)) {
+            waiting.high_watermark = waiting.high_watermark.max(high_watermark);
             return;
         }
         state.queue.push_back(call);
@@ -81,7 +90,7 @@ impl Shared {
         loop {
             if let Some(call) = state.queue.pop_front() {
                 drop(state);
-                self::call(&call.notifier, &call.log, call.reason);
+                self::call(&call.notifier, &call.log, call.reason, call.high_watermark);
                 state = self.state.lock();
             } else if state.ended {
                 return;
@@ -98,8 +107,17 @@ impl Call {
     }
 }
 
-fn call(notifier: &Arc<dyn WakeNotifier>, log: &LogIdentity, reason: WakeReason) {
-    if catch_unwind(AssertUnwindSafe(|| notifier.wake(log, reason))).is_err() {
+fn call(
+    notifier: &Arc<dyn WakeNotifier>,
+    log: &LogIdentity,
+    reason: WakeReason,
+    high_watermark: Option<Offset>,
+) {
+    let wake = || match high_watermark {
+        Some(high_watermark) => notifier.wake_at(log, reason, high_watermark),
+        None => notifier.wake(log, reason),
+    };
+    if catch_unwind(AssertUnwindSafe(wake)).is_err() {
         tracing::error!(%log, notifier = notifier.name(), "a wake notifier panicked");
     }
 }

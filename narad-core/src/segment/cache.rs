@@ -25,6 +25,26 @@ const SMALL: usize = 8 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct CacheId(u64);
 
+/// The identity of a log's frames. A log takes a new one when it changes committed frames, so that a read that has begun
+/// before cannot put an old frame where later reads look.
+#[derive(Debug)]
+pub(crate) struct CurrentId(AtomicU64);
+
+impl CurrentId {
+    pub(crate) fn new(cache: &FrameCache) -> Self {
+        Self(AtomicU64::new(cache.new_id().0))
+    }
+
+    pub(crate) fn get(&self) -> CacheId {
+        CacheId(self.0.load(Ordering::Acquire))
+    }
+
+    /// Takes a new identity, and drops the frames of the old one.
+    pub(crate) fn renew(&self, cache: &FrameCache) {
+        cache.forget(CacheId(self.0.swap(cache.new_id().0, Ordering::AcqRel)));
+    }
+}
+
 /// The cache. It drops the least recently used frame first.
 #[derive(Debug)]
 pub(crate) struct FrameCache {

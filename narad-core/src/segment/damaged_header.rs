@@ -6,7 +6,9 @@
 use std::sync::LazyLock;
 
 use super::pages::Pages;
-use crate::format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset, crc32c, header_crc};
+use crate::format::{
+    FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset, SPARSE, crc32c, header_crc,
+};
 
 /// Bytes of the header that its checksum covers.
 const FIELDS: usize = 21;
@@ -111,7 +113,7 @@ impl DamagedHeader {
         };
         // No codec expands incompressible data much.
         let fits = if self.0[2] == 0 { stored == raw } else { stored <= raw + raw / 64 + 1024 };
-        self.has_magic() && can_encode(count, raw as u64) && fits
+        self.has_magic() && (self.0[2] & SPARSE != 0 || can_encode(count, raw as u64)) && fits
     }
 
     /// Returns true if the stored and the uncompressed length are equal. Then both fields are very likely intact.

@@ -7,11 +7,12 @@ use std::{
 
 use bytes::Bytes;
 
+use super::evidence::has_plausible_count;
 use crate::{
     error::Error,
     format::{
-        FrameHeader, HEADER_LEN, Offset, Record, RecordError, StoredCodec, crc32c_append, header_crc,
-        read_extended_codec, record_starts,
+        FrameHeader, Gap, HEADER_LEN, Offset, Record, RecordError, RecordRef, SparseEntries, StoredCodec,
+        crc32c_append, header_crc, read_extended_codec, record_starts, sparse_entries,
     },
     identity::LogIdentity,
     plugin::{Codec, CodecSet, FrameContext, MissingResource},
@@ -20,8 +21,12 @@ use crate::{
 /// Why the records of a frame cannot be read.
 #[derive(Debug, Clone)]
 pub(crate) enum Unreadable {
-    /// The bytes are damaged, or the codec refuses them.
+    /// No frame with a valid checksum has them.
+    Lost(&'static str),
+    /// The bytes are no valid records, or the codec refuses them.
     Corrupt(&'static str),
+    /// Compaction has removed the records below this offset.
+    Removed(Offset),
     /// No registered codec has this number.
     UnknownCodec(crate::format::CodecNumber),
     /// The codec with that name lacks something that it needs for this frame.
@@ -32,7 +37,10 @@ impl Unreadable {
     /// Returns the error for the record at `offset`.
     pub(crate) fn error(self, offset: Offset, segment: &std::path::Path) -> Error {
         match self {
-            Self::Corrupt(reason) => Error::Corrupt { offset, segment: segment.to_owned(), reason },
+            Self::Lost(reason) | Self::Corrupt(reason) => {
+                Error::Corrupt { offset, segment: segment.to_owned(), reason }
+            }
+            Self::Removed(next) => Error::Removed { offset, next },
             Self::UnknownCodec(number) => Error::UnknownCodec { offset, number },
             Self::MissingResource(codec, what) => Error::Lacking { offset, codec, source: what },
         }
@@ -46,17 +54,54 @@ pub(crate) struct DecodedFrame {
     raw: Bytes,
     /// The memory that `raw` keeps allocated, in bytes.
     held: usize,
-    /// Start and length of each record in `raw`.
+    /// Start and length of each record or gap in `raw`.
     records: Vec<(u32, u32)>,
+    /// See [`SparseEntries::covered`]. Empty unless the frame is sparse.
+    covered: Box<[u32]>,
     /// Where the segment's file has `raw` unchanged, if that is known.
     pos: Option<u64>,
+}
+
+/// What a frame has at an offset.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Stored<'a> {
+    /// The bytes of a record, without its length prefix.
+    Record(&'a [u8]),
+    Gap(Gap),
+}
+
+impl Stored<'_> {
+    /// Returns the commit time, unless the record is malformed.
+    pub(crate) fn committed_at_ms(self) -> Option<i64> {
+        match self {
+            Self::Record(bytes) => RecordRef::parse(bytes).ok().map(|record| record.committed_at_ms),
+            Self::Gap(gap) => Some(gap.committed_at_ms),
+        }
+    }
 }
 
 impl DecodedFrame {
     /// Parses the uncompressed payload of a frame.
     pub(crate) fn new(base: Offset, count: u32, raw: Bytes) -> Result<Self, Unreadable> {
         let records = record_starts(&raw, count).map_err(Unreadable::Corrupt)?;
-        Ok(Self { base, held: raw.len(), raw, records, pos: None })
+        Ok(Self { base, held: raw.len(), raw, records, covered: Box::default(), pos: None })
+    }
+
+    /// Like [`new`](Self::new), for a frame that may be sparse.
+    pub(super) fn of(header: &FrameHeader, raw: Bytes) -> Result<Self, Unreadable> {
+        if !header.is_sparse() {
+            return Self::new(header.base, header.count, raw);
+        }
+        let SparseEntries { places, covered } =
+            sparse_entries(&raw, header.count).map_err(Unreadable::Corrupt)?;
+        Ok(Self {
+            base: header.base,
+            held: raw.len(),
+            raw,
+            records: places,
+            covered: covered.into(),
+            pos: None,
+        })
     }
 
     /// Checks the CRC of a frame (header and stored payload, as read) and decodes it.
@@ -84,7 +129,7 @@ impl DecodedFrame {
         log: &LogIdentity,
     ) -> Result<Self, Unreadable> {
         let (raw, codec) = undo(header, &stored, codecs, log)?;
-        let pos = pos.filter(|_| raw.as_ptr_range() == stored.as_ptr_range());
+        let pos = pos.filter(|_| raw.as_ptr_range() == stored.as_ptr_range() && !header.is_sparse());
         let is_shared = stored.as_ptr_range().contains(&raw.as_ptr());
         // A small slice would keep the whole buffer in memory: copy it.
         let (raw, held) = match raw.len() {
@@ -92,7 +137,7 @@ impl DecodedFrame {
             len if len < held / 2 => (Bytes::copy_from_slice(&raw), len),
             _ => (raw, held),
         };
-        let frame = Self::new(header.base, header.count, raw).inspect_err(|_| {
+        let frame = Self::of(header, raw).inspect_err(|_| {
             tracing::error!(%log, codec = codec.name(), base = %header.base, "what a codec gave back are no records");
         })?;
         Ok(Self { held, pos, ..frame })
@@ -120,15 +165,23 @@ impl DecodedFrame {
         Joined { base: self.base, raw, records: self.records }
     }
 
-    /// Copies as many records from `from` on as fit into `bytes`. Returns `None` if not even one does.
+    /// Copies as many records from `from` on as fit into `bytes`. Returns `None` if not even one does, and for a
+    /// sparse frame, which is small anyway.
     pub(super) fn part(&self, from: Offset, bytes: usize) -> Option<Self> {
+        if self.is_sparse() {
+            return None;
+        }
         let rest = self.records.get(usize::try_from(from.since(self.base)).ok()?..)?;
         let &(first, _) = rest.first()?;
         let end = |&(start, len): &(u32, u32)| start as usize + len as usize;
         let moved = rest.iter().map(|&(start, len)| (start - first, len));
         let records: Vec<_> = moved.take_while(|record| end(record) <= bytes).collect();
         let raw = Bytes::copy_from_slice(self.raw.get(first as usize..)?.get(..end(records.last()?))?);
-        Some(Self { base: from, held: raw.len(), raw, records, pos: None })
+        Some(Self { base: from, held: raw.len(), raw, records, covered: Box::default(), pos: None })
+    }
+
+    pub(super) fn is_sparse(&self) -> bool {
+        !self.covered.is_empty()
     }
 
     /// The first offset.
@@ -138,20 +191,45 @@ impl DecodedFrame {
 
     /// The first offset after it.
     pub(crate) fn end(&self) -> Offset {
-        self.base.saturating_add(self.records.len() as u64)
+        self.base.saturating_add(self.covered.last().map_or(self.records.len() as u64, |&all| all.into()))
     }
 
     /// Returns how much memory it keeps allocated, in bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.held + self.records.len() * size_of::<(u32, u32)>() + size_of::<Self>()
+        self.held
+            + self.records.len() * size_of::<(u32, u32)>()
+            + size_of_val(&*self.covered)
+            + size_of::<Self>()
+    }
+
+    /// Returns the records and gaps, each with its first offset.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Offset, Stored<'_>)> {
+        self.records.iter().scan(self.base, |next, &place| {
+            let stored = self.stored(place);
+            let offsets = if let Stored::Gap(gap) = stored { gap.offsets } else { 1 };
+            Some((std::mem::replace(next, next.saturating_add(offsets)), stored))
+        })
+    }
+
+    fn stored(&self, (start, len): (u32, u32)) -> Stored<'_> {
+        let bytes = self.raw.get(start as usize..start as usize + len as usize).unwrap_or_default();
+        self.is_sparse().then(|| Gap::parse(bytes)).flatten().map_or(Stored::Record(bytes), Stored::Gap)
     }
 
     /// Returns the record at `offset`, or why it is unreadable. `offset` must lie in the frame.
     pub(crate) fn record(&self, offset: Offset) -> Result<Record, Unreadable> {
-        let index = usize::try_from(offset.since(self.base)).unwrap_or(usize::MAX);
+        let within = offset.since(self.base);
+        let index = match &*self.covered {
+            [] => usize::try_from(within).unwrap_or(usize::MAX),
+            covered => covered.partition_point(|&end| u64::from(end) <= within),
+        };
         let &(start, len) = self.records.get(index).ok_or(Unreadable::Corrupt("not in its frame"))?;
         let start = start as usize;
         Record::decode_in(offset, &self.raw, start..start + len as usize).map_err(|error| {
+            if let (Stored::Gap(_), Some(&end)) = (self.stored((start as u32, len)), self.covered.get(index))
+            {
+                return Unreadable::Removed(self.base.saturating_add(end.into()));
+            }
             Unreadable::Corrupt(match error {
                 RecordError::Length => "the record reaches past its frame",
                 RecordError::Version => "unknown record version",
@@ -208,7 +286,14 @@ impl Joined {
         if raw.len() < raw.capacity() / 2 {
             raw.shrink_to_fit();
         }
-        DecodedFrame { base, held: raw.capacity(), raw: raw.into(), records, pos: None }
+        DecodedFrame {
+            base,
+            held: raw.capacity(),
+            raw: raw.into(),
+            records,
+            covered: Box::default(),
+            pos: None,
+        }
     }
 }
 
@@ -230,7 +315,7 @@ pub(super) fn undo<'a>(
         StoredCodec::Reserved(flags) => return Err(Unreadable::UnknownCodec(reserved(flags))),
     };
     let codec = codecs.get(number).ok_or(Unreadable::UnknownCodec(number))?;
-    if u64::from(header.count) * 4 > u64::from(header.uncompressed_len) {
+    if !has_plausible_count(header) {
         return Err(Unreadable::Corrupt("more records than its length can hold"));
     }
     let context = FrameContext::new(log, header.base, header.count, header.uncompressed_len);

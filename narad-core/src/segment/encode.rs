@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 
 use crate::{
     error::{Error, Result},
-    format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset, write_extended_codec},
+    format::{FRAME_MAGIC, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset, SPARSE, write_extended_codec},
     identity::LogIdentity,
     plugin::{Codec, FrameContext, PluginError},
 };
@@ -77,6 +77,15 @@ fn encode_at(
         *room = header.encode();
     }
     Ok(header)
+}
+
+/// Sets the flag [`SPARSE`] in `frame`, the bytes that were just encoded with `header`.
+pub(crate) fn mark_sparse(mut header: FrameHeader, frame: &mut [u8]) {
+    if let Some((room, stored)) = frame.split_first_chunk_mut::<HEADER_LEN>() {
+        header.flags |= SPARSE;
+        header.crc = header.crc_with(stored);
+        *room = header.encode();
+    }
 }
 
 /// Returns true if a scan could mistake part of `stored` for a frame, should the real header be lost. That is the case

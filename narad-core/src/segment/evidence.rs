@@ -66,7 +66,7 @@ pub(super) enum AfterRun {
 
 /// Returns true if the header's record count is possible for its uncompressed length.
 pub(super) fn has_plausible_count(header: &FrameHeader) -> bool {
-    can_encode(u64::from(header.count), u64::from(header.uncompressed_len))
+    header.is_sparse() || can_encode(u64::from(header.count), u64::from(header.uncompressed_len))
 }
 
 /// The rest of a file, and every intact frame in it, including frames inside payloads.
@@ -82,6 +82,8 @@ pub(super) struct Evidence<'a> {
     pub(super) has_last: bool,
     /// The high watermark, or zero if it is not known.
     committed: Offset,
+    /// See [`Bounds::is_sparse`].
+    pub(super) is_sparse: bool,
     /// `None` if no codecs are known.
     trial: Option<TrialDecoder<'a>>,
     prefixes: PrefixCrcs,
@@ -122,6 +124,7 @@ impl<'a> Evidence<'a> {
             last_valid: None,
             has_last: false,
             committed: bounds.committed,
+            is_sparse: bounds.is_sparse,
             trial,
             prefixes,
             run_lasts: Vec::new(),

@@ -19,6 +19,7 @@ use crate::{
     error::{Error, Result},
     format::{FrameHeader, HEADER_LEN, Offset},
     identity::LogIdentity,
+    internal::{Rewritten, SegmentName},
     plugin::CodecSet,
     sync::{
         Mutex,
@@ -107,6 +108,17 @@ impl Segment {
         &self.path
     }
 
+    /// Returns the rest of the file's name, if compaction has written it.
+    pub(crate) fn rewritten(&self) -> Option<Rewritten> {
+        SegmentName::of(&self.path)?.rewritten
+    }
+
+    /// Returns true if reads have found bytes that belong to no frame. Call it after reading the last offset.
+    pub(crate) fn has_stray_bytes(&self) -> bool {
+        let nav = self.nav.lock();
+        !nav.index.holes().is_empty() || nav.index.place().pos < self.len()
+    }
+
     /// Returns how many bytes belong to the segment.
     pub(crate) fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire)
@@ -130,7 +142,7 @@ impl Segment {
     fn bounds(&self, seen: Offset) -> Bounds {
         match self.limit() {
             Offset::MAX => Bounds::active(seen),
-            end => Bounds::sealed(end),
+            end => Bounds { is_sparse: self.rewritten().is_some(), ..Bounds::sealed(end) },
         }
     }
 
@@ -242,11 +254,11 @@ impl Segment {
             let file = self.open(&mut nav, context.disk)?;
             self.extend_index(&mut nav, &file, offset, context).map_err(io)?;
             if let Some(lost) = nav.index.lost(offset) {
-                return Ok(Found::Lost(lost, Unreadable::Corrupt("the frame is damaged")));
+                return Ok(Found::Lost(lost, Unreadable::Lost("the frame is damaged")));
             }
             if offset >= nav.index.place().expected {
                 let lost = offset..self.limit().max(offset.saturating_add(1));
-                return Ok(Found::Lost(lost, Unreadable::Corrupt("the frame is missing")));
+                return Ok(Found::Lost(lost, Unreadable::Lost("the frame is missing")));
             }
             let floor = nav.index.floor(offset).map_or(0, |(_, pos)| pos);
             let start = if nav.hint.0 <= offset { floor.max(nav.hint.1) } else { floor };
@@ -266,7 +278,7 @@ impl Segment {
                 continue;
             }
             if offset < header.base {
-                return Ok(Found::Lost(offset..header.base, Unreadable::Corrupt("the frame is missing")));
+                return Ok(Found::Lost(offset..header.base, Unreadable::Lost("the frame is missing")));
             }
             // Do not join this frame with others across a known hole.
             let next_hole =
@@ -334,7 +346,7 @@ impl Segment {
         };
         let damaged = |lost: Range<Offset>| {
             let lost = if lost.contains(&offset) { lost } else { offset..offset.saturating_add(1) };
-            Found::Lost(lost, Unreadable::Corrupt("the frame is damaged"))
+            Found::Lost(lost, Unreadable::Lost("the frame is damaged"))
         };
         // The file is shorter than it was: the missing part counts as damage, not as an error.
         let len = len.min(file.len()?);
@@ -440,8 +452,7 @@ impl Segment {
             vec![0; usize::try_from(header.frame_len()).map_err(|_| io::ErrorKind::FileTooLarge)?];
         file.read_exact_at(&mut bytes, pos)?;
         let frame = DecodedFrame::decode(bytes.into(), context.codecs, context.log).ok();
-        let record = frame.and_then(|frame| frame.record(header.base).ok());
-        Ok(record.map(|record| record.committed_at_ms))
+        Ok(frame.and_then(|frame| frame.entries().next()?.1.committed_at_ms()))
     }
 }
 

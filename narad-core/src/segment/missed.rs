@@ -1,6 +1,6 @@
 //! Remembers the large frames that the cache has missed at a record after their first one.
 //!
-//! Entries need no removal after a cut or a close: committed frames never change, and no [`CacheId`] is used twice.
+//! Entries need no removal after a cut or a close: the frames of a [`CacheId`] never change, and none is used twice.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -27,10 +27,10 @@ mod window;
 pub use self::cache::CacheStats;
 pub(crate) use self::{
     buffers::Buffers,
-    cache::{CacheId, FrameCache},
+    cache::{CacheId, CurrentId, FrameCache},
     damaged_header::is_plausible,
-    decoded::{DecodedFrame, Unreadable},
-    encode::{EncodeError, encode_frame, may_hold_frame},
+    decoded::{DecodedFrame, Stored, Unreadable},
+    encode::{EncodeError, encode_frame, mark_sparse, may_hold_frame},
     file::{Found, ReadContext, Segment, is_written},
     index::SparseIndex,
     reading::{Bounds, MAX_RECORDS_PER_BYTE},

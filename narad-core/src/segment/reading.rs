@@ -26,17 +26,19 @@ pub(crate) struct Bounds {
     /// Records below this offset were committed, so a crash cannot have torn the file before them. Zero if that is not
     /// known.
     pub(crate) committed: Offset,
+    /// True for a rewritten segment. A few of its bytes can cover any number of offsets below `limit`.
+    pub(crate) is_sparse: bool,
 }
 
 impl Bounds {
     /// The bounds of a sealed segment whose successor begins at `end`.
     pub(crate) fn sealed(end: Offset) -> Self {
-        Self { limit: end, committed: end }
+        Self { limit: end, committed: end, is_sparse: false }
     }
 
     /// The bounds of the active segment. `committed` is the high watermark, or zero if it is not known.
     pub(crate) fn active(committed: Offset) -> Self {
-        Self { limit: Offset::MAX, committed }
+        Self { limit: Offset::MAX, committed, is_sparse: false }
     }
 
     /// Returns the offset after the last record that can be lost.
@@ -48,7 +50,7 @@ impl Bounds {
     /// fit in the bytes up to the end of the frame.
     pub(super) fn can_hold(&self, frame: &Intact, expected: Offset) -> bool {
         let most = expected.saturating_add((frame.end() as u64).saturating_mul(MAX_RECORDS_PER_BYTE));
-        frame.header.end() <= self.limit.min(most)
+        frame.header.end() <= if self.is_sparse { self.limit } else { self.limit.min(most) }
     }
 
     /// Returns true if a frame has records above the high watermark. These directly follow those below it. After a
@@ -98,7 +100,8 @@ impl FileFrame {
     /// Returns the highest number of records that its first frame can contain.
     pub(super) fn most_records(&self) -> u64 {
         let header = &self.stretch.first.header;
-        u64::from(header.count).min(u64::from(header.uncompressed_len) / 4)
+        let most = if header.is_sparse() { u32::MAX } else { header.uncompressed_len / 4 };
+        header.count.min(most).into()
     }
 }
 
@@ -329,7 +332,7 @@ fn has_follower(evidence: &Evidence<'_>, at: usize, header: &DamagedHeader, due:
     let per_byte = if header.has_equal_lengths() { 1 } else { MAX_RECORDS_PER_BYTE };
     let can_follow = |frame: &Intact| {
         let base = frame.header.base;
-        base > due && base.since(due) <= (frame.at - at) as u64 * per_byte
+        base > due && (evidence.is_sparse || base.since(due) <= (frame.at - at) as u64 * per_byte)
     };
     evidence.has_last
         || evidence

@@ -69,7 +69,7 @@ pub(super) fn decode_run(
         Ok(frame) => frame,
         Err(why) => return Run { found: Found::Lost(header.base..header.end(), why), frames, after },
     };
-    let Some(joining) = window.joining.filter(|_| first.len() <= SMALL) else {
+    let Some(joining) = window.joining.filter(|_| first.len() <= SMALL && !first.is_sparse()) else {
         return Run { found: Found::Frame(first), frames, after };
     };
     let limit = limit.min(joining.below);
@@ -77,7 +77,7 @@ pub(super) fn decode_run(
     while joined.len() < JOINED && joined.count() < joining.records {
         let Some((header, stored)) = frame_here(window, after.pos, len) else { break };
         let fits = header.base == after.expected && header.end() <= limit;
-        if !fits || header.uncompressed_len as usize > SMALL {
+        if !fits || header.is_sparse() || header.uncompressed_len as usize > SMALL {
             break;
         }
         // The read that requests this frame will report why it cannot be decoded.

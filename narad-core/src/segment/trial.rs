@@ -8,8 +8,10 @@ use tracing::{
     subscriber::NoSubscriber,
 };
 
-use super::{ReadContext, Unreadable, decoded::undo, evidence::has_plausible_count, pages::Pages};
-use crate::format::{FrameHeader, MAX_FRAME_BYTES, record_starts};
+use super::{
+    DecodedFrame, ReadContext, Unreadable, decoded::undo, evidence::has_plausible_count, pages::Pages,
+};
+use crate::format::{FrameHeader, MAX_FRAME_BYTES};
 
 /// The fixed part of a file's budget, in bytes.
 const BASE_BUDGET: u64 = 64 << 20;
@@ -44,7 +46,7 @@ impl<'a> TrialDecoder<'a> {
         stored: Range<usize>,
     ) -> Option<bool> {
         let raw = self.decode(header, bytes, stored)?;
-        Some(raw.is_some_and(|raw| record_starts(&raw, header.count).is_ok()))
+        Some(raw.is_some_and(|raw| DecodedFrame::of(header, raw).is_ok()))
     }
 
     /// Returns true if `stored` decodes to the uncompressed length that the header states. The header's count and
@@ -65,8 +67,8 @@ impl<'a> TrialDecoder<'a> {
         let stored = bytes.with(stored, Bytes::copy_from_slice)?;
         match with_default(&self.silent, || undo(header, &stored, codecs, log)) {
             Ok((raw, _)) => Some(Some(raw)),
-            Err(Unreadable::Corrupt(_)) => Some(None),
             Err(Unreadable::UnknownCodec(_) | Unreadable::MissingResource(..)) => None,
+            Err(_) => Some(None),
         }
     }
 }

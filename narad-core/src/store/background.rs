@@ -1,5 +1,5 @@
 //! The store's background threads. One writes consumer positions, one maintains the open logs, one applies retention to
-//! the closed ones, and one passes samples to codecs. So a slow recovery or a busy codec delays neither positions nor a
+//! the closed ones, and one compacts logs and passes samples to codecs. So a slow recovery or a long pass delays neither positions nor a
 //! reopening. A fifth thread touches no file and replaces threads that hang.
 //!
 //! A thread holds only a weak reference to the store, so the threads do not keep it open.
@@ -99,7 +99,7 @@ fn walk(store: &Inner, now: Duration) -> Duration {
 }
 
 fn maintain(store: &Inner, now: Duration) -> Duration {
-    store.maintenance.step(store, now).saturating_sub(now)
+    store.maintenance.step(store, now).min(store.compactor.step(store, now)).saturating_sub(store.now())
 }
 
 fn watch(store: &Inner, now: Duration) -> Duration {

@@ -87,7 +87,8 @@ impl TopicSpec {
                 .and_then(|frame| frame.record(Offset::ZERO));
         match record {
             Ok(record) => Ok(Record { offset, ..record }),
-            Err(Unreadable::Corrupt(reason)) => Err(invalid(reason)),
+            Err(Unreadable::Lost(reason) | Unreadable::Corrupt(reason)) => Err(invalid(reason)),
+            Err(Unreadable::Removed(_)) => Err(invalid("it is a gap")),
             Err(Unreadable::UnknownCodec(number)) => Err(Error::UnknownCodec { offset, number }),
             Err(Unreadable::MissingResource(codec, source)) => Err(Error::Lacking { offset, codec, source }),
         }

@@ -242,6 +242,27 @@ impl Inner {
         }
     }
 
+    /// Returns the first offset that consumers or followers still have to read. Unlike retention, it does not wait for
+    /// consumers in a topic that never had any.
+    pub(super) fn unread_from(
+        &self,
+        topic: &Topic,
+        (incarnation, partition): (Incarnation, PartitionId),
+        consumers: Option<Offset>,
+    ) -> Offset {
+        let of_consumers = match consumers {
+            Some(frontier) => frontier.saturating_add(1),
+            None if self.has_consumers(topic, incarnation) == Some(false) => Offset::MAX,
+            None => Offset::ZERO,
+        };
+        let followers = self.followers.0.read().clone();
+        match followers.map(|followers| followers.followed(topic.name(), incarnation, partition)) {
+            None | Some(Followed::ByNobody) => of_consumers,
+            Some(Followed::Below(next)) => next.min(of_consumers),
+            Some(Followed::Unknown) => Offset::ZERO,
+        }
+    }
+
     /// Returns true if any partition of the topic has a consumer position. `None` if that is not known.
     fn has_consumers(&self, topic: &Topic, incarnation: Incarnation) -> Option<bool> {
         let spec = topic.spec().filter(|spec| spec.incarnation == incarnation)?;

@@ -15,13 +15,13 @@ use parking_lot::Mutex;
 
 use super::{
     Ailment, ConsumerPosition, Followers, OpenFailure, PartitionStats, RecoveredPosition, StoreCounts,
-    StoreOptions, TopicSpec, background::Background, cold_walk::ColdWalk, consumer_state::Committer, files,
-    followers::FollowersSeat, layout::Layout, lock, maintenance::Maintenance, plugin_place::TopicPlugins,
-    reaper::Reaper, topics::Topics,
+    StoreOptions, TopicSpec, background::Background, cold_walk::ColdWalk, compactor::Compactor,
+    consumer_state::Committer, files, followers::FollowersSeat, layout::Layout, maintenance::Maintenance,
+    plugin_place::TopicPlugins, reaper::Reaper, topics::Topics,
 };
 use crate::{
     Error, Result,
-    disk::{DiskExt, File},
+    disk::{DiskExt, File, lock_dir},
     format::{CodecNumber, Offset},
     identity::{Incarnation, PartitionId},
     log::Log,
@@ -46,6 +46,7 @@ pub(super) struct Inner {
     pub(super) reaper: Reaper,
     pub(super) cold_walk: ColdWalk,
     pub(super) maintenance: Maintenance,
+    pub(super) compactor: Compactor,
     pub(super) background: Background,
     pub(super) counters: Counters,
     pub(super) followers: FollowersSeat,
@@ -80,7 +81,7 @@ impl Store {
         let create =
             |dir: &Path| disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error));
         create(data_dir)?;
-        let lock = lock::take(disk, &layout)?;
+        let lock = lock_dir(disk, data_dir)?;
         for dir in [layout.topics(), layout.meta(), layout.produce_log_parent(), layout.produce_log()] {
             create(&dir)?;
             // The lock covers what lies below this directory. A linked directory could belong to another store as well.
@@ -95,6 +96,7 @@ impl Store {
             reaper: Reaper::new(after(options.sweep_interval)),
             cold_walk: ColdWalk::new(after(options.cold_walk.unwrap_or_default())),
             maintenance: Maintenance::new(after(options.codec_maintenance)),
+            compactor: Compactor::new(after(options.sweep_interval)),
             options,
             topics: Topics::default(),
             committer: Committer::default(),
@@ -397,7 +399,7 @@ impl Store {
     }
 
     /// Runs one step of the background work, by the runtime's clock: positions, reopening, retention, eviction, the
-    /// retention of closed logs, and codec maintenance. If background threads run, it also replaces hung ones.
+    /// retention of closed logs, codec maintenance, and compaction. If background threads run, it also replaces hung ones.
     pub fn tick(&self) {
         let (store, now) = (&self.inner, self.inner.now());
         if self.inner.check_open().is_ok() {
@@ -406,6 +408,7 @@ impl Store {
             store.reaper.step(store, now);
             store.cold_walk.step(store, now);
             store.maintenance.step(store, now);
+            store.compactor.step(store, now);
         }
     }
 

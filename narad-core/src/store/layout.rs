@@ -68,10 +68,6 @@ impl Layout {
         &self.root
     }
 
-    pub(super) fn lock_file(&self) -> PathBuf {
-        self.root.join("LOCK")
-    }
-
     pub(super) fn meta(&self) -> PathBuf {
         self.root.join("meta")
     }

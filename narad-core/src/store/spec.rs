@@ -7,7 +7,7 @@ use crate::{
     format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{ClosedStats, LogOptions, LogStats},
-    plugin::{Codec, CodecSet, RetentionPolicy, SyncPolicy, WakeNotifier},
+    plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy, SyncPolicy, WakeNotifier},
 };
 
 /// The settings of a store.
@@ -20,7 +20,7 @@ pub struct StoreOptions {
     /// A log that was neither requested nor written to for this long is closed. It is opened again at the next use.
     /// `None`: logs stay open.
     pub idle_eviction: Option<Duration>,
-    /// How often retention runs on the open logs.
+    /// How often retention runs on the open logs, and compaction policies are asked.
     pub sweep_interval: Duration,
     /// How often retention checks the closed logs. It opens only those with expired records. `None`: never. Then a log
     /// with records that will expire is not closed as idle.
@@ -67,6 +67,8 @@ pub struct TopicSpec {
     pub readable: CodecSet,
     /// Decides which segments may be deleted.
     pub retention: Arc<dyn RetentionPolicy>,
+    /// Decides which records later ones replace. `None` keeps them all.
+    pub compaction: Option<Arc<dyn CompactionPolicy>>,
     /// When to sync records that are appended without a commit.
     pub sync: Arc<dyn SyncPolicy>,
     /// Called when one of the topic's logs may have records to deliver: after a commit, a call to `wake`, or a close.
@@ -97,6 +99,7 @@ impl TopicSpec {
             codec,
             readable,
             retention,
+            compaction: None,
             sync,
             wake,
             segment_bytes,
@@ -122,6 +125,9 @@ impl TopicSpec {
         options.readable = self.readable.clone();
         options.sync = self.sync.clone();
         options.retention = self.retention.clone();
+        options.compaction = self.compaction.clone();
+        // The store has locked the data directory.
+        options.lock_dir = false;
         options.partitions = self.partitions;
         options.wake = self.wake.clone();
         options.segment_bytes = self.segment_bytes;

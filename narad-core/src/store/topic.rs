@@ -27,7 +27,7 @@ use crate::{
     format::Offset,
     identity::{Incarnation, PartitionId},
     log::KnownCodecs,
-    plugin::{Codec, CodecSet, RetentionPolicy},
+    plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy},
 };
 
 #[derive(Debug)]
@@ -61,14 +61,18 @@ struct Settings {
     /// See [`Store::prefer`](super::Store::prefer).
     preferred: Option<(Incarnation, Weak<TopicSpec>)>,
     retention: Changes<Arc<dyn RetentionPolicy>>,
+    compaction: Changes<Option<Arc<dyn CompactionPolicy>>>,
     codec: Changes<(Arc<dyn Codec>, CodecSet)>,
 }
 
 impl Settings {
     /// Returns the preferred spec of the incarnation, or else `given`.
     fn newest(&self, given: &TopicSpec) -> TopicSpec {
-        let preferred = self.preferred.as_ref().filter(|(id, _)| *id == given.incarnation);
-        preferred.and_then(|(_, spec)| spec.upgrade()).as_deref().unwrap_or(given).clone()
+        self.preferred(given.incarnation).as_deref().unwrap_or(given).clone()
+    }
+
+    fn preferred(&self, incarnation: Incarnation) -> Option<Arc<TopicSpec>> {
+        self.preferred.as_ref().filter(|(id, _)| *id == incarnation)?.1.upgrade()
     }
 }
 
@@ -101,6 +105,7 @@ impl<T: Clone> Changes<T> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Mark {
     retention: u64,
+    compaction: u64,
     codec: u64,
 }
 
@@ -224,13 +229,34 @@ impl Topic {
     /// Returns the spec to open a log with, and the current change counts for [`install`](Self::install).
     pub(super) fn begin_open(&self, given: &TopicSpec) -> (TopicSpec, Mark) {
         let settings = self.settings.lock();
-        (settings.newest(given), Mark { retention: settings.retention.count, codec: settings.codec.count })
+        let mark = Mark {
+            retention: settings.retention.count,
+            compaction: settings.compaction.count,
+            codec: settings.codec.count,
+        };
+        (settings.newest(given), mark)
     }
 
     /// Returns the settings for opening a log of this topic, if they are known.
     pub(super) fn spec(&self) -> Option<TopicSpec> {
         let settings = self.settings.lock();
         settings.spec.as_ref().map(|spec| settings.newest(spec))
+    }
+
+    /// Returns the compaction policy of [`spec`](Self::spec), and is cheaper than that.
+    pub(super) fn compaction(&self) -> Option<Arc<dyn CompactionPolicy>> {
+        let settings = self.settings.lock();
+        let spec = settings.spec.as_ref()?;
+        settings.preferred(spec.incarnation).as_deref().unwrap_or(spec).compaction.clone()
+    }
+
+    pub(super) fn set_compaction(&self, policy: &Option<Arc<dyn CompactionPolicy>>) {
+        let mut settings = self.settings.lock();
+        settings.compaction.set(policy.clone());
+        if let Some(spec) = &mut settings.spec {
+            spec.compaction = policy.clone();
+        }
+        self.open_logs().iter().for_each(|open| open.log.set_compaction(policy.clone()));
     }
 
     /// Stores the settings of a topic whose logs are not open yet.
@@ -240,7 +266,7 @@ impl Topic {
         }
     }
 
-    /// Adds a log that was opened with `spec` to the map. A retention or codec that was set after `mark` was taken is
+    /// Adds a log that was opened with `spec` to the map. A policy or codec that was set after `mark` was taken is
     /// applied to it. So if a change and an open overlap, the log gets the new setting, and neither waits for the
     /// other.
     pub(super) fn install(&self, mut open: OpenLog, spec: &TopicSpec, mark: Mark) {
@@ -255,6 +281,10 @@ impl Topic {
             open.set_retention(policy.clone());
             spec.retention = policy;
         }
+        if let Some(policy) = settings.compaction.since(mark.compaction) {
+            spec.compaction = policy;
+        }
+        open.log.set_compaction(spec.compaction.clone());
         if let Some((codec, readable)) = settings.codec.since(mark.codec) {
             set_codec(&open, &codec, &readable);
             (spec.codec, spec.readable) = (codec, readable);

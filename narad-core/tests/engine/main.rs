@@ -5,6 +5,8 @@
 mod common;
 #[path = "../common/disk.rs"]
 mod disk;
+#[path = "../common/keyed.rs"]
+mod keyed;
 #[path = "../common/model.rs"]
 mod model;
 #[path = "../common/needed.rs"]
@@ -24,6 +26,14 @@ mod cm_commit;
 mod codec_maintain;
 mod codecs_in_use;
 mod conformance;
+mod cp_50_trim;
+mod cp_51_truncate;
+mod cp_52_commit_at;
+mod cp_damage;
+mod cp_histories;
+mod cp_pass;
+mod cp_races;
+mod cp_store;
 mod cs_07_details;
 mod ct_01_commit_time;
 mod durability_table;
@@ -38,6 +48,7 @@ mod hw_no_sync_is_idle;
 mod hw_watermark;
 mod in_04_directories;
 mod lf_01_lying_disk;
+mod log_lock;
 mod metrics;
 mod ms_61_offset_at;
 mod plugin_dir;
@@ -55,6 +66,7 @@ mod rc_06_offsets_never_step_back;
 mod rc_07_arbitrary_bytes;
 mod rd_parts;
 mod rd_reads;
+mod rd_records;
 mod rd_scans;
 mod recovery_gives_way;
 mod registry;

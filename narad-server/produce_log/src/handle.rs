@@ -434,6 +434,8 @@ fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOption
     if let Some(sync) = &options.sync {
         log_options.sync = Arc::clone(sync);
     }
+    // The directory lies in that of a store, which has the lock.
+    log_options.lock_dir = false;
     let produce_log = Log::open(runtime, dir, log_options)?;
     retention.measure(&**runtime.disk(), &produce_log);
     let mut file = CheckpointFile::new(Arc::clone(runtime.disk()), dir);

@@ -15,6 +15,7 @@
 mod checks;
 mod codec;
 mod codec_inputs;
+mod compaction;
 mod disk;
 mod retention;
 mod sync;
@@ -24,6 +25,7 @@ mod wake;
 
 use checks::{PATIENCE, SEED, at_once, calm, check, check_name, ok};
 pub use codec::{codec, codec_keeps, codec_reads};
+pub use compaction::compaction_policy;
 pub use disk::disk;
 pub use retention::retention_policy;
 pub use sync::sync_policy;

@@ -74,9 +74,9 @@ pub fn retention_policy(make: impl Fn() -> Arc<dyn RetentionPolicy>) {
 }
 
 #[derive(Debug, Clone)]
-struct Case {
-    now_ms: i64,
-    segments: Vec<SegmentInfo>,
+pub(super) struct Case {
+    pub(super) now_ms: i64,
+    pub(super) segments: Vec<SegmentInfo>,
     high_watermark: Offset,
     frontier: Option<Offset>,
     partitions: u32,
@@ -166,7 +166,7 @@ fn prefixes(policy: &dyn RetentionPolicy) {
     }
 }
 
-fn cases() -> Vec<Case> {
+pub(super) fn cases() -> Vec<Case> {
     let mut rng = StdRng::seed_from_u64(SEED);
     let mut cases: Vec<Case> = (0..200).map(|_| random(&mut rng)).collect();
     cases.push(Case {

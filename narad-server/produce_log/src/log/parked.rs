@@ -112,6 +112,7 @@ impl Parked {
         options.retention = Arc::new(DoneSegments::eager());
         options.segment_bytes = self.segment_bytes;
         options.prepare_segments = false;
+        options.lock_dir = false;
         options
     }
 

@@ -4,6 +4,7 @@
 use std::{any::Any, sync::Arc};
 
 use narad_core::{
+    format::Offset,
     identity::LogIdentity,
     plugin::{SilentWake, WakeNotifier, WakeReason},
     runtime::Runtime,
@@ -46,6 +47,13 @@ impl WakeNotifier for WakeRelay {
         self.own.iter().for_each(|notifier| notifier.wake(log, reason));
         if let Some((runtime, configured)) = &self.configured {
             runtime.announce(configured, log, reason);
+        }
+    }
+
+    fn wake_at(&self, log: &LogIdentity, reason: WakeReason, high_watermark: Offset) {
+        self.own.iter().for_each(|notifier| notifier.wake(log, reason));
+        if let Some((runtime, configured)) = &self.configured {
+            runtime.announce_at(configured, log, reason, high_watermark);
         }
     }
 

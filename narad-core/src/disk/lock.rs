@@ -1,29 +1,26 @@
-//! Makes sure that only one process uses a data directory, with an advisory lock on `LOCK`.
+//! Makes sure that only one process uses a directory, with an advisory lock on `LOCK`.
 //!
 //! The file system holds the lock, so a file left by a dead process is harmless. The pid in the file is for people only
 //! and never decides anything.
 
-use std::io;
+use std::{io, path::Path};
 
-use crate::{
-    Error, Result,
-    disk::{Disk, DiskExt, File, FileExt},
-    store::layout::Layout,
-};
+use super::{Disk, DiskExt, File, FileExt};
+use crate::{Error, Result};
 
 /// Takes the lock. It is held until the returned file is dropped.
 ///
 /// # Errors
 /// `Locked` with the holder's pid when the directory is in use.
-pub(super) fn take(disk: &dyn Disk, layout: &Layout) -> Result<Box<dyn File>> {
-    let path = layout.lock_file();
+pub(crate) fn lock_dir(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn File>> {
+    let path = dir.join("LOCK");
     match disk.lock(&path) {
         Ok(file) => {
             note_pid(&*file);
             Ok(file)
         }
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            Err(Error::Locked { path: layout.root().to_owned(), holder: holder(disk, layout) })
+            Err(Error::Locked { path: dir.to_owned(), holder: holder(disk, &path) })
         }
         Err(error) => Err(Error::io("lock", path, error)),
     }
@@ -37,8 +34,8 @@ fn note_pid(file: &dyn File) {
     }
 }
 
-fn holder(disk: &dyn Disk, layout: &Layout) -> String {
-    let bytes = disk.read_small(&layout.lock_file(), 32).unwrap_or_default();
+fn holder(disk: &dyn Disk, path: &Path) -> String {
+    let bytes = disk.read_small(path, 32).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     match text.lines().next().and_then(|line| line.trim().parse::<u32>().ok()) {
         Some(pid) => format!("process {pid}"),

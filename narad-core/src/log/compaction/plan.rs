@@ -1,0 +1,134 @@
+//! Finds out what would be left of each segment, and which neighbours become one file.
+
+use std::{
+    ops::{ControlFlow, Range},
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::Path,
+    sync::Arc,
+};
+
+use super::{
+    marks::Lives,
+    pass::{Halt, Judge, Pass, Verdict},
+    source::Flaws,
+};
+use crate::{
+    format::Offset,
+    plugin::SegmentInfo,
+    segment::{Segment, Stored},
+    units::duration,
+};
+
+/// The size of a gap in a frame, about.
+const GAP_BYTES: u64 = 16;
+
+/// A segment, and what a pass would leave of it.
+#[derive(Debug)]
+pub(super) struct Planned {
+    pub(super) segment: Arc<Segment>,
+    pub(super) info: SegmentInfo,
+    /// The number of records that go.
+    pub(super) removed: u64,
+    /// The time of its first record, if all its offsets become one gap. It is then not read again.
+    pub(super) only_gap_ms: Option<i64>,
+    /// The size of what stays, if it is compressed as well as now.
+    kept_bytes: u64,
+}
+
+/// Neighbours that become one segment.
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub(super) members: Vec<Planned>,
+    kept_bytes: u64,
+}
+
+/// How large a joined segment can be.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    bytes: u64,
+    /// The time from its first to its last write. Retention deletes whole segments, so old records must not be joined
+    /// with young ones.
+    span_ms: i64,
+}
+
+impl Pass<'_> {
+    pub(super) fn limits(&self) -> Limits {
+        let retention = Arc::clone(&*self.log.retention.read());
+        let span_ms =
+            catch_unwind(AssertUnwindSafe(|| retention.roll_age().map_or(i64::MAX, duration::millis)));
+        Limits { bytes: self.log.segment_bytes(), span_ms: span_ms.unwrap_or(0) }
+    }
+
+    /// Reads a segment, and notes its tombstones that stay in `lives`.
+    pub(super) fn plan(
+        &self,
+        segment: &Arc<Segment>,
+        info: &SegmentInfo,
+        judge: &Judge<'_>,
+        lives: &mut Lives,
+    ) -> Result<Planned, Halt> {
+        let mut removed = 0;
+        let mut all_bytes = 0;
+        let mut kept_bytes = 0;
+        let mut follows_gap = false;
+        let mut first_ms = None;
+        let Flaws { has_holes, .. } = self.read(segment, segment.base(), |offset, stored| {
+            first_ms = first_ms.or_else(|| stored.committed_at_ms());
+            let Stored::Record(record) = stored else {
+                all_bytes += GAP_BYTES;
+                follows_gap = true;
+                return Ok(ControlFlow::Continue(()));
+            };
+            all_bytes += record.len() as u64;
+            let verdict = judge.verdict(offset, record)?;
+            if let Verdict::StaysFor(life) = verdict {
+                judge.marks.note(lives, offset, life);
+            }
+            if verdict == Verdict::Goes {
+                removed += 1;
+            } else {
+                // Even an empty record counts: zero means that nothing stays.
+                kept_bytes += record.len().max(1) as u64 + if follows_gap { GAP_BYTES } else { 0 };
+            }
+            follows_gap = verdict == Verdict::Goes;
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let only_gap_ms = first_ms.filter(|_| kept_bytes == 0 && !has_holes);
+        let stored =
+            (u128::from(segment.len()) * u128::from(kept_bytes)).checked_div(all_bytes.into()).unwrap_or(0);
+        let kept_bytes = u64::try_from(stored).unwrap_or(u64::MAX);
+        Ok(Planned { segment: Arc::clone(segment), info: *info, removed, only_gap_ms, kept_bytes })
+    }
+}
+
+impl Group {
+    /// Returns true if `next` can join.
+    pub(super) fn takes(&self, next: &Planned, limits: Limits) -> bool {
+        let Some(first) = self.members.first() else { return true };
+        let span_ms = next.info.last_write_ms.saturating_sub(first.info.first_write_ms);
+        // A run of gaps takes no room, so it joins even a segment that is too large already.
+        let fits = self.kept_bytes.saturating_add(next.kept_bytes) <= limits.bytes || self.kept_bytes == 0;
+        fits && span_ms <= limits.span_ms
+    }
+
+    pub(super) fn push(&mut self, next: Planned) {
+        self.kept_bytes = self.kept_bytes.saturating_add(next.kept_bytes);
+        self.members.push(next);
+    }
+
+    pub(super) fn offsets(&self) -> Range<Offset> {
+        let ends = self.members.first().zip(self.members.last());
+        ends.map(|(first, last)| first.segment.base()..last.segment.end()).unwrap_or_default()
+    }
+
+    /// Returns the segment that replaces the members.
+    pub(super) fn segment_at(&self, path: &Path, len: u64) -> Segment {
+        let offsets = self.offsets();
+        Segment::sealed(offsets.start, path.to_owned(), len, offsets.end)
+    }
+
+    /// Returns false if the new segment would be the same as the old one.
+    pub(super) fn changes(&self) -> bool {
+        self.members.len() > 1 || self.members.iter().any(|member| member.removed > 0)
+    }
+}

@@ -1,0 +1,127 @@
+//! `Follow`: reads a log in order, and waits for more.
+
+use std::{
+    collections::VecDeque,
+    fmt,
+    future::poll_fn,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use futures_core::Stream;
+
+use super::Log;
+use crate::{
+    error::{Error, Result},
+    format::{Offset, Record},
+};
+
+/// The most that is read at a time.
+const MOST_RECORDS: usize = 512;
+const MOST_BYTES: usize = 1 << 20;
+
+/// The stream of [`Log::follow`].
+pub struct Follow {
+    log: Log,
+    /// Read and not yet returned.
+    ready: VecDeque<Result<Record>>,
+    /// Where the next read begins. `None` once the stream ends.
+    next: Option<Offset>,
+    reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
+}
+
+/// What one read has found, and [`Follow::next`] after it.
+type Read = (VecDeque<Result<Record>>, Option<Offset>);
+
+impl Log {
+    /// Like [`records`](Self::records), for async code, and waits for new records at the end. Files are read on the
+    /// runtime's workers. When the log is closed, the stream gives `Closed` and ends.
+    ///
+    /// ```
+    /// async fn print(log: &narad_core::log::Log) -> narad_core::Result<()> {
+    ///     let mut records = log.follow(log.oldest_offset());
+    ///     while let Some(record) = records.recv().await {
+    ///         println!("{:?}", record?.payload);
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn follow(&self, from: Offset) -> Follow {
+        Follow { log: self.clone(), ready: VecDeque::new(), next: Some(from), reading: None }
+    }
+}
+
+impl Follow {
+    /// Returns the next item of the stream. If the future is dropped, no record is skipped.
+    pub async fn recv(&mut self) -> Option<Result<Record>> {
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+}
+
+impl Stream for Follow {
+    type Item = Result<Record>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        while this.ready.is_empty()
+            && let Some(from) = this.next
+        {
+            let reading = this.reading.get_or_insert_with(|| Box::pin(read(this.log.clone(), from)));
+            (this.ready, this.next) = ready!(reading.as_mut().poll(context));
+            this.reading = None;
+        }
+        Poll::Ready(this.ready.pop_front())
+    }
+}
+
+impl fmt::Debug for Follow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Follow")
+            .field("log", self.log.identity())
+            .field("next", &self.next)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Waits until `from` is committed, and reads from there.
+async fn read(log: Log, from: Offset) -> Read {
+    loop {
+        let subscription = log.subscribe();
+        if log.is_closed() {
+            return ([Err(Error::Closed)].into(), None);
+        }
+        if from < log.high_watermark() {
+            break;
+        }
+        subscription.changed().await;
+    }
+    if let Some(Ok(batch)) = log.0.read_batch_cached(from, MOST_RECORDS, MOST_BYTES)
+        && batch.unreadable.is_empty()
+    {
+        return (batch.records.into_iter().map(Ok).collect(), Some(batch.next));
+    }
+    let runtime = log.0.runtime.clone();
+    runtime.run(Arc::clone(&log.0.group), log.0.scan_for(from), move || read_blocking(&log, from)).await
+}
+
+fn read_blocking(log: &Log, from: Offset) -> Read {
+    let mut records = log.records(from);
+    let mut found = VecDeque::new();
+    let mut bytes = 0;
+    for record in records.by_ref().take(MOST_RECORDS) {
+        bytes += record.as_ref().map_or(0, Record::size);
+        let goes_on = record
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.is_unreadable_record() || matches!(error, Error::Expired { .. }));
+        found.push_back(record);
+        if !goes_on {
+            return (found, None);
+        }
+        if bytes >= MOST_BYTES {
+            break;
+        }
+    }
+    (found, Some(records.offset()))
+}

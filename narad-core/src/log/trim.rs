@@ -1,0 +1,82 @@
+//! Trims a log: drops the records below an offset. The file `start` has that offset.
+
+use std::{future::Future, path::Path, sync::Arc};
+
+use super::{
+    Inner, Log, Swept,
+    files::START,
+    replace::{read_state, write_state},
+};
+use crate::{
+    disk::Disk,
+    error::{Error, Result},
+    format::{Offset, decode_watermark, encode_watermark},
+};
+
+impl Log {
+    /// Makes `before` the oldest offset. That survives a power loss. Deletes the segments below it, and returns them.
+    /// The rest of the trimmed records stays in its file, until that is deleted or compacted. The oldest offset never
+    /// goes back: a lower `before` changes nothing.
+    ///
+    /// With [`may_truncate`](super::LogOptions::may_truncate), `before` can lie above the high watermark. The log is then
+    /// empty, and the next commit gets that offset.
+    ///
+    /// # Errors
+    /// `NotYet` if `before` lies above the high watermark, `Closed`. After `Io` or `DiskFull`, the next open finds the
+    /// old offset or the new one. If such an error ends a trim beyond the end, the log is closed.
+    pub fn trim(&self, before: Offset) -> Result<Swept> {
+        let log = &self.0;
+        if log.options.may_truncate && before > log.high_watermark() {
+            log.skip_to(before)?;
+        }
+        log.with_paths(|| match log.high_watermark() {
+            high_watermark if before > high_watermark => {
+                Err(Error::NotYet { offset: before, high_watermark })
+            }
+            _ => log.move_start(before),
+        })?;
+        let swept = log.detach_trimmed();
+        _ = log.unlink_detached();
+        Ok(swept)
+    }
+
+    /// Like [`trim`](Self::trim), on the runtime's workers.
+    pub fn trim_async(&self, before: Offset) -> impl Future<Output = Result<Swept>> + Send + use<> {
+        let log = self.clone();
+        self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.trim(before))
+    }
+}
+
+impl Inner {
+    /// Durably raises the start. Called in [`with_paths`](Self::with_paths).
+    pub(super) fn move_start(&self, start: Offset) -> Result<()> {
+        if start > self.view.read().start {
+            write_state(&**self.runtime.disk(), &self.dir.join(START), &encode_watermark(start))?;
+            self.change_segments(|view| view.start = start);
+        }
+        Ok(())
+    }
+
+    /// Detaches the segments that have only trimmed records. What fails now is left to the next trim or sweep.
+    pub(super) fn detach_trimmed(&self) -> Swept {
+        let (start, first) = {
+            let view = self.view.read();
+            (view.start, view.segments.front().map(|entry| entry.segment.base()))
+        };
+        if first.is_none_or(|first| first >= start) {
+            return Swept::default();
+        }
+        let mut trimmed = self.segment_infos();
+        trimmed.retain(|segment| segment.end <= start);
+        self.expire(&trimmed, "trim").unwrap_or_else(|error| {
+            tracing::warn!(log = %self.options.identity, %error, "the active segment is trimmed and could not be sealed yet");
+            Swept::default()
+        })
+    }
+}
+
+/// Returns the offset in the file `start`, or `None` if that is missing or damaged.
+pub(super) fn read_start(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>> {
+    let content = read_state(disk, &dir.join(START), 64)?;
+    Ok(content.and_then(|content| decode_watermark(&content)).filter(|start| *start < Offset::MAX))
+}

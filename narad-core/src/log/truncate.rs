@@ -1,0 +1,224 @@
+//! Moves the end of a log that allows it: back for a truncate, and forward for a trim beyond the end.
+//!
+//! Both run between two commits, and go on in a new segment. If a step fails, the log is closed: only an open can find
+//! out what the files have then.
+
+use std::{future::Future, sync::Arc};
+
+use super::{
+    Inner, Log,
+    files::{passed_over_base, segment_base, unfinished_path},
+    replace::{NewFile, sync_dir},
+    view::{Entry, Times},
+    writer::Writer,
+};
+use crate::{
+    disk::{File, FileExt, FileKind, OpenMode},
+    error::{Error, Result},
+    format::{Batch, FrameHeader, Offset, write_entry},
+    segment::{Bounds, DecodedFrame, Place, Segment, Step, Stored, Walk},
+    sync::atomic::Ordering,
+};
+
+impl Log {
+    /// Removes the records from `from` on, so that the next commit gets that offset. That survives a power loss. A crash
+    /// during the call leaves every record below `from`, and maybe some that follow them. Needs
+    /// [`may_truncate`](super::LogOptions::may_truncate).
+    ///
+    /// Commits appended records first. If `from` lies inside the batches of one commit, their segment is copied. A
+    /// reader that has passed `from` must go back by itself.
+    ///
+    /// # Errors
+    /// `InvalidArgument` without `may_truncate`, or if compaction has rewritten the segment. `Expired` below the oldest
+    /// offset, and `NotYet` above the high watermark. Nothing has changed then. After another error, the log may be
+    /// closed: open it again, and repeat the call.
+    pub fn truncate(&self, from: Offset) -> Result<()> {
+        let log = &self.0;
+        if !log.options.may_truncate {
+            return Err(refused("the log was not opened with `may_truncate`"));
+        }
+        log.commit(Batch::new(), None)?;
+        let mut writer = log.writer.lock();
+        log.buffer.lock().check_open()?;
+        // The queue may have the name of an unfinished segment, which the cut is about to use.
+        log.unlink_detached()?;
+        let outcome =
+            log.with_paths(|| Ok::<_, Error>(log.plan_cut(from)?.map(|cut| log.cut(&mut writer, cut))))?;
+        outcome.unwrap_or(Ok(())).inspect_err(|_| log.shut(writer))
+    }
+
+    /// Like [`truncate`](Self::truncate), on the runtime's workers.
+    pub fn truncate_async(&self, from: Offset) -> impl Future<Output = Result<()>> + Send + use<> {
+        let log = self.clone();
+        self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.truncate(from))
+    }
+}
+
+fn refused(reason: &str) -> Error {
+    Error::InvalidArgument { name: "truncate", reason: reason.to_owned() }
+}
+
+/// How the segment that contains `from` is cut.
+struct Cut {
+    from: Offset,
+    segment: Arc<Segment>,
+    /// How many of its bytes stay.
+    len: u64,
+    /// A frame that follows them, with the records below `from` of a frame that reaches past it. May be empty.
+    rest: Vec<u8>,
+}
+
+impl Inner {
+    /// Only reads. Returns `None` if the log ends at `from` already.
+    fn plan_cut(&self, from: Offset) -> Result<Option<Cut>> {
+        let high_watermark = self.high_watermark();
+        if from > high_watermark {
+            return Err(Error::NotYet { offset: from, high_watermark });
+        }
+        if from == self.buffer.lock().next() {
+            return Ok(None);
+        }
+        let segment = {
+            let view = self.view.read();
+            if view
+                .segments
+                .iter()
+                .any(|entry| entry.segment.rewritten().is_some_and(|range| range.end > from))
+            {
+                return Err(refused("compaction has rewritten these records"));
+            }
+            view.find(from).filter(|_| from >= view.oldest())
+        };
+        let (segment, _) = segment.ok_or_else(|| self.gone(from))?;
+        let path = segment.path();
+        let io = |error| Error::io("read", path, error);
+        let file: Arc<dyn File> = self.runtime.disk().open(path, OpenMode::Read).map_err(io)?.into();
+        let len = segment.len().min(file.len().map_err(io)?);
+        let start = Place { pos: 0, expected: segment.base() };
+        let mut walk = Walk::new(Arc::clone(&file), len, start, Bounds::sealed(segment.end()));
+        let (len, rest) = loop {
+            match walk.step().map_err(io)? {
+                Step::Frame { pos, header } if header.base >= from => break (pos, Vec::new()),
+                Step::Frame { pos, header } if header.end() > from => {
+                    let mut frame = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
+                    file.read_exact_at(&mut frame, pos).map_err(io)?;
+                    break (pos, self.frame_below(from, (&segment, header), frame)?);
+                }
+                Step::Torn { .. } | Step::End => break (len, Vec::new()),
+                Step::Frame { .. } | Step::Damage { .. } | Step::Misplaced { .. } => {}
+            }
+        };
+        Ok(Some(Cut { from, segment, len, rest }))
+    }
+
+    /// Encodes the records of `frame` that lie below `from`.
+    fn frame_below(
+        &self,
+        from: Offset,
+        (segment, header): (&Segment, FrameHeader),
+        frame: Vec<u8>,
+    ) -> Result<Vec<u8>> {
+        let codecs = self.codecs();
+        let frame = DecodedFrame::decode(frame.into(), &codecs.readable, &self.options.identity);
+        let frame = frame.map_err(|why| why.error(header.base, segment.path()))?;
+        let mut raw = Vec::new();
+        let mut count = 0;
+        for (_, stored) in frame.entries().take_while(|(offset, _)| *offset < from) {
+            let Stored::Record(record) = stored else {
+                return Err(refused("compaction has rewritten these records"));
+            };
+            write_entry(record, &mut raw);
+            count += 1;
+        }
+        let mut encoded = Vec::new();
+        self.write_context(&codecs).encode(header.base, count, &raw, &mut encoded)?;
+        Ok(encoded)
+    }
+
+    fn cut(&self, writer: &mut Writer, Cut { from, segment, len, rest }: Cut) -> Result<()> {
+        let disk = &**self.runtime.disk();
+        let path = segment.path();
+        writer.watermark.release(disk)?;
+        self.high_watermark.store(from.get(), Ordering::Release);
+        self.remove_above(from)?;
+        if rest.is_empty() {
+            let file =
+                disk.open(path, OpenMode::ReadWrite).map_err(|error| Error::io("open", path, error))?;
+            file.set_len(len).map_err(|error| Error::io("truncate", path, error))?;
+            file.sync_data().map_err(|error| Error::io("fsync", path, error))?;
+        } else {
+            let mut copy = NewFile::create(disk, unfinished_path(path))?;
+            copy.copy(disk, path, len)?;
+            copy.append(&rest)?;
+            copy.sync()?;
+            copy.rename(disk, path)?;
+        }
+        let mut fresh =
+            Writer::new(writer.watermark.clone(), writer.newest_ms, self.options.prepare_segments);
+        fresh.passed_over = writer.passed_over.take();
+        *writer = fresh;
+        let kept = (segment.base() < from).then(|| Entry {
+            segment: Arc::new(Segment::sealed(
+                segment.base(),
+                path.to_owned(),
+                len + rest.len() as u64,
+                from,
+            )),
+            times: Times::File(self.runtime.clock().unix_ms()),
+            ahead_since: None,
+        });
+        self.change_segments(|view| {
+            view.segments.retain(|entry| entry.segment.base() < segment.base());
+            view.segments.extend(kept);
+            view.has_active = false;
+            view.oldest_if_empty = from;
+            self.cache_id.renew(self.runtime.cache());
+        });
+        self.hot.forget(segment.base()..Offset::MAX);
+        self.roll(writer, from)?;
+        self.buffer.lock().discard(from, from);
+        Ok(())
+    }
+
+    /// Removes the segments that begin above `from`. The newest goes first, so that a crash leaves no hole.
+    fn remove_above(&self, from: Offset) -> Result<()> {
+        let disk = &**self.runtime.disk();
+        let mut entries = disk.list(&self.dir).map_err(|error| Error::io("list", &self.dir, error))?;
+        entries.sort_by(|one, other| other.name.cmp(&one.name));
+        for entry in entries.iter().filter(|entry| entry.kind == FileKind::File) {
+            let path = self.dir.join(&entry.name);
+            if segment_base(&entry.name) > Some(from) {
+                self.unlink(&path)?;
+            } else if passed_over_base(&entry.name) > Some(from) {
+                // Its name would make the next open continue there.
+                let aside = path.with_added_extension("truncated");
+                disk.rename(&path, &aside).map_err(|error| Error::io("rename", &path, error))?;
+                sync_dir(disk, &self.dir)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Trims all records, and goes on at `next`, unless a commit has passed it meanwhile.
+    pub(super) fn skip_to(self: &Arc<Self>, next: Offset) -> Result<()> {
+        if next == Offset::MAX {
+            return Err(Error::InvalidArgument { name: "before", reason: "no offset follows it".to_owned() });
+        }
+        self.commit(Batch::new(), None)?;
+        let mut writer = self.writer.lock();
+        self.buffer.lock().check_open()?;
+        let end = self.high_watermark();
+        if next <= end {
+            return Ok(());
+        }
+        let skipped = self.with_paths(|| {
+            writer.discard(&**self.runtime.disk(), end, end)?;
+            self.move_start(next)?;
+            self.roll(&mut writer, next)?;
+            self.high_watermark.store(next.get(), Ordering::Release);
+            self.buffer.lock().discard(next, end);
+            Ok(())
+        });
+        skipped.inspect_err(|_| self.shut(writer))
+    }
+}

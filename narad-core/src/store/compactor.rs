@@ -1,0 +1,132 @@
+//! Compacts the logs of a store, one after the other. A closed partition is opened only if its policy wants a pass.
+//!
+//! A failure ends the pass of one log. The next step tries it again.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+
+use super::{Inner, Store, TopicSpec, topic::Topic};
+use crate::{
+    Error, Result,
+    format::Offset,
+    identity::{LogIdentity, PartitionId},
+    log::{Compacted, Order, Reach, check_same_policy, is_compaction_due, no_policy, peek_segments},
+    plugin::CompactionPolicy,
+};
+
+/// When the policies are asked next.
+#[derive(Debug)]
+pub(super) struct Compactor {
+    next: Mutex<Duration>,
+}
+
+impl Store {
+    /// Replaces the compaction policy of a topic, and ends a pass that runs with another one. Logs that are opened
+    /// later use their [`TopicSpec`]. Never blocks on file I/O.
+    pub fn set_compaction(&self, topic: &str, policy: Option<Arc<dyn CompactionPolicy>>) {
+        if let Some(topic) = self.inner.topics.get(topic) {
+            topic.set_compaction(&policy);
+        }
+    }
+
+    /// Like [`Log::compact_all`](crate::log::Log::compact_all), and also keeps the tombstones that consumers or
+    /// followers have not read. Opens the log if necessary. Blocking.
+    ///
+    /// # Errors
+    /// As [`log`](Self::log) and `compact_all`.
+    pub fn compact(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Compacted> {
+        let end = self.log(spec, partition)?.high_watermark();
+        let topic = self.inner.topics.get_or_create(&spec.name)?;
+        let policy = topic.compaction().ok_or_else(no_policy)?;
+        compact(&self.inner, &topic, (spec, partition), &policy, Reach::Below(end))
+    }
+}
+
+impl Compactor {
+    pub(super) fn new(first: Duration) -> Self {
+        Self { next: Mutex::new(first) }
+    }
+
+    /// Runs the passes that the policies want, if that is due. Returns when the next step is due.
+    pub(super) fn step(&self, store: &Inner, now: Duration) -> Duration {
+        {
+            let mut next = self.next.lock();
+            if *next > now {
+                return *next;
+            }
+            *next = now.saturating_add(store.options.sweep_interval);
+        }
+        for topic in store.topics.all() {
+            let Some((policy, spec)) = topic.compaction().and_then(|policy| Some((policy, topic.spec()?)))
+            else {
+                continue;
+            };
+            for partition in spec.partitions_here().take_while(|_| store.check_open().is_ok()) {
+                store.maintenance.beat().at_work(store.now());
+                match visit(store, &topic, (&spec, partition), &policy) {
+                    Ok(()) | Err(Error::Closed) => {}
+                    Err(error) => {
+                        tracing::error!(topic = %spec.name, %partition, %error, "compaction failed; trying again")
+                    }
+                }
+            }
+        }
+        store.maintenance.beat().rests();
+        *self.next.lock()
+    }
+}
+
+type Partition<'a> = (&'a TopicSpec, PartitionId);
+
+fn visit(store: &Inner, topic: &Topic, at: Partition<'_>, policy: &Arc<dyn CompactionPolicy>) -> Result<()> {
+    let (spec, partition) = at;
+    if topic.find(spec.incarnation, partition).is_none() {
+        if !is_due_while_closed(store, topic, at, &**policy)? {
+            return Ok(());
+        }
+        store.log(spec, partition)?;
+    }
+    compact(store, topic, at, policy, Reach::AsDecided).map(drop)
+}
+
+fn is_due_while_closed(
+    store: &Inner,
+    topic: &Topic,
+    (spec, partition): Partition<'_>,
+    policy: &dyn CompactionPolicy,
+) -> Result<bool> {
+    let Some(guarded) = topic.directory.try_lock_partition(partition) else { return Ok(false) };
+    let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(false) };
+    let known = topic.cold.lock().get(&partition).and_then(|cold| cold.segments.clone());
+    let segments = known.map_or_else(|| peek_segments(&store.runtime, paths.dir()), Ok)?;
+    // A slow policy must not delay the users of the partition.
+    drop(guarded);
+    let identity = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);
+    is_compaction_due(&store.runtime, (&identity, paths.dir()), &segments, policy)
+}
+
+/// Compacts a log that is open.
+fn compact(
+    store: &Inner,
+    topic: &Topic,
+    (spec, partition): Partition<'_>,
+    policy: &Arc<dyn CompactionPolicy>,
+    reach: Reach,
+) -> Result<Compacted> {
+    let open = topic.find(spec.incarnation, partition).ok_or(Error::Closed)?;
+    let unread_from = || match store.stated_frontier(spec, partition) {
+        Ok(consumers) => store.unread_from(topic, (spec.incarnation, partition), consumers),
+        Err(_) => Offset::ZERO,
+    };
+    let goes_on = || {
+        // A pass counts as use, so that the log is not closed as idle.
+        open.touch(store.now());
+        if reach == Reach::AsDecided {
+            store.maintenance.beat().at_work(store.now());
+        }
+        store.check_open()?;
+        check_same_policy(policy, topic.compaction())
+    };
+    open.log.compact_as(&Order { policy: &**policy, reach, unread_from: &unread_from, goes_on: &goes_on })
+}

@@ -1,0 +1,180 @@
+//! `Log::truncate`, and a trim beyond the end.
+
+use narad_core::{
+    Error,
+    format::Offset,
+    log::{Log, LogOptions},
+    testkit::{CallKind, Failure, Fault, Survival},
+};
+
+use crate::{
+    common::offset,
+    disk::{Rig, read_all, segment},
+    keyed::{batch, commit_each, cut_at_each_call, fork, latest, shown, small},
+};
+
+fn raft() -> LogOptions {
+    let mut options = small();
+    options.may_truncate = true;
+    options
+}
+
+/// Twelve records, in frames of two and segments of four.
+fn twelve() -> Rig {
+    let rig = Rig::new();
+    let log = rig.open_with(raft());
+    for first in (0..12).step_by(2) {
+        log.commit(batch(&format!("k=old{first} k=old{}", first + 1))).unwrap();
+    }
+    log.close().unwrap();
+    rig
+}
+
+fn old(count: u64) -> String {
+    (0..count).map(|at| format!("{at}:k=old{at} ")).collect()
+}
+
+/// Commits past the old end, so that a segment that came back would hide something.
+fn fill(log: &Log) {
+    log.commit(batch(&"k=new ".repeat(20))).unwrap();
+}
+
+#[test]
+fn cp_51_the_next_commit_gets_the_offset_wherever_it_lies() {
+    for from in 0..=12 {
+        let rig = twelve();
+        let log = rig.open_with(raft());
+        shown(&log);
+
+        log.truncate(offset(from)).unwrap();
+
+        assert!(matches!(log.read(offset(from)), Err(Error::NotYet { .. })));
+        assert_eq!(log.commit(batch("k=new")).unwrap().start, offset(from));
+        let expected = format!("{}{from}:k=new", old(from));
+        assert_eq!(shown(&log), expected);
+        rig.disk.power_loss_keeping(Survival::Nothing);
+        assert_eq!(shown(&rig.open()), expected);
+        assert_eq!(rig.runtime.metrics().errors(), []);
+    }
+}
+
+#[test]
+fn cp_51_the_power_can_go_at_each_call_of_a_truncate() {
+    for from in [0, 1, 2, 4, 5, 11] {
+        cut_at_each_call(
+            &twelve(),
+            raft,
+            |log| log.truncate(offset(from)).is_ok(),
+            |log, is_done, why| {
+                let end = log.high_watermark().get();
+                assert!(end == from || end > from && !is_done, "{why}: {end}");
+                assert_eq!((shown(log), log.stats().lost_at_open), (old(end).trim().to_owned(), 0), "{why}");
+                assert_eq!(log.commit(batch("k=new")).unwrap().start, offset(end), "{why}");
+            },
+        );
+    }
+}
+
+#[test]
+fn cp_51_segments_that_a_killed_truncate_has_removed_do_not_return_over_new_records() {
+    let rig = twelve();
+    let log = rig.open_with(raft());
+    rig.disk.inject(Fault::fail(CallKind::SyncDir, Failure::Io).at(2));
+    log.truncate(offset(1)).unwrap_err();
+    assert!(log.is_closed());
+    let mut options = raft();
+    options.segment_bytes = 1 << 20;
+    let log = rig.open_with(options);
+
+    fill(&log);
+    let expected = shown(&log);
+    rig.disk.power_loss_keeping(Survival::Nothing);
+
+    assert_eq!(shown(&rig.open()), expected);
+}
+
+#[test]
+fn cp_51_what_cannot_be_done_is_refused_and_changes_nothing() {
+    let rig = twelve();
+    assert!(rig.open().truncate(offset(3)).unwrap_err().to_string().contains("may_truncate"));
+    let mut both = latest();
+    both.may_truncate = true;
+    assert!(rig.try_open(both).unwrap_err().to_string().contains("compaction"));
+    let compacted = fork(&rig);
+    compacted.open_with(latest()).compact_all().unwrap();
+    assert!(compacted.open_with(raft()).truncate(offset(3)).unwrap_err().to_string().contains("compaction"));
+
+    let log = rig.open_with(raft());
+    log.trim(offset(2)).unwrap();
+    assert!(matches!(log.truncate(offset(1)), Err(Error::Expired { .. })));
+    assert!(matches!(log.truncate(offset(13)), Err(Error::NotYet { .. })));
+    assert!(matches!(log.trim(Offset::MAX), Err(Error::InvalidArgument { .. })));
+    assert_eq!(log.records(offset(2)).count(), 10);
+}
+
+#[test]
+fn cp_51_appended_records_below_the_offset_stay_and_later_ones_are_discarded() {
+    let rig = Rig::new();
+    let log = rig.open_with(raft());
+    let kept = log.append(&batch("a=1")).unwrap();
+    let dropped = log.append(&batch("b=1")).unwrap();
+
+    log.truncate(offset(1)).unwrap();
+    commit_each(&log, "c=1");
+
+    log.commit_appended(&kept).unwrap();
+    assert!(matches!(log.commit_appended(&dropped), Err(Error::Discarded { .. })));
+    assert_eq!(shown(&log), "0:a=1 1:c=1");
+}
+
+#[test]
+fn cp_51_a_truncate_at_damage_drops_it() {
+    let rig = twelve();
+    rig.disk.alter(segment(4), |bytes| bytes[40] ^= 1);
+    rig.disk.plant(segment(9).with_added_extension("passed-over-1"), "set aside");
+    let log = rig.open_with(raft());
+
+    log.truncate(offset(4)).unwrap();
+    commit_each(&log, "k=new");
+    drop(log);
+
+    let (records, lost) = read_all(&rig.open());
+    assert_eq!((records.len(), lost), (5, vec![]));
+}
+
+#[test]
+fn cp_51_a_trim_beyond_the_end_empties_the_log_whenever_the_power_goes() {
+    for rig in [twelve(), Rig::new()] {
+        let end = rig.open().high_watermark();
+        cut_at_each_call(
+            &rig,
+            raft,
+            |log| log.trim(offset(50)).is_ok(),
+            |log, is_done, why| {
+                let kept = log.oldest_offset()..log.high_watermark();
+                assert!(
+                    kept == (offset(50)..offset(50)) || kept == (offset(0)..end) && !is_done,
+                    "{why}: {kept:?}"
+                );
+                assert_eq!(log.commit(batch("k=new")).unwrap().start, kept.end, "{why}");
+                assert!(shown(log).ends_with("k=new"), "{why}");
+            },
+        );
+        let log = rig.open_with(raft());
+        log.trim(offset(50)).unwrap();
+        log.truncate(offset(50)).unwrap();
+        commit_each(&log, "k=new");
+        assert_eq!((shown(&log), log.stats().segments), ("50:k=new".to_owned(), 1));
+    }
+}
+
+#[test]
+fn cp_51_a_log_whose_trim_beyond_the_end_has_failed_takes_no_record_below_it() {
+    let rig = twelve();
+    let log = rig.open_with(raft());
+    rig.disk.inject(Fault::fail(CallKind::Create, Failure::Io).named("*50.log"));
+
+    log.trim(offset(50)).unwrap_err();
+
+    assert!(matches!(log.commit(batch("k=new")), Err(Error::Closed)));
+}

@@ -1,0 +1,34 @@
+//! One log at a time has a directory.
+
+use narad_core::{Error, format::Batch, log::Log, runtime::Runtime};
+
+use crate::{common::options, threads::wait};
+
+#[test]
+fn a_second_open_fails_and_names_the_holder_until_the_first_is_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Log::open(&Runtime::default(), dir.path(), options());
+    let first = open().unwrap();
+
+    let error = open().unwrap_err();
+
+    assert!(matches!(error, Error::Locked { .. }));
+    assert!(error.to_string().ends_with(&format!("is in use by process {}", std::process::id())), "{error}");
+    first.commit(Batch::of(b"", b"still writable")).unwrap();
+    first.close().unwrap();
+    assert_eq!(open().unwrap().high_watermark().get(), 1);
+}
+
+#[test]
+fn a_dropped_log_frees_its_directory_at_once_but_not_before_its_commits_have_answered() {
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = Runtime::default();
+    for round in 0..200 {
+        let log = Log::open(&runtime, dir.path(), options()).unwrap();
+        let commit = log.commit_async(Batch::of(b"", b"x"));
+        drop(log);
+
+        assert!(matches!(Log::open(&runtime, dir.path(), options()), Err(Error::Locked { .. })));
+        assert_eq!(wait(commit).unwrap().start.get(), round);
+    }
+}

@@ -1,0 +1,126 @@
+//! `Log::records` and `Log::follow` skip nothing in silence.
+
+use std::{
+    pin::pin,
+    sync::{Arc, Mutex},
+    task::{Context, Waker},
+};
+
+use narad_core::{
+    Error, Result,
+    format::{Offset, Record},
+    identity::LogIdentity,
+    log::Log,
+    plugin::{WakeNotifier, WakeReason},
+    testkit::{CallKind, Failure, Fault},
+};
+
+use crate::{
+    common::{codecs, offset, options},
+    disk::{Rig, none, segment, zstd},
+    keyed::{batch, commit_each, latest, small},
+    threads::wait,
+};
+
+fn word(found: Result<Record>) -> String {
+    match found {
+        Ok(record) => record.offset.to_string(),
+        Err(error) => format!("{error:?}").split([' ', '(']).next().unwrap().to_owned(),
+    }
+}
+
+/// Returns the first `count` items of the iterator and of the stream, which must be the same.
+fn both(log: &Log, count: usize) -> String {
+    let iterated: Vec<_> = log.records(Offset::ZERO).map(word).collect();
+    let mut follow = log.follow(Offset::ZERO);
+    let followed: Vec<_> = (0..count).map_while(|_| wait(follow.recv())).map(word).collect();
+    assert_eq!(iterated, followed);
+    iterated.join(" ")
+}
+
+#[test]
+fn each_range_that_cannot_be_read_is_an_error_and_the_caller_can_go_on() {
+    let rig = Rig::new();
+    let log = rig.open_with(small());
+    commit_each(&log, "a=0 a=1 a=2 a=3 a=4 a=5");
+    log.set_codec(zstd(), codecs()).unwrap();
+    log.commit(batch("a=6 a=7")).unwrap();
+    log.set_codec(none(), codecs()).unwrap();
+    commit_each(&log, "a=8");
+    log.trim(offset(2)).unwrap();
+    log.close().unwrap();
+    rig.disk.alter(segment(3), |bytes| bytes[80] ^= 1);
+    let mut without_zstd = options();
+    without_zstd.readable = Default::default();
+
+    let log = rig.open_with(without_zstd);
+
+    assert_eq!(both(&log, 7), "Expired 2 3 Corrupt 5 UnknownCodec 8");
+}
+
+#[test]
+fn an_error_that_may_pass_ends_the_reading_where_it_can_begin_again() {
+    let rig = Rig::new();
+    commit_each(&rig.open_with(small()), "a=0 a=1 a=2 a=3 a=4 a=5 a=6");
+    let log = rig.open();
+    rig.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("*3.log").onwards());
+
+    assert_eq!(both(&log, 9), "0 1 2 Io");
+    let mut records = log.records(Offset::ZERO);
+    records.by_ref().for_each(drop);
+    assert_eq!(records.offset(), offset(3));
+}
+
+#[test]
+fn an_iterator_notices_a_trim_and_a_close_inside_a_frame() {
+    let log = Rig::new().open();
+    log.commit(batch("a=0 a=1 a=2 a=3")).unwrap();
+    let mut records = log.records(Offset::ZERO).map(word);
+    records.next();
+
+    log.trim(offset(2)).unwrap();
+    assert_eq!(records.by_ref().take(2).collect::<Vec<_>>(), ["Expired", "2"]);
+    log.close().unwrap();
+    assert_eq!(records.collect::<Vec<_>>(), ["Closed"]);
+}
+
+#[test]
+fn a_stream_waits_for_more_skips_what_was_removed_and_ends_with_the_log() {
+    let log = Rig::new().open_with(latest());
+    let mut follow = log.follow(Offset::ZERO);
+    assert!(pin!(follow.recv()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+
+    commit_each(&log, "a=0 a=1");
+    log.compact_all().unwrap();
+    assert_eq!(wait(follow.recv()).map(word).unwrap(), "1");
+    let waiting = std::thread::spawn(move || [(); 2].map(|()| wait(follow.recv()).map(word)));
+    log.close().unwrap();
+
+    assert_eq!(waiting.join().unwrap(), [Some("Closed".to_owned()), None]);
+}
+
+#[derive(Debug, Default)]
+struct Watermarks(Mutex<Vec<u64>>);
+
+impl WakeNotifier for Watermarks {
+    fn name(&self) -> &str {
+        "watermarks"
+    }
+    fn wake(&self, _: &LogIdentity, _: WakeReason) {}
+    fn wake_at(&self, _: &LogIdentity, _: WakeReason, high_watermark: Offset) {
+        self.0.lock().unwrap().push(high_watermark.get());
+    }
+}
+
+#[test]
+fn a_notifier_learns_the_high_watermark() {
+    let seen = Arc::new(Watermarks::default());
+    let mut options = options();
+    options.wake = seen.clone();
+    let log = Rig::new().open_with(options);
+
+    log.commit(batch("a=0 a=1")).unwrap();
+    commit_each(&log, "a=2");
+
+    assert_eq!(*seen.0.lock().unwrap(), [2, 3]);
+}
