@@ -16,8 +16,14 @@ use crate::Position;
 
 /// The maximum size of a data object.
 const OBJECT_BYTES: u64 = 8 << 20;
-/// Small pieces at the end of a segment are joined when the result is this many times as large as the largest of them.
+/// Small pieces at the end of a growing file are joined when the result is this many times as large as the largest of them.
 const FAN_IN: u64 = 8;
+/// A large file that is overwritten in place is stored in blocks of a power of two within these bounds. They are small
+/// pieces, so a start reads all that share an object with one request.
+const LEAST_BLOCK: u64 = 32 << 10;
+const LARGEST_BLOCK: u64 = SMALL / 2;
+/// Blocks grow when a file has more than this many. Each checkpoint that changes the file names them all.
+const BLOCKS: u64 = 512;
 /// The most objects that a start preloads for small pieces. Objects that are at least half full of them do not count.
 const SCATTERED_OBJECTS: usize = 64;
 /// The most bytes that one checkpoint moves out of old objects, and the most that it takes from directories that are
@@ -81,27 +87,49 @@ pub(super) fn new_parts(number: u64, file: &FileState, with_originals: bool) -> 
     parts(number, file, |extent| extent.piece().is_none() && (with_originals || !extent.is_original()))
 }
 
-/// Returns the new parts of a file, and the stored ones that are worth storing again.
+/// Returns the new parts of a file, and the stored ones that are worth storing again. The pieces that stay are whole,
+/// because only a whole piece has a checksum.
 pub(super) fn tidy_parts(number: u64, file: &FileState, to_empty: &HashSet<Position>) -> Vec<Part> {
+    let goes = |extent: &Extent| extent.whole_piece().is_none_or(|piece| to_empty.contains(&piece.object));
+    if !file.is_segment() && file.len >= SMALL && file.rewrites > 0 {
+        return changed_blocks(number, file, goes);
+    }
     let has_changed = file.extents.iter().any(|extent| extent.whole_piece().is_none());
-    let joined_from = match (has_changed, file.is_segment()) {
+    let joined_from = match (has_changed, file.stays_in_memory()) {
         (false, _) => u64::MAX,
-        (true, true) => start_of_joined_end(file),
-        (true, false) => 0,
+        (true, true) => 0,
+        (true, false) => start_of_joined_end(file),
     };
-    let stays = |extent: &Extent| extent.whole_piece().is_some_and(|piece| !to_empty.contains(&piece.object));
-    parts(number, file, |extent| extent.range.start >= joined_from || !stays(extent))
+    parts(number, file, |extent| extent.range.start >= joined_from || goes(extent))
 }
 
-/// Returns where the small pieces begin that are joined with the new end of a segment.
-fn start_of_joined_end(segment: &FileState) -> u64 {
+/// Returns the blocks in which an extent `goes`, each as a part of its own.
+fn changed_blocks(number: u64, file: &FileState, goes: impl Fn(&Extent) -> bool) -> Vec<Part> {
+    let block = file.len.div_ceil(BLOCKS).next_power_of_two().clamp(LEAST_BLOCK, LARGEST_BLOCK);
+    let blocks_of = |range: &Range<u64>| range.start / block..range.end.div_ceil(block);
+    let changed: HashSet<u64> = file
+        .extents
+        .iter()
+        .filter(|extent| goes(extent))
+        .flat_map(|extent| blocks_of(&extent.range))
+        .collect();
+    let is_due = |extent: &Extent| blocks_of(&extent.range).all(|index| changed.contains(&index));
+    let split = |run: Range<u64>| {
+        let within = move |index: u64| run.start.max(index * block)..run.end.min((index + 1) * block);
+        blocks_of(&run).map(move |index| Part { file: number, range: within(index) })
+    };
+    runs(file, is_due).into_iter().flat_map(split).collect()
+}
+
+/// Returns where the small pieces begin that are joined with the new end of a file that grows.
+fn start_of_joined_end(file: &FileState) -> u64 {
     let (mut from, mut largest) = (u64::MAX, 0);
-    for extent in segment.extents.iter().rev().filter(|extent| extent.piece().is_some()) {
+    for extent in file.extents.iter().rev().filter(|extent| extent.piece().is_some()) {
         largest = largest.max(extent.len());
         if largest >= SMALL {
             break;
         }
-        if largest * FAN_IN <= segment.len - extent.range.start {
+        if largest * FAN_IN <= file.len - extent.range.start {
             from = extent.range.start;
         }
     }
@@ -109,7 +137,7 @@ fn start_of_joined_end(segment: &FileState) -> u64 {
 }
 
 /// Joins the neighbours among the extents that are due.
-fn parts(file: u64, state: &FileState, is_due: impl Fn(&Extent) -> bool) -> Vec<Part> {
+fn runs(state: &FileState, is_due: impl Fn(&Extent) -> bool) -> Vec<Range<u64>> {
     let mut runs: Vec<Range<u64>> = Vec::new();
     for Extent { range, .. } in state.extents.iter().filter(|extent| is_due(extent)) {
         match runs.last_mut() {
@@ -117,11 +145,16 @@ fn parts(file: u64, state: &FileState, is_due: impl Fn(&Extent) -> bool) -> Vec<
             _ => runs.push(range.clone()),
         }
     }
+    runs
+}
+
+/// Returns the extents that are due, in as few parts as objects allow.
+fn parts(file: u64, state: &FileState, is_due: impl Fn(&Extent) -> bool) -> Vec<Part> {
     let split = |run: Range<u64>| {
         let end = run.end;
         run.step_by(OBJECT_BYTES as usize).map(move |at| Part { file, range: at..end.min(at + OBJECT_BYTES) })
     };
-    runs.into_iter().flat_map(split).collect()
+    runs(state, is_due).into_iter().flat_map(split).collect()
 }
 
 /// Packs parts into objects. A large part gets an object of its own, which can be deleted together with its file. Small

@@ -5,6 +5,7 @@ mod costs;
 mod grouping;
 mod hand_overs;
 mod histories;
+mod large_files;
 mod local_copies;
 mod losses;
 mod reading_ahead;
