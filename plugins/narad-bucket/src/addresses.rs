@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
 /// The end of the error for a name whose first look-up has not ended yet.
-pub const SLOW_LOOK_UP: &str = "the name server has not answered yet";
+const SLOW_LOOK_UP: &str = "the name server has not answered yet";
 /// How long a caller waits for a look-up if the host has no addresses yet.
 const FIRST_WAIT: Duration = Duration::from_millis(750);
 /// How long a caller waits for a look-up before it takes the last addresses.

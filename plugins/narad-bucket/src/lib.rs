@@ -85,7 +85,7 @@ pub use take_over::Entries;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
-        addresses::{Addresses, SLOW_LOOK_UP},
+        addresses::Addresses,
         disk::{Opening, begin_hand_over, check_copy, finish_hand_over},
     };
 }
