@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{SimCluster, simulate},
-    support::{calm, create, start},
+    support::{calm, create, partition_at, produce, start},
 };
 
 /// Long enough for each follower to make its round.
@@ -79,5 +79,35 @@ fn a_change_reads_and_sends_no_more_with_many_topics_than_with_few() {
         // One look at each of the 87 added topics fails this. The counts vary by about 10 records and 100 bytes.
         assert!(with_many.records_read < with_few.records_read + 87, "{with_few:?} {with_many:?}");
         assert!(with_many.fetched_bytes < with_few.fetched_bytes * 5 / 4, "{with_few:?} {with_many:?}");
+    });
+}
+
+#[test]
+fn nodes_exchange_only_the_counts_that_have_changed_unless_one_is_old() {
+    simulate(async {
+        for has_old_nodes in [false, true] {
+            let mut cluster = calm();
+            cluster.has_old_nodes = has_old_nodes;
+            let cluster = start(cluster).await;
+            let session = cluster.session("a");
+            let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+            for number in 0..10 {
+                create(&session, &format!("idle-{number}"), json!({})).await;
+            }
+            sleep(ROUND).await;
+            session.activity(0).await;
+            produce(&cluster.session("b"), "message", Some(partition)).await.unwrap();
+            let before = cluster.snares.totals_bytes();
+
+            let topics = session.activity(0).await.topics;
+
+            let bytes = cluster.snares.totals_bytes() - before;
+            assert_eq!(bytes > 1000, has_old_nodes, "{bytes} bytes");
+            assert_eq!(topics.len(), 11);
+            for topic in topics {
+                let messages = u64::from(*topic.topic == *"t");
+                assert_eq!((topic.produced, topic.lag), (messages, Some(messages)), "{}", topic.topic);
+            }
+        }
     });
 }

@@ -31,6 +31,7 @@ pub(crate) struct Snares {
     loops: Arc<Mutex<Vec<Loop>>>,
     breaks: Arc<Mutex<Option<Break>>>,
     fetched_bytes: Arc<AtomicUsize>,
+    totals_bytes: Arc<AtomicUsize>,
 }
 
 fn has(request: &[u8], text: &str) -> bool {
@@ -59,6 +60,11 @@ impl Snares {
         self.fetched_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the bytes of all answers that have brought a node the counts of another.
+    pub(crate) fn totals_bytes(&self) -> usize {
+        self.totals_bytes.load(Ordering::Relaxed)
+    }
+
     async fn pass(&self, request: &[u8], is_answered: bool) {
         let fits = |(point, _): &mut Loop| match *point {
             Point::Before(text) => !is_answered && has(request, text),
@@ -85,8 +91,10 @@ impl Network for Snared {
         snares.pass(&request, false).await;
         // Like the names of hosts, addresses ignore case.
         let answer = network.call(&addr.to_lowercase(), request.clone()).await;
-        if has(&request, "fetch_metadata") {
-            snares.fetched_bytes.fetch_add(answer.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+        for (call, bytes) in [("fetch_metadata", &snares.fetched_bytes), ("totals", &snares.totals_bytes)] {
+            if has(&request, call) {
+                bytes.fetch_add(answer.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+            }
         }
         snares.pass(&request, true).await;
         answer

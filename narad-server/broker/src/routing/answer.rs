@@ -13,7 +13,7 @@ use super::{
     call::{At, Call, CallBack, End, PLANNED},
     changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports, restores,
     served::Served,
-    settle, snapshots, writes,
+    settle, snapshots, totals, writes,
 };
 use crate::{
     BrokerError,
@@ -163,7 +163,8 @@ calls!(
     reports::LastUse,
     reports::Lags,
     reports::StoredBytes,
-    reports::Totals,
+    totals::Totals,
+    totals::ChangedTotals,
     restores::RestoreCall,
     snapshots::BeginPart,
     snapshots::IsHeld,

@@ -31,6 +31,7 @@ mod shards;
 mod snapshots;
 mod split;
 mod summary;
+mod totals;
 mod writes;
 
 pub use self::restores::{NewRestore, RestoreReport};
@@ -41,11 +42,11 @@ pub(crate) use self::{
     leader::Sessions,
     metadata::Following,
     places::planned_places,
-    reports::{Counts, TopicTotals},
     restores::{RestoreCall, Restorer},
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
     split::by_partition,
     summary::Summary,
+    totals::{Counts, TopicTotals},
     writes::{KeyState, Origin},
 };

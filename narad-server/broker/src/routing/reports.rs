@@ -1,20 +1,16 @@
 //! Joins the reports of shards. Those on a topic cover all its shards. Gauges and readiness cover this process.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
-use narad_core::identity::{Incarnation, PartitionId};
+use narad_core::identity::PartitionId;
 use narad_meta::{Group, Topic, is_local_shard};
 use narad_queue::fanout::Lag;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Shards,
-    call::{At, Call, HAND_OVER, TopicRef},
+    call::{At, Call, TopicRef},
     metadata::SPREAD,
 };
 use crate::{
@@ -23,23 +19,6 @@ use crate::{
     link::CallCounts,
     shard::{Gauges, Hosted, PartitionGauges, PartitionReport, Readiness, Usage},
 };
-
-/// What one node has counted of a topic.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct TopicTotals {
-    pub(crate) id: Incarnation,
-    pub(crate) produced: u64,
-    pub(crate) consumed: u64,
-    /// The lag in the node's partitions, as far as it is known.
-    pub(crate) lag: u64,
-    /// The number of partitions that `lag` covers.
-    pub(crate) partitions: u32,
-}
-
-/// Counts for the other nodes.
-pub(crate) trait Counts: Send + Sync {
-    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>>;
-}
 
 /// Reports on topics.
 impl Shards {
@@ -141,19 +120,6 @@ impl Shards {
             .into_iter()
             .map(|answer| answer.ok()?)
             .sum()
-    }
-
-    pub(crate) fn set_counts(&self, counts: Weak<dyn Counts>) {
-        self.counts.get_or_init(|| counts);
-    }
-
-    /// Returns what the other nodes have counted.
-    pub(crate) async fn totals_of_others(&self) -> Vec<TopicTotals> {
-        self.call_members(Totals {}, HAND_OVER)
-            .await
-            .into_iter()
-            .flat_map(|(_, totals)| totals.unwrap_or_default())
-            .collect()
     }
 }
 
@@ -312,17 +278,5 @@ impl Call for StoredBytes {
             topics.extend(at.topic(topic).await.ok());
         }
         Ok(at.shard().stored_bytes(topics).await)
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Totals {}
-
-impl Call for Totals {
-    const NAME: &'static str = "totals";
-    type Answer = Vec<TopicTotals>;
-
-    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        Ok(at.shards.counts.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)?.totals().await)
     }
 }

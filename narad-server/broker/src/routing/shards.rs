@@ -12,8 +12,8 @@ use narad_queue::leases::DeadLetters;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    Counts, Restorer, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
-    owners::view_alone, served::Served, snapshots::Parts,
+    Restorer, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
+    owners::view_alone, served::Served, snapshots::Parts, totals::Tallies,
 };
 use crate::{
     cluster::{Cluster, View},
@@ -42,7 +42,7 @@ pub(crate) struct Shards {
     pub(crate) local: LocalShards,
     pub(super) summary: tokio::sync::RwLock<Summary>,
     pub(super) gathering: Gathering,
-    pub(super) counts: OnceLock<Weak<dyn Counts>>,
+    pub(super) tallies: Tallies,
     pub(super) sessions: OnceLock<Weak<dyn Sessions>>,
     pub(super) backup_parts: Parts,
     pub(super) restorer: OnceLock<Weak<dyn Restorer>>,
@@ -91,7 +91,7 @@ impl Shards {
             local: LocalShards::default(),
             summary: tokio::sync::RwLock::default(),
             gathering: Gathering::default(),
-            counts: OnceLock::new(),
+            tallies: Tallies::default(),
             sessions: OnceLock::new(),
             backup_parts: Parts::default(),
             restorer: OnceLock::new(),
