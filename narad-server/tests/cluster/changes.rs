@@ -47,6 +47,10 @@ fn named(name: &str) -> NewTopic {
     NewTopic { name: name.to_owned(), ..NewTopic::default() }
 }
 
+fn restore_of_t() -> NewRestore {
+    NewRestore { from: "sim://backup".to_owned(), topic: "t".to_owned(), new_name: None }
+}
+
 /// Asks for a delete, and runs `meanwhile` when the request has left its node.
 async fn delete_overtaken_by<T>(
     cluster: &SimCluster,
@@ -137,6 +141,12 @@ fn cl_30_each_change_needs_the_grants_that_the_leader_knows() {
             ann.abort_move("t", PartitionId(0), None).await.map(drop),
             ann.spread(None).await,
             ann.forget_node("gone", true).await.map(drop),
+            ann.order(Order::Drain("b".to_owned())).await,
+            ann.order(Order::CancelDrain("b".to_owned())).await,
+            ann.order(Order::Place { shard: 1, node: "a".to_owned() }).await,
+            ann.begin_backup("sim://backup").await.map(drop),
+            ann.cancel_backup("id").await.map(drop),
+            begin_restore(&ann, restore_of_t()).await.map(drop),
         ];
         for (index, outcome) in outcomes.iter().enumerate() {
             assert!(matches!(outcome, Err(BrokerError::Forbidden(_))), "change {index}: {outcome:?}");
@@ -151,9 +161,22 @@ fn cl_30_a_login_that_has_ended_begins_no_restore() {
         add_admin(&cluster.session("a"), "ann").await.unwrap();
         let ann = log_in(&cluster, "c", "ann").await;
         cluster.session("a").set_password("ann", "another password".into(), None).await.unwrap();
-        let new = NewRestore { from: "sim://backup".to_owned(), topic: "t".to_owned(), new_name: None };
 
-        assert_eq!(begin_restore(&ann, new).await.unwrap_err().kind(), ErrorKind::Forbidden);
+        assert_eq!(begin_restore(&ann, restore_of_t()).await.unwrap_err().kind(), ErrorKind::Forbidden);
+    });
+}
+
+#[test]
+fn cl_30_a_node_gives_no_order_without_the_answer_of_the_leader() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("c");
+        let _lost = cluster.snares.break_under("CheckAdmin");
+
+        let refusal = session.order(Order::Drain("b".to_owned())).await.unwrap_err();
+
+        assert_eq!(refusal.kind(), ErrorKind::Unavailable, "{refusal}");
+        assert!(!session.cluster().await.unwrap().view.member("b").unwrap().is_draining);
     });
 }
 

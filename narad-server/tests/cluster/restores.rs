@@ -1,6 +1,6 @@
 //! One topic of a backup comes back into a running cluster.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, pin::pin, sync::Arc, time::Duration};
 
 use narad_broker::internal::{NewRestore, begin_restore, restore_report};
 use narad_bucket::{BucketSnapshot, shards};
@@ -13,12 +13,13 @@ use narad_server::broker::{
     backup::BackupState,
 };
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::{
     sim_cluster::{PREFIX, Point, SimCluster, simulate},
     support::{
-        calm, contents, create, move_to, partition_at, payload, produce, receive, request, shard_at, start,
-        stored, until, until_moved,
+        add_old_member, calm, contents, create, move_to, partition_at, payload, produce, receive, request,
+        shard_at, start, stored, until, until_moved,
     },
 };
 
@@ -152,6 +153,39 @@ fn a_restore_leaves_an_existing_topic_alone_and_can_put_a_copy_beside_it() {
         assert_eq!(stored(&cluster).await, 10);
         assert_is_filled(&session, "copy").await;
         assert!(!session.topic("copy").await.unwrap().settings.is_local());
+    });
+}
+
+#[test]
+fn cl_31_beside_an_old_node_a_restore_still_runs_at_the_leader() {
+    simulate(async {
+        let cluster = after_a_delete(json!({})).await;
+        add_old_member(&cluster).await;
+
+        let id = begin(&cluster, Some("copy")).await.unwrap();
+
+        cluster.etcd.expire("old");
+        outcome(&cluster, &id).await.unwrap();
+        assert_is_filled(&cluster.session("c"), "copy").await;
+    });
+}
+
+#[test]
+fn a_restore_begins_only_after_the_pause_of_a_move_out_of_shard_0() {
+    simulate(async {
+        let cluster = after_a_delete(json!({})).await;
+        let session = cluster.session("a");
+        let partition = partition_at(&cluster, &create(&session, "u", json!({})).await, "a");
+        let frozen = cluster.snares.set(Point::After("move_freeze"));
+        session.move_partition("u", partition, shard_at(&cluster, "b")).await.unwrap();
+        let frozen = frozen.await;
+        let mut begun = pin!(begin(&cluster, None));
+
+        timeout(Duration::from_secs(1), &mut begun).await.unwrap_err();
+        drop(frozen);
+
+        outcome(&cluster, &begun.await.unwrap()).await.unwrap();
+        assert_is_filled(&session, "t").await;
     });
 }
 

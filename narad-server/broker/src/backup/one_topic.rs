@@ -15,17 +15,16 @@ use std::{
 use futures_util::future::BoxFuture;
 use narad_core::store::check_topic_name;
 use narad_meta::TopicName;
-use narad_security::{Caller, internal::Login};
+use narad_security::Caller;
 use parking_lot::Mutex;
 
 use super::job::check_place;
 use crate::{
     BrokerError,
-    routing::{NewRestore, RestoreCall, RestoreReport, Restorer, Served, Shards, TAKEOVER},
+    routing::{NewRestore, RestoreReport, Restorer, Served, Shards},
     shard::BackedUp,
     tasks::run_to_completion,
     topics::Topics,
-    users::Users,
 };
 
 /// How many reports of earlier restores are kept.
@@ -35,7 +34,6 @@ const KEPT: usize = 20;
 pub(crate) struct Restores {
     shards: Arc<Shards>,
     topics: Arc<Topics>,
-    users: Arc<Users>,
     /// The newest first, each with the tenure of shard 0 in which it began.
     reports: Mutex<VecDeque<(u64, RestoreReport)>>,
     is_closed: AtomicBool,
@@ -46,47 +44,47 @@ fn id_of(adoption: u32) -> String {
 }
 
 impl Restorer for Restores {
-    fn answer(
-        self: Arc<Self>,
-        first: Arc<Served>,
-        call: RestoreCall,
-    ) -> BoxFuture<'static, Result<RestoreReport, BrokerError>> {
+    fn report<'a>(
+        &'a self,
+        first: &'a Served,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>> {
         Box::pin(async move {
-            match call {
-                RestoreCall::Begin(login, new) => self.begin(first, *login, new).await,
-                RestoreCall::Report(id) => self.report(&first, &id).await,
+            let is_it =
+                |(tenure, report): &&(u64, RestoreReport)| *tenure == first.tenure.id && report.id == id;
+            let known = self.reports.lock().iter().find(is_it).map(|(_, report)| report.clone());
+            if let Some(report) = known.as_ref().filter(|report| !matches!(report.outcome, Some(Err(_)))) {
+                return Ok(report.clone());
             }
+            // A restore can also fail after it has created the topic.
+            let topics = first.shard.metadata().all_topics().await?;
+            let Some(topic) = topics.iter().find(|topic| topic.adoption != 0 && id_of(topic.adoption) == id)
+            else {
+                return known.ok_or_else(|| BrokerError::NoRestore(id.to_owned()));
+            };
+            first.shard.seal().await?;
+            Ok(RestoreReport { id: id.to_owned(), topic: topic.name.to_string(), outcome: Some(Ok(None)) })
         })
     }
 }
 
 impl Restores {
-    pub(crate) fn start(shards: Arc<Shards>, topics: Arc<Topics>, users: Arc<Users>) -> Arc<Self> {
-        let restores =
-            Arc::new(Self { shards, topics, users, reports: Mutex::default(), is_closed: false.into() });
+    pub(crate) fn start(shards: Arc<Shards>, topics: Arc<Topics>) -> Arc<Self> {
+        let restores = Arc::new(Self { shards, topics, reports: Mutex::default(), is_closed: false.into() });
         restores.shards.set_restorer(Arc::<Self>::downgrade(&restores));
         restores
-    }
-
-    /// Returns the caller of `login`, if that is still an admin. The node that has asked may know older users.
-    async fn admin(&self, first: &Served, login: Login) -> Result<Caller, BrokerError> {
-        let version = *first.shard.metadata().version().borrow();
-        self.shards.reach(version, TAKEOVER).await?;
-        let caller = login.renew(&self.users.authenticator).await?;
-        caller.filter(Caller::is_admin).ok_or_else(|| BrokerError::forbidden("this needs the grant admin"))
     }
 
     /// Starts a restore.
     ///
     /// # Errors
     /// `Invalid`; `TopicName`; `TopicExists`; `ClusterRefuses` while another one runs. Later errors are in the report.
-    async fn begin(
+    pub(crate) async fn begin(
         self: &Arc<Self>,
-        first: Arc<Served>,
-        login: Login,
+        caller: Caller,
         NewRestore { from, topic, new_name }: NewRestore,
     ) -> Result<RestoreReport, BrokerError> {
-        let caller = self.admin(&first, login).await?;
+        let first = self.shards.first_when_open().await?;
         check_place(&self.shards, "from", &from)?;
         let (is_copy, name) = (new_name.is_some(), new_name.unwrap_or_else(|| topic.clone()));
         if TopicName::new(&name).is_err() || check_topic_name(&name).is_err() {
@@ -153,26 +151,6 @@ impl Restores {
             tracing::warn!(topic = source.name, %error, "the files of a restore stay until the next start");
         }
         restored
-    }
-
-    /// Returns the status of the restore `id`, also of one that an earlier leader has finished.
-    ///
-    /// # Errors
-    /// `NoRestore`: it will never finish.
-    async fn report(&self, first: &Served, id: &str) -> Result<RestoreReport, BrokerError> {
-        let is_it = |(tenure, report): &&(u64, RestoreReport)| *tenure == first.tenure.id && report.id == id;
-        let known = self.reports.lock().iter().find(is_it).map(|(_, report)| report.clone());
-        if let Some(report) = known.as_ref().filter(|report| !matches!(report.outcome, Some(Err(_)))) {
-            return Ok(report.clone());
-        }
-        // A restore can also fail after it has created the topic.
-        let topics = first.shard.metadata().all_topics().await?;
-        let Some(topic) = topics.iter().find(|topic| topic.adoption != 0 && id_of(topic.adoption) == id)
-        else {
-            return known.ok_or_else(|| BrokerError::NoRestore(id.to_owned()));
-        };
-        first.shard.seal().await?;
-        Ok(RestoreReport { id: id.to_owned(), topic: topic.name.to_string(), outcome: Some(Ok(None)) })
     }
 
     /// Asks a running restore to stop.

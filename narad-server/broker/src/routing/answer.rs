@@ -165,7 +165,7 @@ calls!(
     reports::StoredBytes,
     totals::Totals,
     totals::ChangedTotals,
-    restores::RestoreCall,
+    restores::AskRestore,
     snapshots::BeginPart,
     snapshots::IsHeld,
     snapshots::AwaitPart

@@ -42,7 +42,7 @@ pub(crate) use self::{
     leader::Sessions,
     metadata::Following,
     places::planned_places,
-    restores::{RestoreCall, Restorer},
+    restores::Restorer,
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
     split::by_partition,

@@ -1,16 +1,15 @@
-//! Takes the restore of a topic to the process that has shard 0.
+//! Asks the process that has shard 0 about the restore of a topic.
 
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use narad_security::internal::Login;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Served, Shards,
     call::{At, Call, TAKEOVER},
 };
-use crate::BrokerError;
+use crate::{BrokerError, link::wire::Ping};
 
 /// A topic to be restored.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -35,22 +34,17 @@ pub struct RestoreReport {
     pub outcome: Option<Result<Option<Vec<String>>, String>>,
 }
 
-/// What an admin asks of shard 0.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum RestoreCall {
-    /// Begins a restore for this caller.
-    Begin(Box<Login>, NewRestore),
-    /// Asks for the restore with this id.
-    Report(String),
-}
-
-/// Runs restores. That needs the layers above this one.
+/// Knows the restores. That needs the layers above this one.
 pub(crate) trait Restorer: Send + Sync {
-    fn answer(
-        self: Arc<Self>,
-        first: Arc<Served>,
-        call: RestoreCall,
-    ) -> BoxFuture<'static, Result<RestoreReport, BrokerError>>;
+    /// Returns the status of the restore `id`, also of one that an earlier leader has finished.
+    ///
+    /// # Errors
+    /// `NoRestore`: it will never finish.
+    fn report<'a>(
+        &'a self,
+        first: &'a Served,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>>;
 }
 
 impl Shards {
@@ -59,20 +53,30 @@ impl Shards {
         _ = self.restorer.set(restorer);
     }
 
-    /// Passes `call` to the [`Restorer`] of shard 0. Once a restore is done, this process knows its topic.
-    pub(crate) async fn restore(self: &Arc<Self>, call: RestoreCall) -> Result<RestoreReport, BrokerError> {
-        self.call(0, call, TAKEOVER).await
+    /// Like [`first`](Self::first), but waits while a move has paused the shard.
+    pub(crate) async fn first_when_open(self: &Arc<Self>) -> Result<Arc<Served>, BrokerError> {
+        self.call(0, Ping {}, TAKEOVER).await?;
+        self.first()
+    }
+
+    /// Asks the [`Restorer`] of shard 0. Once a restore is done, this process knows its topic.
+    pub(crate) async fn restore_report(self: &Arc<Self>, id: String) -> Result<RestoreReport, BrokerError> {
+        self.call(0, AskRestore { id }, TAKEOVER).await
     }
 }
 
-impl Call for RestoreCall {
+#[derive(Serialize, Deserialize)]
+pub(super) struct AskRestore {
+    id: String,
+}
+
+impl Call for AskRestore {
     const NAME: &'static str = "restore";
-    const CAN_REPEAT: bool = false;
     type Answer = RestoreReport;
 
     async fn run(self, at: &At) -> Result<RestoreReport, BrokerError> {
         let starting = || BrokerError::Away("the leader is starting".to_owned());
         let restorer = at.shards.restorer.get().and_then(Weak::upgrade).ok_or_else(starting)?;
-        restorer.answer(Arc::clone(&at.served), self).await
+        restorer.report(&at.served, &self.id).await
     }
 }

@@ -2,13 +2,13 @@
 
 use narad_core::store::TopicDirectory;
 use narad_meta::{GivenSettings, Topic};
-use narad_security::{audit::Change, internal::Login};
+use narad_security::audit::Change;
 
-use super::Session;
+use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     backup::{BackupReport, without_password},
-    routing::{NewRestore, RestoreCall, RestoreReport},
+    routing::{NewRestore, RestoreReport},
 };
 
 impl Session {
@@ -41,11 +41,12 @@ impl Session {
     /// the URL of an object store. The backup includes every message accepted before this call.
     ///
     /// # Errors
-    /// `Forbidden` unless the caller is an admin; `Invalid`; `BackupRuns`. Later errors are in the report.
+    /// `Forbidden` unless the caller is an admin; `Invalid`; `BackupRuns`; `Away` if the leader of a cluster does not
+    /// answer. Later errors are in the report.
     pub async fn begin_backup(&self, to: &str) -> Result<BackupReport, BrokerError> {
         let target = to.to_owned();
         self.audited(Change::new("backup.begin", &without_password(to)), |session| async move {
-            session.check_admin()?;
+            session.check_admin_at_leader().await?;
             session.parts.backups.begin(&target)
         })
         .await
@@ -64,11 +65,11 @@ impl Session {
     /// the report.
     ///
     /// # Errors
-    /// `Forbidden` unless the caller is an admin; `NoBackup`.
+    /// `Forbidden` unless the caller is an admin; `NoBackup`; `Away` if the leader of a cluster does not answer.
     pub async fn cancel_backup(&self, id: &str) -> Result<BackupReport, BrokerError> {
         let backup = id.to_owned();
         self.audited(Change::new("backup.cancel", id), |session| async move {
-            session.check_admin()?;
+            session.check_admin_at_leader().await?;
             session.parts.backups.cancel(&backup).await
         })
         .await
@@ -83,11 +84,7 @@ impl Session {
 pub async fn begin_restore(session: &Session, new: NewRestore) -> Result<RestoreReport, BrokerError> {
     let change = Change::new("topic.restore", new.new_name.as_ref().unwrap_or(&new.topic));
     let change = change.with("from", without_password(&new.from));
-    let begin = |session: Session| async move {
-        session.check_admin()?;
-        session.parts.shards.restore(RestoreCall::Begin(Box::new(Login::of(&session.caller)), new)).await
-    };
-    session.audited(change, begin).await
+    session.change(change, Request::BeginRestore(new)).await
 }
 
 /// Returns the status of a restore.
@@ -96,5 +93,5 @@ pub async fn begin_restore(session: &Session, new: NewRestore) -> Result<Restore
 /// `Forbidden` unless the caller is an admin; `NoRestore`.
 pub async fn restore_report(session: &Session, id: String) -> Result<RestoreReport, BrokerError> {
     session.check_admin()?;
-    session.parts.shards.restore(RestoreCall::Report(id)).await
+    session.parts.shards.restore_report(id).await
 }

@@ -35,6 +35,20 @@ impl Session {
         T::from_answer(self.route(request).await?)
     }
 
+    /// Fails unless the leader knows the caller as an admin. Call it before work that this node does itself, because
+    /// that changes no metadata.
+    ///
+    /// # Errors
+    /// `Forbidden`; `Away` if the leader does not answer.
+    pub(super) async fn check_admin_at_leader(&self) -> Result<(), BrokerError> {
+        match self.submit(Request::CheckAdmin).await {
+            Err(BrokerError::InDoubt(_)) => Err(BrokerError::Away(
+                "the leader has not confirmed your rights; nothing was done".to_owned(),
+            )),
+            outcome => outcome,
+        }
+    }
+
     fn submit_audited(&self, audit: Change, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {
         Box::pin(self.audited(audit, |session| async move { session.route(request).await }))
     }
@@ -45,7 +59,9 @@ impl Session {
         }
         Box::pin(async move {
             let login = Login::of(&self.caller);
-            if self.parts.shards.changes_beside_old_nodes().await? {
+            // Only the leader has the files of shard 0.
+            let needs_leader = matches!(request, Request::BeginRestore(_));
+            if !needs_leader && self.parts.shards.changes_beside_old_nodes().await? {
                 return run_as(&self.parts, login, request).await;
             }
             self.ask_leader(login, request).await

@@ -34,7 +34,7 @@ impl Session {
     /// Gives the cluster an order. The nodes carry it out after this returns.
     ///
     /// # Errors
-    /// As [`check_order`](Self::check_order); `Away` if etcd does not answer.
+    /// As [`check_order`](Self::check_order); `Away` if etcd or the leader does not answer.
     pub async fn order(&self, order: Order) -> Result<(), BrokerError> {
         let change = match &order {
             Order::Drain(node) => Change::new("cluster.drain", node),
@@ -42,7 +42,7 @@ impl Session {
             Order::Place { shard, node } => Change::new("cluster.place", node).with("shard", shard),
         };
         self.audited(change, |session| async move {
-            session.check_admin()?;
+            session.check_admin_at_leader().await?;
             node::order(&session.parts.shards, order, false).await
         })
         .await

@@ -16,7 +16,7 @@ use crate::{
     cluster::{LocalPartition, PartitionMove},
     link::wire,
     node,
-    routing::TopicRef,
+    routing::{NewRestore, RestoreReport, TopicRef},
     topics::{ChildOf, NewTopic, TopicEdit},
     users::NewPassword,
 };
@@ -106,6 +106,9 @@ pub(super) enum Request {
         node: String,
         accept_loss: bool,
     },
+    BeginRestore(NewRestore),
+    /// Changes nothing: see [`Session::check_admin_at_leader`].
+    CheckAdmin,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -233,6 +236,11 @@ impl Session {
                     self.check_admin()?;
                     node::forget(shards, node, accept_loss).await?.into()
                 }
+                Request::BeginRestore(new) => {
+                    self.check_admin()?;
+                    parts.restores.begin(caller.clone(), new).await?.into()
+                }
+                Request::CheckAdmin => self.check_admin()?.into(),
             })
         })
     }
@@ -278,5 +286,6 @@ answers! {
     User(User),
     Group((Group, bool)),
     Move(PartitionMove),
+    Restore(RestoreReport),
     Lost(Vec<LocalPartition>)
 }
