@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::sim_cluster::{SimCluster, simulate};
-use crate::support::{NODES, empty, payload, produce, request, until, until_moved};
+use crate::support::{NODES, create, empty, message, payload, produce, request, until, until_moved};
 
 const SHARDS: u32 = 6;
 /// What the default `http.shutdown_grace` leaves a node for its hand-overs.
@@ -140,5 +140,30 @@ fn cl_12_a_takeover_takes_8_s_in_the_median_at_100_ms() {
 
         times.sort();
         assert!(times[1] <= Duration::from_secs(8), "{times:?}");
+    });
+}
+
+#[test]
+fn a_reject_does_not_wait_for_the_write_interval() {
+    simulate(async {
+        let mut cluster = empty();
+        cluster.set_distance(Duration::from_millis(10), Duration::from_secs(5));
+        cluster.start(&["a"]).await;
+        cluster.settle().await;
+        let session = cluster.session("a");
+        create(&session, "dead", json!({})).await;
+        create(&session, "t", json!({"dead_letter": "dead", "visibility_timeout_ms": 600_000})).await;
+        let batch = (0..3).map(|number| message(number, Some(PartitionId(0)))).collect();
+        session.producer("t").unwrap().append(PartitionId(0), batch).await.unwrap();
+        let consumer = session.consumer("t").unwrap();
+        let deliveries = consumer.consume(request(Duration::from_secs(30))).await.unwrap();
+        assert_eq!(deliveries.len(), 3);
+        let begun = Instant::now();
+
+        for delivery in deliveries {
+            consumer.reject(delivery.receipt, None).await.unwrap();
+        }
+
+        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     });
 }

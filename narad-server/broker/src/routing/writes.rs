@@ -1,6 +1,6 @@
 //! Splits messages by shard and stores each part. A message that may go to any partition avoids shards that are away.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::{format::Offset, identity::PartitionId};
@@ -364,7 +364,13 @@ impl Call for Store {
         check_not_moved(at, &hosted.topic, self.parcels.iter().map(|parcel| parcel.partition))?;
         let Some(key) = self.key else {
             let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
-            return at.shard().store(&hosted, staged, Vec::new()).await.map(|()| true);
+            let store = pin!(at.shard().store(&hosted, staged, Vec::new()));
+            let stored = match self.origin {
+                Origin::Producer => store.await,
+                // The consumer that has rejected a message waits for its dead letter.
+                Origin::Topic => at.shard().in_a_hurry(store).await,
+            };
+            return stored.map(|()| true);
         };
         let Some(first_run) = at.shard().first_run_of_part(&hosted, key, &mut self.parcels).await? else {
             return Ok(false);

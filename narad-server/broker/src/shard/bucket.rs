@@ -115,7 +115,8 @@ impl Bucket {
 }
 
 impl Shard {
-    /// Runs a step of a close or a hand-over. No commit waits for `bucket.write_interval` meanwhile.
+    /// Runs a step of a close or a hand-over, or stores dead letters. No commit waits for `bucket.write_interval`
+    /// meanwhile.
     pub(crate) async fn in_a_hurry<T>(&self, work: Pin<&mut impl Future<Output = T>>) -> T {
         self.bucket.hurry(Duration::ZERO, work).await
     }
