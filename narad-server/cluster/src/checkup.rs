@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use narad_broker::{ShardHost, cluster::Cluster};
 use narad_core::disk::Replica;
-use object_store::{ObjectStoreExt, PutPayload};
+use object_store::{ObjectStoreExt, PutPayload, path::Path};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
@@ -21,6 +21,16 @@ use crate::{
     shared::Shared,
     state::{Phase, State},
 };
+
+/// Returns the object with which this node tries the bucket.
+fn probe_of(shared: &Shared) -> Path {
+    shared.services.prefix.clone().join("check").join("nodes").join(shared.name())
+}
+
+/// Deletes that object, which an earlier process of this name may have left too. After a failure it stays.
+pub(crate) async fn remove_probe(shared: &Shared) {
+    _ = timeout(shared.lease.beat(), shared.services.store.delete(&probe_of(shared))).await;
+}
 
 pub(crate) struct Examiner {
     shared: Arc<Shared>,
@@ -97,9 +107,8 @@ impl Examiner {
 
     /// Writes an empty object, because a store can refuse writes and still answer reads. Each node keeps to one name.
     async fn try_bucket(&self) -> Result<(), String> {
-        let services = &self.shared.services;
-        let name = services.prefix.clone().join("check").join("nodes").join(self.shared.name());
-        match timeout(self.timeout(), services.store.put(&name, PutPayload::new())).await {
+        let name = probe_of(&self.shared);
+        match timeout(self.timeout(), self.shared.services.store.put(&name, PutPayload::new())).await {
             Ok(written) => written.map(drop).map_err(|error| error.to_string()),
             Err(_) => Err("no answer".to_owned()),
         }

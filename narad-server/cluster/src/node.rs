@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     Error, NetworkError, Options, Services, bucket_id,
-    checkup::Examiner,
+    checkup::{self, Examiner},
     local,
     shared::Shared,
     state::{MAX_SHARDS, PROTOCOL, Phase, State},
@@ -212,6 +212,7 @@ impl Node {
             // If this fails, the lease runs out.
             _ = shared.services.coordinator.revoke(lease).await;
         }
+        checkup::remove_probe(&shared).await;
     }
 }
 

@@ -165,6 +165,27 @@ fn cl_22_nothing_moves_and_all_stay_ready_while_the_leader_and_then_etcd_are_awa
 }
 
 #[test]
+fn each_node_tries_the_bucket_with_one_object_and_deletes_it_at_its_stop() {
+    simulate(async {
+        let mut cluster = with_messages().await;
+        let probes = |cluster: &SimCluster| {
+            let names = cluster.bucket.sizes().into_iter().map(|(name, _)| name.to_string());
+            let mut probes = Vec::from_iter(names.filter(|name| name.contains("/check/")));
+            probes.sort();
+            probes
+        };
+        cluster.nodes["c"].to_bucket.set_outage(Some(Outage::RefusesWrites));
+        keep_busy(&cluster, "c").await;
+        until_out(&cluster, "c").await;
+        assert_eq!(probes(&cluster), ["narad/check/nodes/a", "narad/check/nodes/b"]);
+
+        cluster.stop("b").await;
+
+        assert_eq!(probes(&cluster), ["narad/check/nodes/a"]);
+    });
+}
+
+#[test]
 fn a_leader_that_is_cut_off_from_the_other_nodes_gives_way_to_them() {
     simulate(async {
         let cluster = with_messages().await;
