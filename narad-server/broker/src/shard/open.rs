@@ -53,8 +53,8 @@ pub(crate) struct Common {
     pub(crate) others: Others,
     /// Set if a serving thread may commit lone messages.
     pub(crate) thread_lender: OnceLock<Arc<ThreadLender>>,
-    /// Lets the reports of all shards share a change of the metadata.
-    pub(super) reports: FirstMessages,
+    /// See [`FirstMessages::of`].
+    pub(super) first_messages: Arc<FirstMessages>,
     registry: Arc<Registry>,
     options: StoreOptions,
 }
@@ -72,7 +72,7 @@ impl Common {
             settings,
             others: Others::default(),
             thread_lender: OnceLock::new(),
-            reports: FirstMessages::default(),
+            first_messages: Arc::default(),
             registry: Arc::new(registry),
             options,
         })
@@ -87,7 +87,7 @@ impl Common {
             settings,
             others: Others::default(),
             thread_lender: OnceLock::new(),
-            reports: FirstMessages::default(),
+            first_messages: Arc::default(),
             registry: Arc::clone(&self.registry),
             options: self.options.clone(),
         })

@@ -22,7 +22,7 @@ use super::{durability, unreported::News};
 use crate::{
     BrokerError,
     shard::{
-        Hosted, Shard,
+        Common, Hosted, Role, Shard,
         bucket::Bucket,
         topics::catalog::{Catalog, unavailable},
     },
@@ -39,12 +39,14 @@ pub(in crate::shard) struct FirstMessages {
 }
 
 impl FirstMessages {
+    /// Returns the group of a shard. The shards of a process share one, except for shard 0: its records do not wait for
+    /// the bucket, so no other shard may take them to the next leader.
+    pub(in crate::shard) fn of(role: Role, common: &Common) -> Arc<Self> {
+        if role.number() == Some(0) { Arc::default() } else { Arc::clone(&common.first_messages) }
+    }
+
     /// Stores records, together with all others that wait.
-    pub(super) async fn remember(
-        &self,
-        learned: Vec<Learned>,
-        meta: &dyn MetaStore,
-    ) -> Result<(), MetaError> {
+    async fn remember(&self, learned: Vec<Learned>, meta: &dyn MetaStore) -> Result<(), MetaError> {
         let own: Arc<[Learned]> = learned.into();
         self.waiting.lock().push(Arc::clone(&own));
         let _turn = self.turn.lock().await;
@@ -107,10 +109,9 @@ impl Catalog {
                 self.unreported.add(&entry.topic, News::FirstMessage(partition, known.start)).await?
             }
             None => {
-                self.traces_settled().await.map_err(unavailable)?;
                 let (topic, id) = (Arc::clone(&spec.name), spec.incarnation);
                 let learned = Learned { topic, id, partitions: partitions.clone(), is_complete: false };
-                self.first_messages.remember(vec![learned], &**self.meta()).await.map_err(unavailable)?;
+                self.remember(vec![learned]).await.map_err(unavailable)?;
             }
         }
         history.learn(partitions);
@@ -119,14 +120,14 @@ impl Catalog {
 
     /// Waits until the bucket has the directories of all partitions with a history. Call it before the metadata get one.
     /// They lie in another log of the bucket. If they were ahead, the partition would count as lost after a takeover.
-    pub(super) async fn traces_settled(&self) -> Result<(), BrokerError> {
+    async fn traces_settled(&self) -> Result<(), BrokerError> {
         if self.role.number() == Some(0) { Ok(()) } else { Bucket::of(self.runtime()).settled().await }
     }
 
     /// Stores the histories of `learned` in the metadata.
-    async fn remember(&self, learned: Vec<Learned>) -> Result<(), BrokerError> {
+    pub(super) async fn remember(&self, learned: Vec<Learned>) -> Result<(), BrokerError> {
         self.traces_settled().await?;
-        Ok(self.meta().remember(learned).await?)
+        Ok(self.first_messages.remember(learned, &**self.meta()).await?)
     }
 
     /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.

@@ -200,8 +200,7 @@ impl Shard {
             }
         }
         if !learned.is_empty() {
-            catalog.traces_settled().await?;
-            self.common.reports.remember(learned, &*self.meta).await?;
+            catalog.remember(learned).await?;
         }
         catalog.unreported.remove(facts).await;
         Ok(())

@@ -62,7 +62,7 @@ pub(in crate::shard) struct Catalog {
     /// See [`take_late`](Self::take_late).
     late: Mutex<BTreeSet<Arc<str>>>,
     pub(in crate::shard) readers: Readers,
-    pub(in crate::shard) first_messages: FirstMessages,
+    pub(in crate::shard) first_messages: Arc<FirstMessages>,
     pub(in crate::shard) unreported: Unreported,
 }
 
@@ -78,6 +78,7 @@ impl Catalog {
     ) -> Self {
         let (plugins, entries) = (Arc::new(plugins), DashMap::default());
         Self {
+            first_messages: FirstMessages::of(role, &common),
             runtime,
             role,
             common,
@@ -89,7 +90,6 @@ impl Catalog {
             names: DashMap::default(),
             late: Mutex::default(),
             readers,
-            first_messages: FirstMessages::default(),
             unreported,
         }
     }
