@@ -35,7 +35,7 @@ pub use self::{
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
-    repeats::{idempotency::IdempotencyKey, once::Once},
+    repeats::{key::IdempotencyKey, once::Once},
     reports::{
         health::Readiness,
         stats::{Gauges, PartitionReport, PartitionStatus},

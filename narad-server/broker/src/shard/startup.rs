@@ -11,7 +11,7 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 
-use super::{Shard, files::durability, leases, plugins::former_codecs, repeats::idempotency};
+use super::{Shard, files::durability, leases, plugins::former_codecs, repeats::note_logs};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
@@ -86,7 +86,7 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
         while let Some(shard) = shard.upgrade() {
             match open_all(&shard).await {
                 Ok(failures) => {
-                    let check = tokio::spawn(idempotency::end_all_lost_keys(Arc::clone(&shard)));
+                    let check = tokio::spawn(note_logs::end_all_lost_keys(Arc::clone(&shard)));
                     _ = tokio::time::timeout(KEYS_PATIENCE, check).await;
                     shard.startup.end(Progress::Done(failures));
                     // A topic may be unserved only because of a missing codec that it no longer needs.

@@ -11,7 +11,7 @@ use std::{
 
 use narad_core::disk::{DiskExt, File, FileExt, OpenMode, parent_of};
 
-use super::{ShardFiles, repeats::idempotency::digest};
+use super::{ShardFiles, repeats::key::digest};
 
 const FIRST_LINE: &[u8] = b"narad tables 1\n";
 /// A file may grow by this much, and by its first length, until it is written anew.

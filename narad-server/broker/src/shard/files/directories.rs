@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::durability;
 use crate::{
     BrokerError,
-    shard::{Hosted, Role, Shard, leases, plugins::former_codecs, repeats::idempotency, writes},
+    shard::{Hosted, Role, Shard, leases, plugins::former_codecs, repeats::note_logs, writes},
     tasks::{blocking, periodically},
 };
 
@@ -59,7 +59,7 @@ impl Shard {
         let store = self.store.clone();
         let mut found = Vec::new();
         for directory in blocking(move || store.directories()).await?? {
-            if directory.incarnation == Some(idempotency::ID) {
+            if directory.incarnation == Some(note_logs::ID) {
                 continue;
             }
             let topic = self.meta.topic(&directory.topic).await?;
@@ -252,7 +252,7 @@ async fn remove_missed(shard: &Arc<Shard>) {
     let store = shard.store.clone();
     let Ok(Ok(directories)) = blocking(move || store.directories()).await else { return };
     for directory in directories.into_iter().filter(|directory| !directory.quarantined) {
-        if let Some(id) = directory.incarnation.filter(|&id| id != idempotency::ID)
+        if let Some(id) = directory.incarnation.filter(|&id| id != note_logs::ID)
             && matches!(is_deleted(shard, id).await, Ok(true))
         {
             // A failure is logged.

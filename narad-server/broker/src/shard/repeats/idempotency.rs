@@ -8,141 +8,34 @@
 //! finds that a log has lost its end.
 
 use std::{
-    collections::{BTreeSet, HashMap, VecDeque},
+    collections::{HashMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
-use narad_core::{
-    Error,
-    clock::Clock,
-    format::Headers,
-    identity::{Incarnation, PartitionId},
-    log::Log,
-    runtime::Runtime,
-    store::{Store, TopicSpec},
-    units::duration::millis,
-};
-use narad_meta::{Durability, Topic};
-use narad_produce_log::{Staged, partitioner};
+use narad_core::{clock::Clock, format::Headers, identity::PartitionId, units::duration::millis};
+use narad_produce_log::Staged;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
-use tokio::{
-    sync::{OnceCell, watch},
-    time::timeout,
-};
+use tokio::sync::{OnceCell, watch};
 
 use super::{
+    key::IdempotencyKey,
+    note_logs::{ID, LOCAL_NOTES, NOTES, end_lost_keys, load},
     reach::{Reach, Reached},
     shares::{Share, Shares},
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Shard, files::durability, topics::reused_offsets::lost_ends},
-    tasks::{blocking, periodically},
+    shard::{Hosted, Shard, topics::reused_offsets::lost_ends},
+    tasks::periodically,
 };
 
 /// How long a request is remembered.
-const KEPT: Duration = Duration::from_secs(600);
+pub(super) const KEPT: Duration = Duration::from_secs(600);
 /// How often the memory of older requests is freed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// The maximum length of a key, in bytes.
-const MAX_KEY: usize = 128;
-/// The directory of the notes, below `topics/`. No topic can have this name.
-const NOTES: &str = "idempotency keys";
-/// The directory of the notes for topics that are only on this disk.
-const LOCAL_NOTES: &str = "idempotency keys (local)";
-/// The incarnation of both note logs.
-pub(in crate::shard) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
-/// How long the first request after a start waits until the notes can be read.
-const PATIENCE: Duration = Duration::from_secs(10);
-const READ_RECORDS: usize = 4096;
-const READ_BYTES: usize = 1 << 20;
-
-/// The idempotency key of a request, with the content that a retry must match.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct IdempotencyKey {
-    key: String,
-    content: u128,
-    /// Tells this part of a request from others that have reached the same shard: see [`for_part`](Self::for_part).
-    #[serde(skip)]
-    part: Vec<u8>,
-    /// See [`for_topic`](Self::for_topic); 0 for a topic in one shard.
-    #[serde(default)]
-    partitions: u32,
-}
-
-impl IdempotencyKey {
-    /// Creates a key from its text and the parts of the request that a retry must match.
-    ///
-    /// # Errors
-    /// `Invalid` unless the key has 1 to 128 bytes.
-    pub fn new<'a>(key: &str, content: impl IntoIterator<Item = &'a [u8]>) -> Result<Self, BrokerError> {
-        if !(1..=MAX_KEY).contains(&key.len()) {
-            let reason = format!("1 to {MAX_KEY} bytes, not {}", key.len());
-            return Err(BrokerError::invalid("Idempotency-Key", reason));
-        }
-        Ok(Self { key: key.to_owned(), content: digest(content), partitions: 0, part: Vec::new() })
-    }
-
-    /// Returns the partition for the messages of this request that have neither key nor partition. A repeat must reach
-    /// the shard that knows the key.
-    pub(crate) fn partition(&self, partitions: u32) -> PartitionId {
-        partitioner::of_key(self.key.as_bytes(), partitions)
-    }
-
-    /// Returns the key for a request that is split by the partitions that `topic` has now.
-    ///
-    /// With more partitions, a repeat can bring a shard other messages than the first attempt did. Under the same key,
-    /// they would count as stored, and be lost.
-    pub(crate) fn for_topic(&self, topic: &Topic) -> Self {
-        let partitions = if topic.shards().len() > 1 { topic.settings.partitions } else { 0 };
-        Self { partitions, ..self.clone() }
-    }
-
-    /// Returns the key under which a shard stores the messages of a request for these partitions.
-    ///
-    /// After a move, a repeat can bring a shard more partitions than the first attempt did. Under the same key, it
-    /// would count as stored, and their messages would be lost.
-    pub(crate) fn for_part(
-        mut self,
-        topic: &Topic,
-        partitions: impl Iterator<Item = PartitionId> + Clone,
-    ) -> Self {
-        if partitions.clone().any(|partition| topic.moved.contains_key(&partition)) {
-            let partitions: BTreeSet<PartitionId> = partitions.collect();
-            self.part = partitions.into_iter().flat_map(|partition| partition.0.to_be_bytes()).collect();
-        }
-        self
-    }
-
-    /// Returns the name of the request as a whole, however it is split.
-    pub(super) fn whole_name(&self, topic: &Topic) -> u128 {
-        Self { part: Vec::new(), partitions: 0, ..self.clone() }.name(topic)
-    }
-
-    fn name(&self, topic: &Topic) -> u128 {
-        let adoption = topic.adoption.to_be_bytes();
-        let adoption = (topic.adoption != 0).then_some(adoption.as_slice());
-        let id = topic.id.to_string();
-        let part = (!self.part.is_empty()).then_some([b"part", self.part.as_slice()]).into_iter().flatten();
-        let partitions = self.partitions.to_be_bytes();
-        let split = (self.partitions != 0).then_some([b"split", partitions.as_slice()]).into_iter().flatten();
-        digest([id.as_bytes(), self.key.as_bytes()].into_iter().chain(adoption).chain(part).chain(split))
-    }
-}
-
-pub(in crate::shard) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u128 {
-    let mut digest = Sha256::new();
-    for part in parts {
-        digest.update((part.len() as u64).to_be_bytes());
-        digest.update(part);
-    }
-    let digest: [u8; 32] = digest.finalize().into();
-    digest.first_chunk().map_or(0, |half| u128::from_be_bytes(*half))
-}
 
 /// The stored record of a request whose messages were accepted.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -209,7 +102,7 @@ impl Place {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Requests {
     pub(super) known: Mutex<Known>,
-    loaded: OnceCell<Reached>,
+    pub(super) loaded: OnceCell<Reached>,
 }
 
 /// Forgets old requests even if no new ones come, until the shard is dropped.
@@ -239,7 +132,7 @@ pub(super) enum Request {
 }
 
 impl Known {
-    fn accept(&mut self, note: &Note, at_ms: i64) {
+    pub(super) fn accept(&mut self, note: &Note, at_ms: i64) {
         let others = note.shares.iter().map(|share| share.name).filter(|&name| name != note.name);
         for name in others.chain([note.name]) {
             self.by_name.insert(name, Request::Accepted { content: note.content, at_ms, place: note.place });
@@ -256,7 +149,7 @@ impl Known {
         self.shares.shrink();
     }
 
-    fn forget_old(&mut self, now_ms: i64) {
+    pub(super) fn forget_old(&mut self, now_ms: i64) {
         let is_old = |at_ms: i64| now_ms.saturating_sub(at_ms) >= KEPT.as_millis() as i64;
         self.shares.forget(is_old);
         while let Some((_, name)) = self.by_age.pop_front_if(|(at_ms, _)| is_old(*at_ms)) {
@@ -412,102 +305,6 @@ pub(super) async fn claim(
 /// Returns the newest record of a topic. Its keys may have ended since the caller looked it up.
 fn current(shard: &Shard, entry: &Hosted) -> Option<Arc<Hosted>> {
     shard.catalog.cached(&entry.topic.name, entry.topic.id)
-}
-
-/// Reads the notes, and ends the keys of a topic that has lost messages. Does each only once.
-async fn end_lost_keys(shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
-    shard.requests.loaded.get_or_try_init(|| load(shard)).await?.check(shard, entry).await
-}
-
-/// Ends the keys of all topics that have lost messages. Call it at a start, before new messages hide the loss. After an
-/// error, the first request with a key tries again.
-pub(in crate::shard) async fn end_all_lost_keys(shard: Arc<Shard>) -> Result<(), BrokerError> {
-    let notes = if shard.bucket.replica().is_some() { LOCAL_NOTES } else { NOTES };
-    let store = shard.store.clone();
-    if blocking(move || store.has_files(notes)).await?? {
-        let reached = shard.requests.loaded.get_or_try_init(|| load(&shard)).await?;
-        for entry in shard.catalog.entries() {
-            if let Err(error) = reached.check(&shard, &entry).await {
-                tracing::warn!(topic = %entry.topic.name, %error, "the topic's idempotency keys could not be ended yet");
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Reads the notes of an earlier process.
-async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
-    let not_yet =
-        || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
-    timeout(PATIENCE, shard.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
-    if shard.bucket.replica().is_some() {
-        match durability::place(shard, LOCAL_NOTES, Some(Durability::Local)).await {
-            // A new bucket gets the whole of a restored directory.
-            Ok(()) | Err(BrokerError::InBucket(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    let mut notes = Vec::new();
-    for name in [NOTES, LOCAL_NOTES] {
-        if shard.store.has_files(name)? {
-            read_notes(&open(&shard.store, name).await?, &mut notes).await?;
-        }
-    }
-    notes.sort_by_key(|note| note.at_ms);
-    let mut known = shard.requests.known.lock();
-    let clock = shard.runtime.clock();
-    let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
-    let mut reached = Reached::default();
-    for note in notes {
-        note.reach.into_iter().flatten().for_each(|reach| reached.add(reach));
-        let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
-        known.accept(&note, now_ms.saturating_sub(age_ms));
-    }
-    known.forget_old(now_ms);
-    Ok(reached)
-}
-
-/// Like [`open`], but returns only when a crash can no longer take the directory away.
-pub(in crate::shard) async fn open_for_commit(
-    runtime: &Runtime,
-    store: &Store,
-    name: &str,
-) -> Result<Log, Error> {
-    let log = open(store, name).await?;
-    // A start sets aside a local directory that the bucket has not heard of.
-    if let Some(replica) =
-        runtime.disk().replica().filter(|_| name == LOCAL_NOTES && log.next_offset().get() == 0)
-    {
-        replica.settled().await.map_err(|error| Error::io("place", store.topic_dir(name), error))?;
-    }
-    Ok(log)
-}
-
-/// Opens the log of the notes in the directory `name`.
-async fn open(store: &Store, name: &str) -> Result<Log, Error> {
-    let mut spec = TopicSpec::new(name, ID, 1, Arc::new(narad_codecs::None));
-    spec.retention = narad_retention::from_retention_ms(KEPT.as_millis() as u64);
-    spec.segment_bytes = 1 << 20;
-    store.log_async(&spec, PartitionId(0)).await
-}
-
-async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
-    let mut next = log.oldest_offset();
-    while next < log.high_watermark() {
-        let batch = match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
-            Err(Error::Expired { oldest, .. }) if oldest > next => {
-                next = oldest;
-                continue;
-            }
-            read => read?,
-        };
-        // Unreadable notes are ignored.
-        notes.extend(
-            batch.records.iter().filter_map(|record| serde_json::from_slice::<Note>(&record.payload).ok()),
-        );
-        next = batch.next.max(next.saturating_add(1));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

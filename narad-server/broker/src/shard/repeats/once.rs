@@ -7,7 +7,8 @@ use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    idempotency::{Claim, claim, digest},
+    idempotency::{Claim, claim},
+    key::digest,
     shares::Share,
 };
 use crate::{

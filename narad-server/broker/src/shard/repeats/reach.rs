@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::idempotency::digest;
+use super::key::digest;
 use crate::{
     BrokerError,
     shard::{Hosted, Shard, topics::reused_offsets::lost_ends},

@@ -13,7 +13,10 @@ use narad_core::{
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
 
-use super::idempotency::{FirstRun, IdempotencyKey, Note, Place, Request, digest};
+use super::{
+    idempotency::{FirstRun, Note, Place, Request},
+    key::{IdempotencyKey, digest},
+};
 use crate::{
     BrokerError,
     shard::{Hosted, Parcel, Shard},

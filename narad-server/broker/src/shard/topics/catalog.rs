@@ -40,7 +40,7 @@ use crate::{
         Common, Hosted, Metadata, Parcel, Role,
         files::{loss::FirstMessages, unreported::Unreported},
         plugins::Plugins,
-        repeats::idempotency,
+        repeats::note_logs,
     },
     tasks::blocking,
 };
@@ -435,8 +435,8 @@ impl Partitions for Catalog {
     }
 
     async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log> {
-        if id == idempotency::ID {
-            return idempotency::open_for_commit(&self.runtime, &self.store, topic)
+        if id == note_logs::ID {
+            return note_logs::open_for_commit(&self.runtime, &self.store, topic)
                 .await
                 .map_or_else(Lookup::Unavailable, Lookup::Here);
         }
