@@ -265,6 +265,9 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
     client.settled().await;
     assert_eq!(client.delete().await.status, 204);
 
+    // A broker that was killed in a restore has left this. Its next start would remove the topic's directory with it.
+    fs::create_dir(data.join("topics/~restoring-~orders")).unwrap();
+
     let restore = ["restore", text(&backup), "--topic", "orders", "--data-dir", text(&data)];
     let done = said(&narad(&broker, &restore).await, 0);
     assert!(

@@ -382,6 +382,26 @@ fn a_leader_that_is_replaced_in_the_middle_of_a_change_does_not_finish_it() {
 }
 
 #[test]
+fn a_purge_that_the_end_of_the_lead_interrupts_is_in_doubt() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        create(&session, "t", json!({})).await;
+        let consumer = session.consumer("t").unwrap();
+        let purged = cluster.snares.set(Point::After("purge"));
+        let replace = async {
+            let _purged = purged.await;
+            hand_the_lead_to_b(&cluster).await;
+            until("b leads", async || cluster.owners()[0] == "b").await;
+        };
+
+        let (outcome, ()) = tokio::join!(consumer.purge(), Box::pin(replace));
+
+        assert!(matches!(outcome, Err(BrokerError::InDoubt(_))), "{outcome:?}");
+    });
+}
+
+#[test]
 fn a_leader_without_proof_begins_no_change() {
     simulate(async {
         let mut cluster = start(calm()).await;

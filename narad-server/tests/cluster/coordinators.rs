@@ -12,6 +12,7 @@ use narad_server::{
     broker::{
         Action, Broker, BrokerError, Coordinator, ErrorKind, Grant, NewUser, Secret, Session, TableChange,
         backup::{BackupState, Manifest, restore},
+        cluster::Order,
         default_plugins,
     },
     security::Caller,
@@ -21,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     sim_cluster::{PATIENCE, SimCluster, backup_dir, simulate},
-    support::{NODES, calm, create, move_to, partition_at, start, start_with_long_proofs, until},
+    support::{NODES, calm, create, move_to, partition_at, shard_at, start, start_with_long_proofs, until},
 };
 
 const FILE: &str = "/data/coordinators/tables";
@@ -109,6 +110,38 @@ fn cl_32_a_replaced_coordinator_acknowledges_no_change_and_the_next_has_all_othe
         assert!(old.update_table(None, set("offset", 3)).await.is_err());
         assert_eq!(value(&next, &name, "offset").await.unwrap(), "2");
         timeout(PATIENCE, old.left()).await.unwrap();
+    });
+}
+
+#[test]
+fn cl_32_after_a_failure_commits_do_not_ask_the_leader_for_deleted_topics_for_a_while() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let (name, first) = name_at(&cluster, "b").await;
+        let shard = shard_at(&cluster, "b");
+        let topic = create(&session, "t", json!({})).await;
+        first.update_table(Some("t"), set("offset", 1)).await.unwrap();
+        session.delete_topic(&topic).await.unwrap();
+        // A node that starts now knows only later deletes.
+        cluster.stop("b").await;
+        cluster.start(&["b"]).await;
+        session.order(Order::Place { shard, node: "b".to_owned() }).await.unwrap();
+        value(&cluster.session("b"), &name, "n").await;
+        cluster.settle().await;
+        let coordinator = cluster.session("b").coordinate(&name).await.unwrap();
+        cluster.nodes["b"].to_nodes.set_cut(true);
+        coordinator.update_table(None, set("n", 1)).await.unwrap();
+        cluster.nodes["b"].to_nodes.set_cut(false);
+        cluster.settle().await;
+        let mut question = cluster.snares.break_under("is_deleted");
+
+        coordinator.update_table(None, set("n", 2)).await.unwrap();
+        assert!(question.try_recv().is_err());
+
+        sleep(Duration::from_secs(30)).await;
+        coordinator.update_table(None, set("n", 3)).await.unwrap();
+        question.try_recv().unwrap();
     });
 }
 

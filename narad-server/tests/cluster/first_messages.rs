@@ -1,11 +1,12 @@
 //! No message and no consumer waits for the leader. What the leader has not heard yet, the shard keeps itself.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use narad_core::{disk::Disk, testkit::Survival};
+use narad_meta::{MetaStore, RedbMetaStore};
 use narad_server::broker::{
-    Consume, DeliverTime, ErrorKind, GroupStart, Message, PartitionId, Session, Settle,
+    Consume, DeliverTime, ErrorKind, GroupStart, Message, PartitionId, Session, Settle, backup::BackupState,
 };
 use serde_json::json;
 
@@ -13,8 +14,8 @@ use crate::{
     local_topics::{kill, local_at},
     sim_cluster::{PATIENCE, Point, SimCluster, simulate, sleep_really},
     support::{
-        calm, contents, create, message, partition_at, payload, produce, receive, request, shard_at, start,
-        stored, until, until_moved,
+        calm, contents, create, message, move_to, partition_at, payload, produce, receive, request, shard_at,
+        start, stored, until, until_moved,
     },
 };
 
@@ -166,6 +167,44 @@ fn cl_19_the_leader_hears_of_a_first_message_before_its_partition_moves() {
         drop(finish);
         until_moved(&cluster, "t", partition, to).await;
         receive(&session, ["first"]).await;
+    });
+}
+
+#[test]
+fn cl_19_the_pause_of_a_move_does_not_wait_for_the_facts_of_other_topics() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let other = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+        let moved = partition_at(&cluster, &create(&session, "moved", json!({})).await, "b");
+        let _reports = Vec::from_iter((0..100).map(|_| cluster.snares.set(Point::Before("UpdateTopic"))));
+        produce_delayed(&session, "with a header", other, Duration::from_millis(1)).await;
+
+        move_to(&cluster, "moved", moved, "c").await;
+
+        assert_eq!(unreported(&cluster, "b"), 2);
+    });
+}
+
+#[test]
+fn cl_27_a_backup_has_a_fact_that_is_reported_between_its_snapshots() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+        let after_shard_0 = [(); 2].map(|()| cluster.snares.set(Point::Before("begin_backup")));
+        session.producer("t").unwrap().append(partition, vec![message("first", None)]).await.unwrap();
+
+        session.begin_backup("sim://backup").await.unwrap();
+        let held = join_all(after_shard_0).await;
+        until("the shard has reported all", async || unreported(&cluster, "b") == 0).await;
+        drop(held);
+
+        let is_done = async || matches!(session.backups().unwrap()[0].state, BackupState::Done { .. });
+        until("the backup is done", is_done).await;
+        let meta = RedbMetaStore::open(Arc::new(cluster.backups.clone()), "/backup/data/meta".as_ref());
+        let history = meta.unwrap().topic("t").await.unwrap().unwrap().history.unwrap();
+        assert!(history.get(partition.0 as usize).is_some_and(|one| one.limit.is_some()), "{history:?}");
     });
 }
 
