@@ -1,8 +1,42 @@
-//! A message broker assembled from `narad-core`: HTTP produce, lease-based consume, replay.
+//! A message broker assembled from `narad-core`: a queue inside your program, a server, or the command `narad`.
 //!
-//! This crate combines the parts into a server and provides the command `narad`. Start with [`serve`], which runs a
-//! server; its `Builder` makes a custom broker, with more plugins, routes or protocols. Each part is a crate of its own
-//! and is re-exported here as a module:
+//! # A queue inside a program
+//!
+//! [`Embedded`](serve::Embedded) opens a data directory with the stock plugins, and listens on no socket. It needs none of
+//! the crate's features.
+//!
+//! ```
+//! use std::time::Duration;
+//! use narad_server::{broker::{Consume, Message, Settle}, serve::Embedded};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let temporary = tempfile::tempdir()?;
+//! # let dir = temporary.path();
+//! let queue = Embedded::open(dir).await?;
+//! queue.ensure_topic("jobs").await?;
+//!
+//! let job = Message { payload: "resize cat.png".into(), ..Message::default() };
+//! queue.session().producer("jobs")?.produce(job).await?; // now it is on disk
+//!
+//! let worker = queue.session().consumer("jobs")?;
+//! for job in worker.consume(Consume { wait: Duration::from_secs(10), ..Consume::default() }).await? {
+//!     assert_eq!(job.record.payload, "resize cat.png");
+//!     worker.settle(job.receipt, Settle::Ack).await?;
+//! }
+//! queue.close().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # A server
+//!
+//! [`serve::Server`] serves clients over HTTP. [`serve::Builder`] makes a custom broker: with more plugins, routes or
+//! protocols, and with your own disk, logins and check for messages.
+//!
+//! # The parts
+//!
+//! Each part is a crate of its own and is re-exported here as a module:
 //!
 //! | module | crate | purpose |
 //! | --- | --- | --- |

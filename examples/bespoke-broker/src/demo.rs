@@ -8,9 +8,14 @@ use std::{
     process::{Child, Command, ExitCode, Stdio},
 };
 
-use reqwest::{Client, StatusCode};
+use reqwest::{
+    Client, StatusCode,
+    header::{AUTHORIZATION, HeaderMap},
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+
+const TOKEN: &str = "only-for-this-test";
 
 /// Stops the broker, even after an error.
 struct Broker(Child);
@@ -34,8 +39,8 @@ pub(crate) fn run(dir: &Path) -> ExitCode {
 
 fn try_out(dir: &Path) -> Result<(), Box<dyn Error>> {
     let mut serve = Command::new(env::current_exe()?);
-    serve.args(["serve", "--dev", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir).stderr(Stdio::piped());
-    serve.env("NARAD_STORAGE_CODEC", "rot13").env("NARAD_STORAGE_WAKE", "tally");
+    serve.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir).stderr(Stdio::piped());
+    serve.env("NARAD_STORAGE_CODEC", "rot13").env("NARAD_STORAGE_WAKE", "tally").env("POSTMAN_TOKEN", TOKEN);
     let mut broker = Broker(serve.spawn()?);
     let mut said = BufReader::new(broker.0.stderr.take().ok_or("no standard error")?).lines();
     let url = loop {
@@ -54,12 +59,18 @@ fn try_out(dir: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 async fn one_message(url: &str) -> Result<(), Box<dyn Error>> {
-    let client = Client::new();
+    let login = HeaderMap::from_iter([(AUTHORIZATION, format!("Bearer {TOKEN}").parse()?)]);
+    let client = Client::builder().default_headers(login).build()?;
     let topic = json!({ "name": "letters", "retention": { "name": "newest", "segments": 10 } });
     let made = client.post(format!("{url}/v1/topics")).json(&topic).send().await?;
     println!("created: {}", made.error_for_status()?.text().await?);
     let letters = format!("{url}/v1/topics/letters");
     client.post(format!("{letters}/produce")).body("hello").send().await?.error_for_status()?;
+    let refused = client.post(format!("{letters}/produce")).body(vec![0xff]).send().await?;
+    if refused.status() != StatusCode::BAD_REQUEST {
+        return Err("the check has let bytes pass that are no text".into());
+    }
+    println!("refused: {}", refused.text().await?);
 
     let got = client.get(format!("{letters}/consume?wait=10s")).send().await?.error_for_status()?;
     let message: Value = got.json().await?;
@@ -68,8 +79,9 @@ async fn one_message(url: &str) -> Result<(), Box<dyn Error>> {
     let ack = client.post(format!("{letters}/ack")).query(&[("receipt_handle", handle)]).send().await?;
     let tally = client.get(format!("{url}/tally")).send().await?.error_for_status()?.text().await?;
     println!("announcements: {tally}");
-    match (message.get("payload").and_then(Value::as_str), ack.status()) {
-        (Some("hello"), StatusCode::NO_CONTENT) => Ok(()),
+    let text = |path| message.pointer(path).and_then(Value::as_str);
+    match (text("/payload"), text("/headers/sender"), ack.status()) {
+        (Some("hello"), Some("external:postman"), StatusCode::NO_CONTENT) => Ok(()),
         _ => Err("another message than was sent".into()),
     }
 }

@@ -1,9 +1,12 @@
-//! A custom broker with its own codec, retention policy, wake notifier and a route beside `/v1`.
+//! A custom broker with its own codec, retention policy, wake notifier, disk, logins, check for messages, and a route
+//! beside `/v1`.
 //!
 //! It has all commands of `narad`, with these plugins: `bespoke-broker serve --dev`, `bespoke-broker plugin ls`. If its
 //! only argument is a directory, it runs a short test there and exits. CI uses this.
 
 mod demo;
+mod disk;
+mod hooks;
 mod plugins;
 
 use std::{env, path::PathBuf, process::ExitCode, sync::Arc};
@@ -31,5 +34,9 @@ fn broker() -> Result<Builder, RegistryError> {
         registry.retention(origin!(), "newest", |newest: Newest, _| Ok(Arc::new(newest)))?;
         registry.wake(origin!(), "tally", move |NoConfig {}, _| Ok(Arc::<Tally>::clone(&told)))
     })?;
+    let builder = builder
+        .runtime(|runtime| runtime.disk = Arc::new(disk::LoggedDeletes))
+        .authenticator(hooks::Postman::from_env())
+        .message_check(hooks::Postmark);
     Ok(builder.routes(|_broker| Router::new().route("/tally", get(async move || tally.to_string()))))
 }

@@ -191,19 +191,20 @@ impl Broker {
 /// Logins.
 impl Broker {
     /// Returns the user `name` if the password is correct: see [`Authenticator`](crate::security::Authenticator).
+    /// If no stored user has the name, a custom broker asks [its own](crate::hooks::Authenticate).
     ///
     /// # Errors
-    /// `Throttled`, `TooManyLogins`; a failure of the metastore.
+    /// `Throttled`, `TooManyLogins`, `AuthenticatorFailed`; a failure of the metastore.
     pub async fn authenticate(&self, name: &str, password: &Secret) -> Result<Option<Caller>, BrokerError> {
-        Ok(self.0.users.authenticator.verify(name, password).await?.map(Caller::user))
+        self.0.users.log_in(name, password).await
     }
 
     /// Returns the caller for an API token. `None` if the token is wrong or has expired.
     ///
     /// # Errors
-    /// A failure of the metastore.
+    /// `AuthenticatorFailed`; a failure of the metastore.
     pub async fn authenticate_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
-        Ok(self.0.users.authenticator.verify_token(token).await?)
+        self.0.users.log_in_with_token(token).await
     }
 
     /// Returns the access key with this id, for a protocol whose clients sign their requests. `None` if there is no such
@@ -218,9 +219,9 @@ impl Broker {
     /// Returns the caller with its current rights, or `None` if its login is no longer valid.
     ///
     /// # Errors
-    /// A failure of the metastore.
+    /// `AuthenticatorFailed`; a failure of the metastore.
     pub async fn renew(&self, caller: &Caller) -> Result<Option<Caller>, BrokerError> {
-        Ok(self.0.users.authenticator.renew(caller).await?)
+        self.0.users.renew(caller).await
     }
 
     /// Returns which callers may use this broker.

@@ -6,7 +6,10 @@ use futures_util::future::BoxFuture;
 pub use narad_backup::internal::{UNFINISHED, damaged_in_backup};
 use narad_security::quotas::InFlightLimit;
 
-use crate::Broker;
+use crate::{
+    Broker,
+    hooks::{Authenticate, MessageCheck},
+};
 pub use crate::{
     routing::{NewRestore, RestoreReport},
     session::{ack_dead_letter, begin_restore, restore_report},
@@ -35,4 +38,14 @@ pub fn reload_keys(broker: &Broker) -> BoxFuture<'_, ()> {
 /// goes on serving.
 pub fn announce_stop(broker: &Broker) {
     broker.0.observer.announce_stop();
+}
+
+/// Gives a broker its authenticator. Call it once, before any front end serves.
+pub fn set_authenticator(broker: &Broker, authenticator: impl Authenticate) {
+    broker.0.users.set_external(authenticator);
+}
+
+/// Gives a broker its check for messages. Call it once, before any front end serves.
+pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
+    broker.0.messages.set_check(Box::new(check));
 }

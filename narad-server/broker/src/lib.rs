@@ -1,7 +1,8 @@
 //! The broker's operations: topics, produce, consume, settle, replay, users. Front ends call them through a
 //! [`Session`], which checks the caller's permissions.
 //!
-//! To let clients speak another protocol, write a [front end](front_end).
+//! To let clients speak another protocol, write a [front end](front_end). To decide about logins and messages, write
+//! [`hooks`].
 //!
 //! Knows no HTTP. Every change of metadata goes through `MetaStore`, every file through the store.
 //!
@@ -27,6 +28,7 @@ pub mod cluster;
 mod compat;
 mod error;
 pub mod front_end;
+pub mod hooks;
 #[doc(hidden)]
 pub mod internal;
 mod link;

@@ -18,6 +18,7 @@ impl BrokerError {
             Self::Overloaded
             | Self::ShuttingDown
             | Self::TooManyLogins
+            | Self::AuthenticatorFailed
             | Self::ReplicaAway
             | Self::Away(_)
             | Self::Moved(_)

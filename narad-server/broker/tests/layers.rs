@@ -9,7 +9,7 @@ use std::{
 /// The modules from the bottom up. Those in one line may not use each other.
 const LAYERS: &[&[&str]] = &[
     &["security"],
-    &["error", "BrokerError", "ErrorKind", "settings", "cluster"],
+    &["error", "BrokerError", "ErrorKind", "settings", "cluster", "hooks"],
     &["tasks", "retry_after", "memory"],
     &["shard", "link"],
     &["routing"],

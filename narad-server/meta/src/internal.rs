@@ -1,6 +1,6 @@
 //! For Narad's own crates. Not promised: any release can change or remove these items.
 
-use crate::Topic;
+use crate::{PasswordHash, Topic, User, UserName};
 pub use crate::{
     copy::{
         change::Recorded,
@@ -42,4 +42,17 @@ pub fn expects_default_group(topic: &Topic) -> bool {
 /// must say so alone, because the broker may run without that front end.
 pub fn is_queue(topic: &Topic) -> bool {
     topic.table.keys().any(|key| key.starts_with("sqs."))
+}
+
+/// Begins the name of a user that is not stored. No stored name has a colon.
+const EXTERNAL: &str = "external:";
+
+/// Returns a user that the authenticator of a custom broker has let in. It has no rights yet.
+pub fn external_user(name: &str) -> User {
+    User::new(UserName(format!("{EXTERNAL}{name}").into()), PasswordHash::new(""), 0)
+}
+
+/// Returns true if this is the name of an [`external_user`]. Such a user owns topics although it has no record.
+pub fn is_external(name: &str) -> bool {
+    name.starts_with(EXTERNAL)
 }

@@ -129,7 +129,7 @@ impl UserChange {
 
 /// A valid user name: 1 to 64 of `A-Z a-z 0-9 . _ -`, but not `.` or `..`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UserName(Arc<str>);
+pub struct UserName(pub(crate) Arc<str>);
 
 /// The text is not a valid user name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

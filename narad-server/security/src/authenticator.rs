@@ -252,7 +252,7 @@ impl Authenticator {
     }
 
     /// Returns the current record of `name`. Reads the metastore only if something has changed there.
-    async fn find(&self, name: &str) -> Result<Option<Arc<User>>, AuthError> {
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<Arc<User>>, AuthError> {
         // Get the version before the record, so that a change in between makes the next call read again.
         let version = *self.0.version.borrow();
         if let Some(known) = self.0.known.get(name)

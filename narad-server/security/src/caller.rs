@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use narad_meta::{Action, Grant, Topic, User, UserLimits};
 
-use crate::grants::{matches, name_of};
+use crate::{
+    grants::{matches, name_of},
+    internal::Shown,
+};
 
 /// The caller of a request: an authenticated user, or any client while security is off.
 #[derive(Debug, Clone)]
@@ -12,22 +15,24 @@ pub struct Caller {
     pub(crate) user: Option<Arc<User>>,
     /// The hash of the API token with which the user logged in.
     pub(crate) token: Option<Arc<str>>,
+    /// The credentials of a user that is not stored. They never leave this process.
+    pub(crate) shown: Option<Arc<Shown>>,
 }
 
 impl Caller {
     /// Returns the caller of every request while security is off. It may do everything.
     pub fn anybody() -> Self {
-        Self { user: None, token: None }
+        Self { user: None, token: None, shown: None }
     }
 
     /// Returns the caller for a user who logged in with a password.
     pub fn user(user: Arc<User>) -> Self {
-        Self { user: Some(user), token: None }
+        Self { user: Some(user), token: None, shown: None }
     }
 
     /// Returns the caller for a user who logged in with the API token of this hash.
     pub fn with_token(user: Arc<User>, hash: Arc<str>) -> Self {
-        Self { user: Some(user), token: Some(hash) }
+        Self { user: Some(user), token: Some(hash), shown: None }
     }
 
     /// Returns true if the caller logged in with an API token. A token may leak, so the caller cannot use it to create
@@ -44,7 +49,7 @@ impl Caller {
             None => current.password == before.password,
             Some(hash) => current.tokens.iter().any(|token| *token.hash == **hash),
         };
-        is_valid.then(|| Self { user: Some(current), token: self.token.clone() })
+        is_valid.then(|| Self { user: Some(current), token: self.token.clone(), shown: None })
     }
 
     /// Returns this caller without the rights that `other` lacks.
@@ -63,7 +68,7 @@ impl Caller {
             let users = [&self.user, &other.user].into_iter().flatten();
             user.grants = users.flat_map(|user| &user.grants).filter_map(common).collect();
         }
-        Self { user: Some(Arc::new(user)), token: self.token }
+        Self { user: Some(Arc::new(user)), ..self }
     }
 
     /// Returns the user's name; `None` while security is off. Topics that the caller creates belong to this name.

@@ -9,7 +9,7 @@ use narad_meta::Token;
 use sha2::{Digest as _, Sha256};
 
 /// What a token begins with, so that people and scanners recognise a leaked one.
-const PREFIX: &str = "narad_";
+pub(crate) const PREFIX: &str = "narad_";
 
 /// Makes a token for `user`, and returns it with the hash that the metastore keeps.
 pub fn generate_token(user: &str) -> (Secret, String) {

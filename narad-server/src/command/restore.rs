@@ -307,7 +307,8 @@ impl OneTopic<'_> {
         let found = scratch.join("topics").join(self.topic);
         // A start can recognise the directory of a local topic by its marker.
         let is_local_original = !self.is_copy && OsDisk.metadata(&found.join(NOT_IN_BUCKET)).is_ok();
-        let has_bucket = is_copy_of_bucket(self.data_dir).map_err(|error| CliError::Other(error.into()))?;
+        let has_bucket =
+            is_copy_of_bucket(&OsDisk, self.data_dir).map_err(|error| CliError::Other(error.into()))?;
         if has_bucket && !is_in_use(self.data_dir) && !is_local_original {
             return Err(CliError::Other(format!("{}: {START_FIRST}", self.data_dir.display()).into()));
         }

@@ -12,12 +12,7 @@ use narad_broker::{Broker, BrokerError, backup::BackupDir, metric_names};
 use narad_bucket::{
     BackupFolder, BucketDisk, Figures, Local, Options, check_new_bucket, last_owner, shards, wait_for_turn,
 };
-use narad_core::{
-    disk::{Disk, OsDisk},
-    metrics::series::Labels,
-    plugin::Registry,
-    runtime::Runtime,
-};
+use narad_core::{disk::Disk, metrics::series::Labels, plugin::Registry, runtime::Runtime};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 use parking_lot::Mutex;
 use tokio::{
@@ -103,6 +98,8 @@ pub(super) struct Bucket {
     store: Arc<dyn ObjectStore>,
     prefix: ObjectPath,
     options: Options,
+    /// The disk that has the local files of all shards.
+    local: Arc<dyn Disk>,
     first: Arc<BucketDisk>,
     /// The shards after the first, which a cluster has left.
     others: Arc<Mutex<Vec<Arc<BucketDisk>>>>,
@@ -151,11 +148,15 @@ async fn refuse_cluster(store: &dyn ObjectStore, prefix: &ObjectPath) -> Result<
 
 impl Bucket {
     /// Waits until no other broker uses the configured bucket, then takes it over. Returns `None` if no bucket is
-    /// configured.
-    pub(super) async fn open(config: &Config, bound: &mut Bound) -> Result<Option<Self>, ServeError> {
+    /// configured. The local files lie on `own`.
+    pub(super) async fn open(
+        config: &Config,
+        bound: &mut Bound,
+        own: &Arc<dyn Disk>,
+    ) -> Result<Option<Self>, ServeError> {
         let Some(url) = &config.bucket.url else { return Ok(None) };
         let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
-        let local = Local { disk: Arc::new(OsDisk), dir: config.storage.data_dir.clone() };
+        let local = Local { disk: Arc::clone(own), dir: config.storage.data_dir.clone() };
         let standby = Standby::new(bound.listen_early()?, bound.tls().as_ref());
         tracing::info!(url, "opening the bucket");
         patiently(|| async {
@@ -193,7 +194,14 @@ impl Bucket {
             tracing::info!(url, "no broker has used this prefix of the bucket before");
         }
         tracing::info!(url, session = disk.log().session(), "the data directory is kept in the bucket");
-        Ok(Some(Self { store, prefix, options, first: Arc::new(disk), others: Arc::default() }))
+        Ok(Some(Self {
+            store,
+            prefix,
+            options,
+            local: local.disk,
+            first: Arc::new(disk),
+            others: Arc::default(),
+        }))
     }
 
     /// Opens the broker on the first shard, and on the others if it has any.
@@ -214,9 +222,10 @@ impl Bucket {
 
     async fn open_shard(self, shard: u32, dir: PathBuf) -> io::Result<Arc<dyn Disk>> {
         if narad_broker::cluster::is_local_shard(shard) {
-            return Ok(Arc::new(OsDisk));
+            return Ok(self.local);
         }
-        let (local, prefix) = (Local { disk: Arc::new(OsDisk), dir }, shards::prefix_of(&self.prefix, shard));
+        let (local, prefix) =
+            (Local { disk: Arc::clone(&self.local), dir }, shards::prefix_of(&self.prefix, shard));
         let open = || async {
             Ok(BucketDisk::open(local.clone(), Arc::clone(&self.store), &prefix, self.options.clone())
                 .await?)

@@ -1,4 +1,4 @@
-//! `Builder` makes a custom broker: the standard one with additional plugins and routes.
+//! `Builder` makes a custom broker: the standard one with additional plugins, routes and hooks.
 
 use std::fmt;
 
@@ -6,11 +6,18 @@ use axum::Router;
 use narad_broker::{
     Broker,
     front_end::{FrontEnd, Section},
+    hooks::{Authenticate, MessageCheck},
+    internal::{set_authenticator, set_message_check},
 };
-use narad_core::plugin::{Registry, RegistryError};
+use narad_core::{
+    plugin::{Registry, RegistryError},
+    runtime::RuntimeOptions,
+};
 use narad_http::Api;
 
-use super::{ServeError, Server, front_ends::AnyFrontEnd, run_built, sections::Sections};
+use super::{
+    Embedded, ServeError, Server, custom::Custom, front_ends::AnyFrontEnd, run_built, sections::Sections,
+};
 use crate::{
     config::{Config, Overrides},
     stock_plugins::default_plugins,
@@ -18,7 +25,8 @@ use crate::{
 
 type MakeRoutes = Box<dyn FnOnce(Broker) -> Router + Send>;
 
-/// Configures a broker with plugins, routes in addition to `/v1`, and protocols in addition to HTTP.
+/// Configures a broker with plugins, routes in addition to `/v1`, and protocols in addition to HTTP. It also
+/// takes [a disk](Self::runtime), [an authenticator](Self::authenticator) and [a check for messages](Self::message_check).
 ///
 /// ```
 /// use std::sync::Arc;
@@ -43,10 +51,11 @@ type MakeRoutes = Box<dyn FnOnce(Broker) -> Router + Send>;
 /// # broker().unwrap();
 /// ```
 ///
-/// [`start`](Self::start) runs the broker inside a program. [`cli::main_with`](crate::command::main_with) provides the
-/// whole command line of `narad`, including these plugins in `serve`, `config schema`, `plugin ls` and `log dump`.
+/// [`start`](Self::start) runs the broker inside a program, and [`open`](Self::open) does that without a listener.
+/// [`cli::main_with`](crate::command::main_with) provides the whole command
+/// line of `narad`, including these plugins in `serve`, `config schema`, `plugin ls` and `log dump`.
 pub struct Builder {
-    registry: Registry,
+    custom: Custom,
     routes: Vec<MakeRoutes>,
     front_ends: Vec<AnyFrontEnd>,
     sections: Sections,
@@ -57,7 +66,7 @@ pub struct Builder {
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder")
-            .field("registry", &self.registry)
+            .field("registry", self.registry())
             .field("front_ends", &self.front_ends)
             .finish_non_exhaustive()
     }
@@ -80,7 +89,7 @@ impl Builder {
     /// Creates a builder with only the plugins of `registry`.
     pub fn with_plugins(registry: Registry) -> Self {
         Self {
-            registry,
+            custom: Custom::new(registry),
             routes: Vec::new(),
             front_ends: Vec::new(),
             sections: Sections::stock(),
@@ -96,7 +105,7 @@ impl Builder {
         mut self,
         register: impl FnOnce(&mut Registry) -> Result<(), RegistryError>,
     ) -> Result<Self, RegistryError> {
-        register(&mut self.registry)?;
+        register(&mut self.custom.registry)?;
         Ok(self)
     }
 
@@ -132,6 +141,47 @@ impl Builder {
         Self { sections: self.sections.with::<S>(), ..self }
     }
 
+    /// Lets `adjust` change the broker's runtime, above all its [`Disk`](narad_core::disk::Disk). By default, that is the
+    /// operating system's, with 48 workers and 24 MiB of cache.
+    ///
+    /// ```
+    /// # use std::sync::Arc;
+    /// # use narad_core::testkit::SimDisk;
+    /// let builder = narad_server::serve::Builder::new()?.runtime(|runtime| runtime.disk = Arc::new(SimDisk::new(1)));
+    /// # Ok::<(), narad_core::plugin::RegistryError>(())
+    /// ```
+    ///
+    /// # Contract
+    /// 1. The disk keeps the contract of `Disk`. A message is only as durable as its syncs.
+    /// 2. Each file of the data directory goes through the disk: messages, positions, metadata, the lock and the first
+    ///    password. So do backups to a directory, and restores into the running broker.
+    /// 3. With a bucket, and in a cluster, the disk has the local files, and the broker has four times the workers. The
+    ///    bucket gets the bytes that the broker writes, not what the disk makes of them. A disk that has a
+    ///    [replica](narad_core::disk::Disk::replica) of its own is refused there.
+    /// 4. The operating system still provides what an operator supplies: the configuration, certificates and files of
+    ///    keys. Commands that work on files without a broker use it too, such as `log dump` and `restore --data-dir`.
+    #[must_use]
+    pub fn runtime(mut self, adjust: impl FnOnce(&mut RuntimeOptions)) -> Self {
+        adjust(&mut self.custom.runtime);
+        self
+    }
+
+    /// Lets `authenticator` decide about credentials that are not those of a stored user. By default, they are refused.
+    /// [`Authenticate`] has the contract. A second call replaces the first.
+    #[must_use]
+    pub fn authenticator(mut self, authenticator: impl Authenticate) -> Self {
+        self.custom.hooks.authenticator = Some(Box::new(|broker| set_authenticator(broker, authenticator)));
+        self
+    }
+
+    /// Lets `check` refuse each message, or add headers to it. By default, there is no check. [`MessageCheck`] has the
+    /// contract. A second call replaces the first.
+    #[must_use]
+    pub fn message_check(mut self, check: impl MessageCheck) -> Self {
+        self.custom.hooks.check = Some(Box::new(|broker| set_message_check(broker, check)));
+        self
+    }
+
     /// Returns true if no commit can wait for tokio. A bucket's disk does, and third-party plugins may.
     pub(super) fn may_commit_in_serving_threads(&self, config: &Config) -> bool {
         self.is_stock && config.bucket.url.is_none()
@@ -143,12 +193,12 @@ impl Builder {
 
     /// Returns the registered plugins.
     pub fn registry(&self) -> &Registry {
-        &self.registry
+        &self.custom.registry
     }
 
     /// Returns only the plugins.
     pub(crate) fn into_registry(self) -> Registry {
-        self.registry
+        self.custom.registry
     }
 
     /// Opens the data directory, listens, and serves. Partitions open in the background.
@@ -156,10 +206,19 @@ impl Builder {
     /// # Errors
     /// See [`Server::start`].
     pub async fn start(self, config: Config) -> Result<Server, ServeError> {
-        let Self { registry, routes, mut front_ends, sections, .. } = self;
+        let Self { custom, routes, mut front_ends, sections, .. } = self;
         front_ends.extend(sections.front_ends(&config)?);
         let api = routes.into_iter().fold(Api::new(config.http.clone())?, Api::routes);
-        Server::start_built(config, registry, api, front_ends).await
+        Server::start_built(config, custom, api, front_ends).await
+    }
+
+    /// Like [`Embedded::open`], with this builder's plugins, runtime and check, and with the settings of `config`.
+    /// Nothing listens, so routes, front ends and the settings for clients are not used.
+    ///
+    /// # Errors
+    /// As [`Embedded::open`]. `Open` if `config` has a bucket or a cluster; `Plugins` if a plugin cannot be built.
+    pub async fn open(self, config: Config) -> Result<Embedded, ServeError> {
+        Box::pin(Embedded::open_built(config, self.custom)).await
     }
 
     /// Runs the server until SIGTERM or SIGINT, with the settings of the file, the environment and `overrides`. See

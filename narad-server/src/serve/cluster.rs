@@ -8,7 +8,10 @@ use narad_cluster::{
     Etcd, Http2, Options, Services, TlsFiles,
     internal::{publish_expiry, with_login, with_other_secret},
 };
-use narad_core::{disk::OsDisk, plugin::Registry, runtime::Runtime};
+use narad_core::{
+    plugin::Registry,
+    runtime::{Runtime, RuntimeOptions},
+};
 
 use super::{
     BucketError, ServeError,
@@ -33,14 +36,15 @@ impl Node {
     pub(super) async fn join(
         config: &Config,
         bound: &mut Bound,
-        runtime: Runtime,
+        runtime: RuntimeOptions,
         registry: Registry,
     ) -> Result<(Self, Broker), ServeError> {
         let (cluster, data_dir) = (&config.cluster, &config.storage.data_dir);
         let (Some(urls), Some(url), Some(host)) = (&cluster.etcd, &config.bucket.url, cluster.host()) else {
             return Err(failure("a node needs cluster.etcd, cluster.advertise and bucket.url"));
         };
-        if length_of(&data_dir.join("meta"))?.is_some() && !is_copy_of_bucket(data_dir)? {
+        let disk = Arc::clone(&runtime.disk);
+        if length_of(&*disk, &data_dir.join("meta"))?.is_some() && !is_copy_of_bucket(&*disk, data_dir)? {
             return Err(failure(format!(
                 "{} has data that no bucket has: start a single broker with --bucket on it first, or give this node an empty directory",
                 data_dir.display()
@@ -73,11 +77,11 @@ impl Node {
         (options.shards, options.takeover_after) = (cluster.shards, config.bucket.takeover_after.0);
         options.bucket = bucket::options(config);
         tracing::info!(url, etcd = without_logins(urls), addr = options.addr, "joining the cluster");
-        let services = Services { coordinator, network, store, prefix, disk: Arc::new(OsDisk) };
+        let services = Services { coordinator, network, store, prefix, disk };
         let shards = cluster.shards as usize;
         let open = async |cluster| {
             Broker::open_node(
-                runtime,
+                Runtime::new(runtime),
                 registry,
                 config.into(),
                 |store| store.held_position_files /= shards,

@@ -1,6 +1,6 @@
 //! Runs a server: opens the data directory, listens, and shuts down within the grace period.
 //!
-//! Start with [`run`], or with [`Builder`] for a custom broker.
+//! Start with [`run`], or with [`Builder`] for a custom broker. [`Embedded`] is a broker without a server.
 
 #[cfg(feature = "bucket")]
 mod bucket;
@@ -13,6 +13,8 @@ mod cluster;
 #[cfg(not(feature = "cluster"))]
 #[path = "no_cluster.rs"]
 mod cluster;
+mod custom;
+mod embedded;
 mod error;
 mod front_ends;
 mod limits;
@@ -27,6 +29,7 @@ mod standby;
 pub use bucket::BucketError;
 pub(crate) use bucket::backup_folder;
 pub use builder::Builder;
+pub use embedded::Embedded;
 pub use error::ServeError;
 pub use run::run;
 pub(crate) use run::run_built;

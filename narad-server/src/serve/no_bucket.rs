@@ -27,7 +27,11 @@ pub(crate) fn backup_folder(_: &str) -> Result<BackupDir, String> {
 pub(super) struct Bucket(Infallible);
 
 impl Bucket {
-    pub(super) async fn open(config: &Config, _: &mut Bound) -> Result<Option<Self>, ServeError> {
+    pub(super) async fn open(
+        config: &Config,
+        _: &mut Bound,
+        _: &Arc<dyn Disk>,
+    ) -> Result<Option<Self>, ServeError> {
         if config.bucket.url.is_some() { Err(BucketError::NotBuilt.into()) } else { Ok(None) }
     }
 

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use narad_broker::Broker;
-use narad_core::{plugin::Registry, runtime::Runtime};
+use narad_core::{plugin::Registry, runtime::RuntimeOptions};
 
 use super::{ServeError, front_ends::Bound};
 use crate::config::Config;
@@ -16,7 +16,7 @@ impl Node {
     pub(super) async fn join(
         _: &Config,
         _: &mut Bound,
-        _: Runtime,
+        _: RuntimeOptions,
         _: Registry,
     ) -> Result<(Self, Broker), ServeError> {
         Err(ServeError::Cluster("this program was built without the feature `cluster`".into()))

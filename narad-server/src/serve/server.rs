@@ -3,13 +3,7 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use narad_broker::{Broker, BrokerError, front_end::Stopper, security::Access};
-use narad_core::{
-    disk::{Disk, OsDisk},
-    metrics::series::Source,
-    plugin::Registry,
-    runtime::{Runtime, RuntimeOptions},
-    units::secret::Secret,
-};
+use narad_core::{disk::Disk, metrics::series::Source, runtime::Runtime, units::secret::Secret};
 use narad_http::Api;
 use narad_telemetry::failures;
 use tokio::time::Instant;
@@ -18,22 +12,16 @@ use super::{
     Builder, ServeError,
     bucket::{Bucket, backup_folder},
     cluster::Node,
+    custom::Custom,
     front_ends::{AnyFrontEnd, Bound, Listening, Running},
     sections::Sections,
 };
 use crate::config::Config;
 
-/// The maximum number of file I/O threads, which start on demand. This is three times the number of parallel commits to
-/// partitions. If the disk blocks all of these commits, some threads remain for the produce log and for reads, even
-/// with many partitions in one topic.
-const IO_WORKERS: usize = 48;
 /// Marks a data directory that can lack files: a copy of a bucket, or an incomplete download.
 pub(crate) const COPY_OF_BUCKET: &str = "BUCKET";
-/// Commits take longer with a bucket, so more of them must run concurrently.
-const BUCKET_WORKERS: usize = 192;
-/// Memory for decoded frames. It holds recent frames on their way from the produce log to partitions and on to
-/// consumers that keep up. Older frames are in the operating system's cache.
-const CACHE_BYTES: usize = 24 << 20;
+/// Commits take longer with a bucket, so this many times more of them must run concurrently.
+const BUCKET_FACTOR: usize = 4;
 
 /// A running server. Call [`shutdown`](Self::shutdown) to stop it: dropping it leaves the data directory as after a
 /// crash.
@@ -61,11 +49,11 @@ impl Server {
         Builder::new()?.start(config).await
     }
 
-    /// Like [`start`](Self::start), with the plugins of `registry`, the routes of `api`, and more front ends. Used by
+    /// Like [`start`](Self::start), with the parts of `custom`, the routes of `api`, and more front ends. Used by
     /// [`Builder`].
     pub(super) async fn start_built(
         config: Config,
-        registry: Registry,
+        custom: Custom,
         api: Api,
         others: Vec<AnyFrontEnd>,
     ) -> Result<Self, ServeError> {
@@ -80,17 +68,20 @@ impl Server {
         }
         // Bind first, so that a port in use leaves the data directory untouched.
         let mut bound = Bound::all(api, others, config.dev).await?;
-        let mut options = RuntimeOptions::default();
-        options.workers = IO_WORKERS;
-        options.cache_bytes = CACHE_BYTES;
-        if config.bucket.url.is_none() && is_copy_of_bucket(&config.storage.data_dir)? {
-            return Err(ServeError::IsCopy(config.storage.data_dir));
+        let Custom { registry, runtime: mut options, hooks } = custom;
+        if config.bucket.url.is_none() {
+            refuse_copy_of_bucket(&*options.disk, &config.storage.data_dir)?;
+        } else if options.disk.replica().is_some() {
+            let reason =
+                "the disk of this program has a replica already, and cannot have a second".to_owned();
+            return Err(ServeError::Open(BrokerError::Invalid { name: "bucket.url", reason }));
+        } else {
+            options.workers = options.workers.saturating_mul(BUCKET_FACTOR);
         }
         if config.cluster.etcd.is_some() {
-            options.workers = BUCKET_WORKERS;
-            let (mut node, broker) =
-                Box::pin(Node::join(&config, &mut bound, Runtime::new(options), registry)).await?;
+            let (mut node, broker) = Box::pin(Node::join(&config, &mut bound, options, registry)).await?;
             broker.set_backup_stores(backup_folder);
+            hooks.install(&broker);
             return match Self::listen_on(Ok(bound), broker, config).await {
                 Ok(server) => Ok(Self { node: Some(node), ..server }),
                 Err(error) => {
@@ -100,10 +91,9 @@ impl Server {
                 }
             };
         }
-        let bucket = Bucket::open(&config, &mut bound).await?;
+        let bucket = Bucket::open(&config, &mut bound, &options.disk).await?;
         if let Some(bucket) = &bucket {
             options.disk = bucket.disk();
-            options.workers = BUCKET_WORKERS;
         }
         let serve = async {
             let broker = match &bucket {
@@ -112,6 +102,7 @@ impl Server {
             };
             let broker = broker.map_err(why)?;
             broker.set_backup_stores(backup_folder);
+            hooks.install(&broker);
             Self::listen_on(Ok(bound), broker, config).await
         };
         match (serve.await, bucket) {
@@ -290,15 +281,20 @@ impl Server {
     }
 }
 
+/// Fails if a data directory that is to be used without a bucket is the copy of one.
+pub(super) fn refuse_copy_of_bucket(disk: &dyn Disk, data_dir: &Path) -> Result<(), ServeError> {
+    if is_copy_of_bucket(disk, data_dir)? { Err(ServeError::IsCopy(data_dir.to_owned())) } else { Ok(()) }
+}
+
 /// Returns true if a data directory is a copy of a bucket.
-pub(crate) fn is_copy_of_bucket(data_dir: &Path) -> Result<bool, ServeError> {
-    Ok(length_of(&data_dir.join(COPY_OF_BUCKET))?.is_some_and(|len| len > 0))
+pub(crate) fn is_copy_of_bucket(disk: &dyn Disk, data_dir: &Path) -> Result<bool, ServeError> {
+    Ok(length_of(disk, &data_dir.join(COPY_OF_BUCKET))?.is_some_and(|len| len > 0))
 }
 
 /// Returns the length of an entry of the data directory, if it exists.
-pub(super) fn length_of(path: &Path) -> Result<Option<u64>, ServeError> {
+pub(super) fn length_of(disk: &dyn Disk, path: &Path) -> Result<Option<u64>, ServeError> {
     use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
-    match OsDisk.metadata(path) {
+    match disk.metadata(path) {
         Ok(entry) => Ok(Some(entry.len)),
         // If the directory itself cannot be used, opening it gives the better error.
         Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => Ok(None),
@@ -307,7 +303,7 @@ pub(super) fn length_of(path: &Path) -> Result<Option<u64>, ServeError> {
 }
 
 /// Reports a plugin that cannot be built without blaming the data directory.
-fn why(error: BrokerError) -> ServeError {
+pub(super) fn why(error: BrokerError) -> ServeError {
     match error {
         BrokerError::Plugin(error) => ServeError::Plugins(error),
         error => ServeError::Open(error),

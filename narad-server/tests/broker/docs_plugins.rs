@@ -266,3 +266,29 @@ fn what_is_said_of_a_topic_whose_plugin_is_not_there() {
     let unserved = BrokerError::Unserved { topic: "orders".into(), source: Arc::new(missing) };
     is_told(&unserved.to_string());
 }
+
+/// A retention policy that counts matching segments anywhere in the list.
+#[derive(Debug)]
+struct Filter(fn(&RetentionView<'_>, &narad_core::plugin::SegmentInfo) -> bool);
+
+impl RetentionPolicy for Filter {
+    fn name(&self) -> &str {
+        "filter"
+    }
+    fn roll_age(&self) -> Option<std::time::Duration> {
+        None
+    }
+    fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
+        RetentionDecision::expire(view.segments.iter().filter(|one| self.0(view, one)).count(), "filter")
+    }
+}
+
+#[test]
+fn the_suite_refuses_a_filter_by_age_and_passes_one_by_the_frontier() {
+    let passes = |matches| {
+        std::panic::catch_unwind(|| conformance::retention_policy(|| Arc::new(Filter(matches)))).is_ok()
+    };
+
+    assert!(!passes(|view, one| view.now_ms.saturating_sub(one.last_write_ms) > 3_600_000));
+    assert!(passes(|view, one| view.frontier.is_some_and(|frontier| one.end <= frontier)));
+}

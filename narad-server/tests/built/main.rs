@@ -47,6 +47,8 @@ mod missing_directory;
 mod node_secrets;
 #[cfg(feature = "otlp")]
 mod otlp;
+#[cfg(feature = "cluster")]
+mod own_disk;
 mod python_examples;
 mod readme;
 #[cfg(all(feature = "codec-aead", feature = "cluster", feature = "sqs"))]

@@ -19,6 +19,7 @@ mod etcd_client;
 mod etcd_limits;
 mod first_messages;
 mod fitness;
+mod hooks;
 mod joining;
 mod keys;
 mod late_calls;

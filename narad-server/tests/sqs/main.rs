@@ -9,6 +9,7 @@ mod dead_letters;
 mod endpoints;
 mod fifo;
 mod histories;
+mod message_check;
 mod messages;
 mod moves;
 mod protocol;

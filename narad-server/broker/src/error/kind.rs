@@ -37,6 +37,7 @@ impl BrokerError {
             Self::TopicName(_) | Self::Invalid { .. } | Self::Link(LinkRefusal::Itself(_)) => {
                 ErrorKind::Invalid
             }
+            Self::Refused(_) => ErrorKind::Invalid,
             Self::Forbidden(_) | Self::Quota(Exceeded::Topics { .. }) => ErrorKind::Forbidden,
             Self::NoTopic(_)
             | Self::NoDirectory(_)

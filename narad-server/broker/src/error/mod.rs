@@ -320,6 +320,16 @@ pub enum BrokerError {
     /// A part of the broker stopped before it answered.
     #[error("the broker stopped before it answered")]
     Stopped,
+    /// The [authenticator](crate::hooks::Authenticate) of a custom broker could not check the credentials. Retry in a
+    /// moment.
+    #[error("the credentials cannot be checked now; the broker's log says why")]
+    AuthenticatorFailed,
+    /// The [check](crate::hooks::MessageCheck) of a custom broker refused the message, for this reason.
+    #[error("the broker's check refuses the message: {0}")]
+    Refused(String),
+    /// The [check](crate::hooks::MessageCheck) of a custom broker broke its contract. Nothing was kept.
+    #[error("the broker's check of messages failed: {0}")]
+    CheckFailed(String),
 }
 
 /// Describes `error` without the path of the server's file, which clients must not see.

@@ -3,6 +3,7 @@
 //! A message is checked and gets its partition in `staging.rs`, is counted against quotas in `quotas.rs`, and goes to
 //! the shard in `produce.rs`. It comes back in `consume.rs` with a lease, or in `replay.rs` without one.
 
+mod check;
 mod consume;
 mod dead_letters;
 mod headers;

@@ -12,7 +12,11 @@ use narad_produce_log::{
 use smallvec::SmallVec;
 use tracing::Instrument;
 
-use super::{Message, MessageList, Messages, Payer, quotas::wait_for_original};
+use super::{
+    Message, MessageList, Messages, Payer,
+    check::{Fits, fits_produce},
+    quotas::wait_for_original,
+};
 use crate::{
     BrokerError,
     routing::{KeyState, Origin},
@@ -35,9 +39,9 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
         let _producing = entry.life.turns.producing();
-        let (staged, turn) = self.stage(&entry, messages, None)?;
+        let (mut staged, turn) = self.stage(&entry, messages, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
-        self.admit(&entry, &staged, payer).await.inspect_err(refused)?;
+        self.admit(&entry, &mut staged, payer).await.inspect_err(refused)?;
         write(&entry, staged, |staged| self.shards.produce(&entry.hosted, staged, first_run), |()| true)
             .await
             .inspect_err(refused)
@@ -86,7 +90,9 @@ impl Messages {
         let places = messages.iter().map(|message| (message.partition(partitions, || turn), &*message.key));
         let used = key.shares(&entry.topic, places);
         let (admitted, staged) = match self.stage(entry, messages, Some(turn)) {
-            Ok((staged, _)) => (self.try_admit(entry, &staged, payer).await, staged),
+            Ok((mut staged, _)) => {
+                (self.try_admit(entry, &mut staged, payer, Some(fits_produce)).await, staged)
+            }
             Err(refusal) => (Err(refusal), Vec::new()),
         };
         if let Err(refusal) = &admitted {
@@ -132,8 +138,8 @@ impl Messages {
         }
         let count = messages.len() as u64;
         messages.iter_mut().for_each(|message| message.partition = Some(partition));
-        let (staged, _) = self.stage(&entry, messages, None)?;
-        self.admit(&entry, &staged, payer).await?;
+        let (mut staged, _) = self.stage(&entry, messages, None)?;
+        self.admit(&entry, &mut staged, payer).await?;
         let first =
             write(&entry, staged, |staged| self.shards.append(&entry.hosted, staged), |_| true).await?;
         Ok(first..first.saturating_add(count))
@@ -143,29 +149,36 @@ impl Messages {
     /// this, except the broker's own copies.
     ///
     /// # Errors
-    /// `Message` names the first message that the schema refuses; `Missing`; `Quota`.
-    pub(super) async fn admit(
+    /// `Message` names the first message that the schema or the check refuses; `Missing`; `Quota`.
+    async fn admit(
         &self,
         entry: &TopicEntry,
-        staged: &[Staged],
+        staged: &mut [Staged],
         payer: &Payer,
     ) -> Result<(), BrokerError> {
-        self.try_admit(entry, staged, payer)
+        self.try_admit(entry, staged, payer, Some(fits_produce))
             .await
             .inspect_err(|refusal| self.note_refusal(entry, staged, refusal))
     }
 
     /// Like [`admit`](Self::admit), but notes no refusal by a quota. Making room for a repeat could delete its original.
+    ///
+    /// `fits` has the limits for headers that the broker's check adds. Without it, the check is not asked.
     pub(super) async fn try_admit(
         &self,
         entry: &TopicEntry,
-        staged: &[Staged],
+        staged: &mut [Staged],
         payer: &Payer,
+        fits: Option<Fits>,
     ) -> Result<(), BrokerError> {
         let present = self.shards.check_present(&entry.hosted, staged).await;
         present.inspect_err(|_| entry.life.reject("unserved", staged.len() as u64))?;
         if let Some((index, refusal)) = self.topics.schemas.refusal(entry, staged).await? {
             return Err(refusal.at(index));
+        }
+        // After the schema: SQS sends a batch again without a message that the schema refuses.
+        if let (Payer::Caller(_, Some(caller)), Some(fits)) = (payer, fits) {
+            self.run_check(entry, staged, caller, fits)?;
         }
         self.shards.check_room_to_wait(&entry.hosted, staged)?;
         self.count_against_quotas(entry, staged, payer).await

@@ -51,11 +51,20 @@ impl Envelope {
         } else {
             Headers::new(message.headers.iter().chain(own.iter()))?
         };
-        match message.payload.len() + message.headers.size() {
-            ..=MAX_BYTES => Ok(message),
-            bytes => Err(BrokerError::MessageTooLarge { bytes, limit: MAX_BYTES }),
-        }
+        check_size(&message.payload, &message.headers).map(|()| message)
     }
+}
+
+fn check_size(payload: &[u8], headers: &Headers) -> Result<(), BrokerError> {
+    match payload.len() + headers.size() {
+        ..=MAX_BYTES => Ok(()),
+        bytes => Err(BrokerError::MessageTooLarge { bytes, limit: MAX_BYTES }),
+    }
+}
+
+/// The limits of an [`Envelope`].
+pub(super) fn fits_envelope(message: &Staged) -> Result<(), BrokerError> {
+    check_size(&message.payload, &message.headers)
 }
 
 impl Messages {
@@ -73,7 +82,7 @@ impl Messages {
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
         let (mut staged, turn) = self.stage_with(&entry, messages, None, |_| Ok(()))?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
-        match self.try_admit(&entry, &staged, payer).await {
+        match self.try_admit(&entry, &mut staged, payer, Some(fits_envelope)).await {
             Err(refusal @ BrokerError::Quota(Exceeded::Storage { .. })) => {
                 Box::pin(self.admit_new(&entry, &staged, &names, payer, refusal))
                     .await
@@ -120,7 +129,8 @@ impl Messages {
             return Ok(());
         }
         if new.len() < staged.len() {
-            return self.admit(entry, &new, payer).await;
+            let admitted = self.try_admit(entry, &mut new, payer, None).await;
+            return admitted.inspect_err(|refusal| self.note_refusal(entry, &new, refusal));
         }
         self.note_refusal(entry, staged, &refusal);
         Err(refusal)

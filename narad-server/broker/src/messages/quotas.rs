@@ -7,7 +7,10 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use narad_produce_log::Staged;
-use narad_security::quotas::{Amount, Exceeded, Owner, RateLimits, Scope};
+use narad_security::{
+    Caller,
+    quotas::{Amount, Exceeded, Owner, RateLimits, Scope},
+};
 use tokio::time::timeout;
 
 use super::Messages;
@@ -21,8 +24,9 @@ const ORIGINAL_WAIT: Duration = Duration::from_secs(2);
 pub(crate) enum Payer {
     /// The broker. No quota applies, not even that of the topic.
     Broker,
-    /// The caller of a session, with its rate limits if it has any.
-    Caller(Option<Arc<RateLimits>>),
+    /// The caller of a session, with its rate limits if it has any. The caller itself comes along only if the broker
+    /// has a check for messages.
+    Caller(Option<Arc<RateLimits>>, Option<Box<Caller>>),
 }
 
 /// Waits for the requests that have just filled a topic. The refused one may be the repeat of one of them.
@@ -51,7 +55,7 @@ impl Messages {
         staged: &[Staged],
         payer: &Payer,
     ) -> Result<(), BrokerError> {
-        let Payer::Caller(caller) = payer else { return Ok(()) };
+        let Payer::Caller(caller, _) = payer else { return Ok(()) };
         let owner = self.users.quotas.owner(entry.topic.owner.as_ref());
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {

@@ -22,6 +22,7 @@ use narad_security::{Caller, quotas::Exceeded};
 use super::{
     Messages, Payer,
     dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
+    publish::fits_envelope,
     staging::check_takes_produce,
 };
 use crate::{BrokerError, shard::Hosted, tasks::for_partitions, topics::TopicEntry};
@@ -54,7 +55,7 @@ struct Redrive<'a> {
     moved: usize,
     /// The origins that could not be found. A second lookup would read the metastore again.
     missing: BTreeSet<String>,
-    /// Why the first message that a schema refused has stayed.
+    /// Why the first message that a schema or the check refused has stayed.
     refusal: Option<BrokerError>,
 }
 
@@ -193,10 +194,18 @@ impl Messages {
         };
         let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
         // This fails if the topic is not served now.
-        let staged = restage(&topic, record, first.iter().chain(group)).ok()?;
+        let mut staged = restage(&topic, record, first.iter().chain(group)).ok()?;
         // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
         if let Ok(Some((_, refusal))) = self.topics.schemas.refusal(&topic, slice::from_ref(&staged)).await {
             redrive.refusal.get_or_insert(refusal);
+            return None;
+        }
+        // Otherwise, a redrive would bring any message past the check of its target.
+        if redrive.to.is_some()
+            && let Err(refusal) =
+                self.run_check(&topic, slice::from_mut(&mut staged), redrive.caller, fits_envelope)
+        {
+            redrive.refusal.get_or_insert(refusal.without_index());
             return None;
         }
         Some((topic, staged))
@@ -205,9 +214,9 @@ impl Messages {
     /// Moves messages in their order, as far as their topic has room. The leases of the others stay in `load`.
     async fn store_again(&self, redrive: &mut Redrive<'_>, load: &mut Load) -> Result<(), BrokerError> {
         let mut most = BATCH;
-        while let Some(next) = load.messages.chunks(most).next() {
+        while let Some(next) = load.messages.chunks_mut(most).next() {
             let count = next.len();
-            match self.try_admit(&load.topic, next, redrive.payer).await {
+            match self.try_admit(&load.topic, next, redrive.payer, None).await {
                 Ok(()) => {
                     self.store_copies(&load.topic, load.messages.drain(..count).collect()).await?;
                     redrive.moved += count;

@@ -1,10 +1,10 @@
 //! The parts of the broker that a message meets.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use narad_core::{clock::Clock, runtime::Runtime};
 
-use crate::{routing::Shards, settings::BrokerSettings, topics::Topics, users::Users};
+use crate::{hooks::MessageCheck, routing::Shards, settings::BrokerSettings, topics::Topics, users::Users};
 
 /// Produces, consumes and replays messages. Checks limits and quotas, but no rights.
 pub(crate) struct Messages {
@@ -14,6 +14,8 @@ pub(crate) struct Messages {
     pub(super) shards: Arc<Shards>,
     /// True if messages get the trace context of their request.
     pub(super) trace_headers: bool,
+    /// The check of a custom broker.
+    pub(super) check: OnceLock<Box<dyn MessageCheck>>,
 }
 
 impl Messages {
@@ -30,6 +32,7 @@ impl Messages {
             users,
             shards,
             trace_headers: settings.topic.trace_headers,
+            check: OnceLock::new(),
         }
     }
 }

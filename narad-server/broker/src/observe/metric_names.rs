@@ -16,7 +16,7 @@ metrics! {
     BYTES_PRODUCED = Counter "narad_bytes_produced_total", "Bytes of the payloads acknowledged to producers.";
     MESSAGES_CONSUMED = Counter "narad_messages_consumed_total", "Messages handed to consumers, repeats included.";
     BYTES_CONSUMED = Counter "narad_bytes_consumed_total", "Bytes of the payloads handed to consumers, repeats included.";
-    PRODUCE_REJECTIONS = Counter "narad_produce_rejections_total", "Messages that were not taken, by reason: disk_full, queue_full, wal_failed, shutting_down, delayed_child, bucket_away, shard_away, too_many_waiting, and for quotas topic_rate, user_rate, topic_storage, user_storage.";
+    PRODUCE_REJECTIONS = Counter "narad_produce_rejections_total", "Messages that were not taken, by reason: disk_full, queue_full, wal_failed, shutting_down, delayed_child, bucket_away, shard_away, too_many_waiting, check, and for quotas topic_rate, user_rate, topic_storage, user_storage.";
     CONSUME_WAIT = Histogram "narad_consume_wait_seconds", "How long consumes took until they had an answer, by outcome: hit, timeout, cancelled, no_wait.";
     CONSUME_EMPTY = Counter "narad_consume_empty_total", "Consumes that were answered with nothing.";
     ACK_EXTENDED = Counter "narad_ack_extended_total", "Leases renewed.";

@@ -69,7 +69,8 @@ impl Session {
 
     /// Returns whose quotas the caller's produces count against.
     pub(super) fn payer(&self) -> Payer {
-        Payer::Caller(self.parts.users.quotas.rates_of(&self.caller).map(|rates| rates.produced))
+        let rates = self.parts.users.quotas.rates_of(&self.caller).map(|rates| rates.produced);
+        Payer::Caller(rates, self.parts.messages.has_check().then(|| Box::new(self.caller.clone())))
     }
 
     pub(super) fn check(&self, action: Action, topic: &str) -> Result<(), BrokerError> {

@@ -150,8 +150,12 @@ impl Topics {
         topic.table = Arc::clone(&record.table);
         // A user created after the topic is not its owner, even if the name matches.
         if let Some(owner) = &record.owner
-            && let Some(user) = self.meta.user(owner).await?
-            && user.created_at_ms <= record.created_at_ms
+            && (narad_meta::internal::is_external(owner)
+                || self
+                    .meta
+                    .user(owner)
+                    .await?
+                    .is_some_and(|user| user.created_at_ms <= record.created_at_ms))
         {
             topic.owner = Some(Arc::clone(owner));
         }

@@ -215,9 +215,9 @@ impl Users {
         hashing: impl Future<Output = T>,
     ) -> Result<T, BrokerError> {
         let is_admin = |now: Option<Caller>| now.is_some_and(|now| now.is_admin());
-        let was_admin = is_admin(self.authenticator.renew(caller).await?);
+        let was_admin = is_admin(self.renew(caller).await?);
         let hashed = hashing.await;
-        if was_admin && !is_admin(self.authenticator.renew(caller).await?) {
+        if was_admin && !is_admin(self.renew(caller).await?) {
             return Err(BrokerError::forbidden("your login or your rights ended while the request waited"));
         }
         Ok(hashed)

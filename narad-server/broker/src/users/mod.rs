@@ -2,6 +2,7 @@
 
 mod accounts;
 mod limits;
+mod logins;
 mod state;
 mod tokens;
 

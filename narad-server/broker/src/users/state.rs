@@ -1,6 +1,9 @@
 //! What the broker keeps in memory about its users.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+};
 
 use narad_core::{clock::Clock, runtime::Runtime};
 use narad_meta::{MetaError, User};
@@ -10,6 +13,7 @@ use narad_security::{
 };
 use tokio::sync::Mutex;
 
+use super::logins::AnyAuthenticator;
 use crate::{
     routing::Shards,
     settings::BrokerSettings,
@@ -23,6 +27,8 @@ pub(crate) struct Users {
     pub(crate) quotas: UserQuotas,
     pub(crate) produces: InFlightLimit,
     pub(crate) consumes: InFlightLimit,
+    /// The authenticator of a custom broker.
+    pub(super) external: OnceLock<Box<dyn AnyAuthenticator>>,
     pub(super) meta: Metadata,
     pub(super) shards: Arc<Shards>,
     pub(super) clock: Arc<dyn Clock>,
@@ -48,6 +54,7 @@ impl Users {
             quotas: UserQuotas::default(),
             produces: InFlightLimit::new(settings.max_produces_in_flight),
             consumes: InFlightLimit::new(settings.max_consumes_in_flight),
+            external: OnceLock::new(),
             meta,
             shards,
             clock: Arc::clone(runtime.clock()),

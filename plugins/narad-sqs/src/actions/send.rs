@@ -57,7 +57,8 @@ fn of_entry(fault: Fault, index: usize) -> Fault {
 }
 
 /// Stores the messages that have no fault yet, and returns the outcome of each. One that the topic refuses, for example
-/// by its schema, fails alone. With `is_all_or_none`, any fault fails the call, and nothing is stored.
+/// by its schema, fails alone. With `is_all_or_none`, any fault fails the call, and nothing is stored. So does a refusal
+/// by the check of a custom broker, which sees each message only once.
 async fn store(
     producer: &Producer<'_>,
     mut messages: Vec<Result<Outgoing>>,
@@ -73,6 +74,11 @@ async fn store(
         }
         match producer.publish(envelopes).await {
             Ok(firsts) => break firsts,
+            Err(BrokerError::Message { index, source }) if matches!(*source, BrokerError::Refused(_)) => {
+                let mut sent = messages.iter().zip(1..).filter(|(one, _)| one.is_ok());
+                let number = sent.nth(index).map_or(0, |(_, number)| number);
+                return Err(BAD_VALUE.says(format!("SendMessageBatchRequestEntry.{number}: {source}")));
+            }
             Err(BrokerError::Message { index, source }) => {
                 match messages.iter_mut().filter(|one| one.is_ok()).nth(index) {
                     Some(refused) => *refused = Err((*source).into()),

@@ -1,0 +1,78 @@
+//! Asks the [`MessageCheck`] of a custom broker, and applies its verdict.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use narad_core::format::Headers;
+use narad_produce_log::Staged;
+use narad_queue::headers::PREFIX;
+use narad_security::Caller;
+
+use super::{
+    Messages,
+    headers::{check_headers, check_name},
+};
+use crate::{
+    BrokerError,
+    hooks::{Incoming, MessageCheck, Verdict},
+    topics::TopicEntry,
+};
+
+/// Checks that a message is still within the limits of the call that has brought it.
+pub(super) type Fits = fn(&Staged) -> Result<(), BrokerError>;
+
+/// The limits of a produce. The broker's own headers do not count.
+pub(super) fn fits_produce(message: &Staged) -> Result<(), BrokerError> {
+    check_headers(message.headers.iter().filter(|(name, _)| !name.starts_with(PREFIX)))
+}
+
+impl Messages {
+    /// Sets the check of all later messages, unless there is one.
+    pub(crate) fn set_check(&self, check: Box<dyn MessageCheck>) {
+        _ = self.check.set(check);
+    }
+
+    pub(crate) fn has_check(&self) -> bool {
+        self.check.get().is_some()
+    }
+
+    /// Shows each message to the check, if there is one, and adds the headers that it returns.
+    ///
+    /// # Errors
+    /// `Message` names the first refused message; `CheckFailed`.
+    pub(super) fn run_check(
+        &self,
+        entry: &TopicEntry,
+        staged: &mut [Staged],
+        caller: &Caller,
+        fits: Fits,
+    ) -> Result<(), BrokerError> {
+        let Some(check) = self.check.get() else { return Ok(()) };
+        let checked = staged.iter_mut().enumerate().try_for_each(|(index, message)| {
+            let Staged { key, payload, headers, .. } = &*message;
+            let incoming = Incoming { caller, topic: &entry.topic, key, payload, headers };
+            let verdict = catch_unwind(AssertUnwindSafe(|| check.check(&incoming)))
+                .map_err(|_| BrokerError::CheckFailed("it panicked".to_owned()))?;
+            let reason = match verdict {
+                Verdict::Accept => return Ok(()),
+                Verdict::AddHeaders(added) if added.is_empty() => return Ok(()),
+                Verdict::AddHeaders(added) => {
+                    message.headers = with_added(&message.headers, &added)
+                        .map_err(|error| BrokerError::CheckFailed(error.to_string()))?;
+                    let Err(error) = fits(message) else { return Ok(()) };
+                    format!("it adds headers, which exceed a limit: {error}")
+                }
+                Verdict::Refuse(reason) => reason,
+            };
+            Err(BrokerError::Refused(reason).at(index))
+        });
+        checked.inspect_err(|_| entry.life.reject("check", staged.len() as u64))
+    }
+}
+
+/// Returns `headers` with `added` in place of those that have the same names.
+fn with_added(headers: &Headers, added: &Headers) -> Result<Headers, BrokerError> {
+    added.iter().try_for_each(|(name, _)| check_name(name))?;
+    let kept =
+        headers.iter().filter(|(name, _)| !added.iter().any(|(new, _)| new.eq_ignore_ascii_case(name)));
+    Ok(Headers::new(kept.chain(added.iter()))?)
+}
