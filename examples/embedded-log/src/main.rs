@@ -40,15 +40,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // Opening the log recovers it: all committed records are there, and an unfinished frame is cut off.
     let log = open(&runtime, &dir)?;
-    let mut from = before;
-    let mut found = Vec::new();
-    while from < log.high_watermark() {
-        let batch = log.read_batch(from, 100, 1 << 20)?;
-        for record in &batch.records {
-            println!("{} {:?} {:?}", record.offset, record.key, record.payload);
-        }
-        found.extend(batch.records);
-        from = batch.next;
+    let found = log.records(before).collect::<Result<Vec<_>, _>>()?;
+    for record in &found {
+        println!("{} {:?} {:?}", record.offset, record.key, record.payload);
     }
     assert!(found.len() >= 3, "what was committed is there");
     assert_eq!(found.first().map(|first| first.offset), Some(before), "and begins where the log had ended");
