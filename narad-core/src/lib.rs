@@ -3,7 +3,11 @@
 //! A partition is a directory: a segmented log of CRC-checked frames. A commit syncs its frames, reads them back and
 //! only then moves the high watermark. Consumers never see a record above it.
 //!
-//! The modules, lowest layer first; each uses only those before it:
+#![cfg_attr(feature = "engine", doc = include_str!("front_page.md"))]
+//!
+//! # All modules
+//!
+//! The lowest layer comes first. Each module uses only those before it.
 //!
 //! | module | what it is for |
 //! | --- | --- |
@@ -12,7 +16,7 @@
 //! | [`identity`] | which topic, incarnation and partition a log belongs to |
 //! | [`mod@format`] | frames, records and state files: bytes in, bytes out |
 //! | [`disk`] | the seam to the file system |
-//! | [`plugin`] | the four traits that other crates implement, and the registry that builds them |
+//! | [`plugin`] | the five traits that other crates implement, and the registry that builds them |
 #![cfg_attr(
     feature = "engine",
     doc = "| [`metrics`] | what the engine counts: failures, each log's work, each call into a plugin |"
@@ -24,7 +28,7 @@
 )]
 #![cfg_attr(
     feature = "engine",
-    doc = "| [`log`] | a partition: open and recover, append, commit, read, retain, close |"
+    doc = "| [`log`] | a partition: open and recover, append, commit, read, retain, compact, close |"
 )]
 #![cfg_attr(
     feature = "engine",
