@@ -19,20 +19,24 @@ const TO_LEAVE: Duration = Duration::from_millis(7500);
 
 /// Starts three nodes, with a topic `t` that has a partition in each shard.
 async fn start(latency_ms: u64, write_interval_ms: u64) -> SimCluster {
+    start_with_shards(SHARDS, latency_ms, write_interval_ms).await
+}
+
+async fn start_with_shards(shards: u32, latency_ms: u64, write_interval_ms: u64) -> SimCluster {
     let mut cluster = empty();
     cluster.options.lease = Duration::from_secs(5);
-    cluster.options.shards = SHARDS;
+    cluster.options.shards = shards;
     cluster.set_distance(Duration::from_millis(latency_ms), Duration::from_millis(write_interval_ms));
     cluster.start(&NODES).await;
     cluster.settle().await;
-    let settings = json!({"partitions": SHARDS, "visibility_timeout_ms": 600_000});
+    let settings = json!({"partitions": shards, "visibility_timeout_ms": 600_000});
     let topic = NewTopic {
         name: "t".to_owned(),
         settings: serde_json::from_value(settings).unwrap(),
         ..NewTopic::default()
     };
     let topic = cluster.session("a").create_topic(topic).await.unwrap();
-    assert_eq!(topic.shards().len(), SHARDS as usize);
+    assert_eq!(topic.shards().len(), shards as usize);
     cluster
 }
 
@@ -140,6 +144,28 @@ fn cl_12_a_takeover_takes_8_s_in_the_median_at_100_ms() {
 
         times.sort();
         assert!(times[1] <= Duration::from_secs(8), "{times:?}");
+    });
+}
+
+#[test]
+fn cl_20_the_first_messages_of_128_shards_arrive_within_3_s_at_100_ms() {
+    simulate(async {
+        let cluster = start_with_shards(128, 100, 0).await;
+        let session = cluster.session("c");
+        let consumer = session.consumer("t").unwrap();
+        let send_and_receive = async |number: u32| {
+            let partition = Some(PartitionId(number));
+            produce(&session, number, partition).await.unwrap();
+            let request = Consume { partition, ..request(Duration::from_secs(10)) };
+            let deliveries = consumer.consume(request).await.unwrap();
+            assert_eq!(Vec::from_iter(deliveries.iter().map(payload)), [number.to_string()]);
+        };
+        let begun = Instant::now();
+
+        join_all((0..128).map(send_and_receive)).await;
+
+        eprintln!("all have arrived after {:?}", begun.elapsed());
+        assert!(begun.elapsed() <= Duration::from_secs(3), "{:?}", begun.elapsed());
     });
 }
 
