@@ -100,7 +100,7 @@ pub struct Read {
 
 impl Read {
     /// Joins adjacent ranges, because how a batch splits them has no meaning.
-    fn lose(&mut self, range: &Range<u64>) {
+    pub fn lose(&mut self, range: &Range<u64>) {
         match self.lost.last_mut() {
             Some(last) if last.end == range.start => last.end = range.end,
             _ => self.lost.push(range.clone()),

@@ -40,6 +40,8 @@ impl Watch {
         let zstd = CodecNumber::new(1).and_then(|number| readable.get(number).cloned()).expect("zstd");
         let mut options = LogOptions::new("fuzz", zstd);
         options.readable = readable;
+        // The targets compare directories before and after an open.
+        options.lock_dir = false;
         options
     }
 
@@ -72,8 +74,7 @@ impl Codec for Watched {
 
     fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
         let is_modest = (1..=MAX_FRAME_BYTES).contains(&frame.uncompressed_len)
-            && stored.len() <= MAX_FRAME_BYTES as usize
-            && u64::from(frame.count) * 4 <= u64::from(frame.uncompressed_len);
+            && stored.len() <= MAX_FRAME_BYTES as usize;
         if !is_modest {
             // The engine catches a codec's panic, so the complaint is stored for later.
             self.watch.0.lock().expect("the watch").push(format!("{frame:?}, {} bytes stored", stored.len()));

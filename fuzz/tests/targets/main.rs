@@ -16,4 +16,5 @@ mod known;
 mod open;
 mod position;
 mod record;
+mod rewritten;
 mod scan;
