@@ -1,8 +1,8 @@
 //! Compares commit throughput with loops that `pwrite` and `fdatasync` the same bytes on the same file system, in
 //! turns, and with zstd alone.
 //!
-//! `cargo bench -p narad-core --bench commit`; `-- writer`, `-- threads`, `-- logs` and `-- zstd` run only one part.
-//! `BENCH_DIR` names a directory on the file system to measure.
+//! `cargo bench -p narad-core --bench commit`; `-- writer`, `-- threads`, `-- logs`, `-- expected` and `-- zstd` run
+//! only one part. `BENCH_DIR` names a directory on the file system to measure.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -43,10 +43,11 @@ fn main() {
     }
     let root = bench_dir();
     type Part = fn(&Path);
-    let parts: [(&str, Part); 4] = [
+    let parts: [(&str, Part); 5] = [
         ("writer", one_writer),
         ("threads", one_log_of_many),
         ("logs", many_logs),
+        ("expected", at_expected_offsets),
         ("zstd", one_writer_zstd),
     ];
     let asked: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
@@ -91,6 +92,20 @@ fn many_logs(root: &Path) {
     beside_files(root, "16 logs, 1 x 256 B a commit", 16, frame_len(1, 256), 0.80, |dir| {
         logs(dir, 16, 1, &none(), &|_| batch.clone())
     });
+}
+
+/// Compares `commit_at` with `commit`, for 16 threads that each have a log.
+fn at_expected_offsets(root: &Path) {
+    let mut comparison = Comparison::new("commit_at, 16 logs, 1 x 256 B a commit", "commit");
+    let batch = batch(1, 256);
+    let ways: [Commit; 2] = [|log, batch| _ = log.commit_at(log.high_watermark(), batch).unwrap(), plain];
+    for round in 0..3 * ROUNDS {
+        let rate = |way: usize| {
+            logs_with(ways[way], &root.join(format!("{round}-{way}")), (16, 1), &none(), &|_| batch.clone())
+        };
+        comparison.add(rate(0), rate(1));
+    }
+    comparison.print("commits/s", 0.9);
 }
 
 /// Measures one writer with zstd at level 1. Compares it with zstd alone on the same bytes, and with loops that also
@@ -162,6 +177,22 @@ fn logs(
     codec: &Arc<dyn Codec>,
     batch: &(impl Fn(usize) -> Batch + Sync),
 ) -> f64 {
+    logs_with(plain, dir, (logs, threads), codec, batch)
+}
+
+type Commit = fn(&Log, Batch);
+
+fn plain(log: &Log, batch: Batch) {
+    log.commit(batch).unwrap();
+}
+
+fn logs_with(
+    commit: Commit,
+    dir: &Path,
+    (logs, threads): (usize, usize),
+    codec: &Arc<dyn Codec>,
+    batch: &(impl Fn(usize) -> Batch + Sync),
+) -> f64 {
     let runtime = Runtime::default();
     let logs: Vec<Log> = (0..logs)
         .map(|log| {
@@ -177,7 +208,7 @@ fn logs(
         while took < ROUND {
             let batch = batch(commits);
             let start = Instant::now();
-            log.commit(batch).unwrap();
+            commit(log, batch);
             took += start.elapsed();
             commits += 1;
         }

@@ -1,7 +1,7 @@
 //! Measures reads, opens, and the cost of idle logs.
 //!
-//! `cargo bench -p narad-core --bench read`; `-- idle`, `-- sequential` and `-- open` run only one part. `BENCH_DIR`
-//! names a directory on the file system to measure.
+//! `cargo bench -p narad-core --bench read`; `-- idle`, `-- sequential`, `-- records` and `-- open` run only one part.
+//! `BENCH_DIR` names a directory on the file system to measure.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -39,8 +39,8 @@ fn main() {
     let root = bench_dir();
     // Idle logs come first, while the process holds nothing else.
     type Part = fn(&Path);
-    let parts: [(&str, Part); 3] =
-        [("idle", idle_logs), ("sequential", sequential_read), ("open", open_time)];
+    let parts: [(&str, Part); 4] =
+        [("idle", idle_logs), ("sequential", sequential_read), ("records", records), ("open", open_time)];
     let asked: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
     for (name, part) in parts {
         if asked.is_empty() || asked.iter().any(|asked| asked == name) {
@@ -77,6 +77,27 @@ fn sequential_read(root: &Path) {
         }
         comparison.print("records/s", if is_none { 0.0 } else { 0.85 });
         fs::remove_dir_all(&dir).unwrap();
+    }
+}
+
+/// Compares `records` with a loop over `read_batch`, on a log that was just opened.
+fn records(root: &Path) {
+    let none: Arc<dyn Codec> = Arc::new(NoCodec);
+    for (records, frames) in [(64, 16384), (1, 50_000)] {
+        let dir = root.join(records.to_string());
+        let expected = fill(&dir, &none, frames, records, 256);
+        let mut comparison = Comparison::new(&format!("records, {records} x 256 B a frame"), "read_batch");
+        for _ in 0..3 * ROUNDS {
+            let start = Instant::now();
+            let seen =
+                open_with(&dir, &none).records(Offset::ZERO).map(Result::unwrap).fold(0, |seen, record| {
+                    std::hint::black_box(record);
+                    seen + 1
+                });
+            assert_eq!(seen, expected);
+            comparison.add(seen as f64 / start.elapsed().as_secs_f64(), read_all(&dir, &none, expected));
+        }
+        comparison.print("records/s", 1.0);
     }
 }
 

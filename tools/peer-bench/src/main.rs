@@ -3,6 +3,7 @@
 mod bare_log;
 mod median;
 mod peers;
+mod raft;
 
 use std::{
     num::NonZero,
@@ -56,12 +57,36 @@ fn main() {
              | {okaywal} of okaywal, {fjall} of fjall, {raw} of raw overwrites; bare: {bare} of okaywal | `peers` |"
         );
     }
+    for entries in [1, 64] {
+        thread::sleep(REST);
+        let dir = tempfile::tempdir_in(&dir).expect("a directory of its own");
+        Job { dir: dir.path(), rounds, threads: 1, batch: vec![vec![0x5A; 256]; entries] }.raft();
+    }
 }
 
 impl Job<'_> {
     /// Returns the ratio of Narad's rate to that of `peer`.
     fn against(&self, peer: Peer) -> Median {
         Median::of(self.compare([narad, peer]).iter().map(|[own, other]| own / other))
+    }
+
+    /// Prints the rows that compare Raft logs.
+    fn raft(&self) {
+        let dir = || tempfile::tempdir_in(self.dir).expect("a directory").keep();
+        let logs = [raft::narad(&dir()), raft::raft_engine(&dir())];
+        let appends =
+            logs.clone().map(|log| Box::new(move |entries: &[Vec<u8>]| log.append(entries)) as Append);
+        let entries = self.batch.len();
+        let print = |what: &str, unit: &str, rates: Vec<[f64; 2]>| {
+            let rate = Median::of(rates.iter().map(|[narad, _]| *narad)).value;
+            let ratio = Median::of(rates.iter().map(|[narad, other]| narad / other));
+            println!("| a Raft log, {what} | {rate:.0} {unit} a second | {ratio} of raft-engine | `peers` |");
+        };
+        let _warm_up = self.round(&appends);
+        let rates = (0..self.rounds).map(|_| self.round(&appends)).collect();
+        print(&format!("{entries} of 256 B an append"), "appends", rates);
+        let rates = (0..self.rounds).map(|_| logs.each_ref().map(|log| raft::read_back(&**log))).collect();
+        print("reading those back", "entries", rates);
     }
 
     /// Returns the rates of each round.
