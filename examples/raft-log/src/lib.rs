@@ -23,8 +23,8 @@ use narad_core::{
 };
 use openraft::{
     LogState, RaftLogReader,
-    alias::{EntryOf, LogIdOf, VoteOf},
     storage::{IOFlushed, RaftLogStorage},
+    type_config::alias::{EntryOf, LogIdOf, VoteOf},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

@@ -1,4 +1,5 @@
 //! Test helpers for logs with keys, and for cutting the power at each call of an operation.
+#![allow(unreachable_pub, reason = "shared test code")]
 
 use std::{sync::Arc, time::Duration};
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use narad_core::{
-    Error, Result,
+    Result,
     format::{Offset, Record},
     identity::LogIdentity,
     log::Log,
