@@ -97,7 +97,14 @@ impl Inner {
         let start = Place { pos: 0, expected: segment.base() };
         let mut walk = Walk::new(Arc::clone(&file), len, start, Bounds::sealed(segment.end()));
         let (len, rest) = loop {
+            // Damaged bytes stay only if they may hold records below `from`.
+            if segment.base() == from {
+                break (0, Vec::new());
+            }
             match walk.step().map_err(io)? {
+                Step::Frame { pos, header } if header.end() == from => {
+                    break (pos + header.frame_len(), Vec::new());
+                }
                 Step::Frame { pos, header } if header.base >= from => break (pos, Vec::new()),
                 Step::Frame { pos, header } if header.end() > from => {
                     let mut frame = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];

@@ -96,7 +96,8 @@ impl Pass<'_> {
         let only_gap_ms = first_ms.filter(|_| kept_bytes == 0 && !has_holes);
         let stored =
             (u128::from(segment.len()) * u128::from(kept_bytes)).checked_div(all_bytes.into()).unwrap_or(0);
-        let kept_bytes = u64::try_from(stored).unwrap_or(u64::MAX);
+        // The headers of small frames seem to make records larger, but those frames are joined.
+        let kept_bytes = u64::try_from(stored).unwrap_or(u64::MAX).min(kept_bytes);
         Ok(Planned { segment: Arc::clone(segment), info: *info, removed, only_gap_ms, kept_bytes })
     }
 }
