@@ -7,10 +7,10 @@ use std::{env, io, path::PathBuf};
 use narad_core::runtime::Runtime;
 use openraft::{
     RaftLogReader,
-    alias::{EntryOf, LogIdOf},
     entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
     testing,
+    type_config::alias::{EntryOf, LogIdOf},
 };
 use raft_log::{RaftLog, Types};
 

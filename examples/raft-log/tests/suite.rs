@@ -9,9 +9,9 @@ use futures_util::{Stream, TryStreamExt};
 use narad_core::runtime::Runtime;
 use openraft::{
     EntryPayload, RaftSnapshotBuilder, StorageError, StoredMembership,
-    alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf},
     storage::{EntryResponder, RaftStateMachine},
     testing::log::{StoreBuilder, Suite},
+    type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf},
 };
 use raft_log::{RaftLog, Types};
 use tempfile::TempDir;

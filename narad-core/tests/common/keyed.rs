@@ -24,6 +24,7 @@ pub fn latest() -> LogOptions {
 pub fn small() -> LogOptions {
     let mut options = options();
     options.segment_bytes = 120;
+    options.lock_dir = true;
     options
 }
 

@@ -32,6 +32,8 @@ pub fn offsets(range: Range<u64>) -> Range<Offset> {
 pub fn options() -> LogOptions {
     let mut options = LogOptions::new("test", Arc::new(NoCodec));
     options.readable = codecs();
+    // As in a store. Many tests count files, writes and descriptors.
+    options.lock_dir = false;
     options
 }
 

@@ -99,7 +99,10 @@ pub fn segment_path(base: u64) -> String {
 }
 
 pub fn options() -> LogOptions {
-    LogOptions::new("test", Arc::new(NoCodec))
+    let mut options = LogOptions::new("test", Arc::new(NoCodec));
+    // As in a store. Many tests count files, writes and descriptors.
+    options.lock_dir = false;
+    options
 }
 
 /// Returns options with segments of this size.

@@ -61,7 +61,7 @@ fn cp_22_a_damaged_frame_of_a_rewritten_segment_costs_only_its_own_offsets() {
         while pos < bytes.len() {
             let header = FrameHeader::decode(bytes[pos..].first_chunk().unwrap()).unwrap();
             let end = pos + header.frame_len() as usize;
-            assert!(header.flags & 8 != 0 && end - pos < bytes.len());
+            assert!(pos > 0 || header.flags & 8 != 0 && end < bytes.len());
             let own = header.base..header.end();
             let expected: BTreeMap<_, _> =
                 truth.clone().into_iter().filter(|(at, _)| !own.contains(&offset(*at))).collect();

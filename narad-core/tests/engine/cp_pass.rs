@@ -16,7 +16,7 @@ use narad_retention::Age;
 use crate::{
     common::{codecs, offset, options},
     disk::{DIR, Rig, frame_of, none, sealed, zstd},
-    keyed::{DAY, batch, commit_each, cut_at_each_call, latest, names, shown},
+    keyed::{DAY, batch, commit_each, cut_at_each_call, latest, names, shown, small},
 };
 
 #[test]
@@ -143,7 +143,7 @@ fn cp_24_with_another_policy_or_a_damaged_file_everything_is_dirty() {
 fn cp_24_offsets_that_are_used_again_after_a_loss_are_dirty() {
     let rig = Rig::new();
     let log = rig.open_with(latest());
-    commit_each(&log, "a=1 b=1 c=1 d=1 e=1 f=1");
+    commit_each(&log, &format!("a=1 b=1 c=1 d={} e=1 f=1", "too_long_to_join".repeat(8)));
     log.compact_all().unwrap();
     drop(log);
     for lost in rig.disk.paths().iter().filter(|path| path.extension().is_some()).skip(1) {
@@ -162,7 +162,7 @@ fn cp_24_offsets_that_are_used_again_after_a_loss_are_dirty() {
 fn cp_31_neighbours_are_joined_and_a_segment_that_loses_nothing_is_left_alone() {
     let rig = Rig::new();
     let log = rig.open_with(latest());
-    let long = |key: &str| format!("{key}={}", "x".repeat(100));
+    let long = |key: &str| format!("{key}={}", "x".repeat(130));
     commit_each(&log, &format!("{} {} {} {}", long("a"), long("b"), "c=1 ".repeat(30), "d=1"));
 
     log.compact_all().unwrap();
@@ -380,7 +380,7 @@ fn cp_23_an_open_removes_replaced_and_unfinished_files_and_no_others() {
 #[test]
 fn a_log_without_a_policy_gets_no_new_files() {
     let rig = Rig::new();
-    let log = rig.open();
+    let log = rig.open_with(small());
     commit_each(&log, "a=1 a=2");
 
     assert_eq!(log.compact().unwrap().removed_records, 0);

@@ -2,7 +2,7 @@
 
 use narad_core::{Error, format::Batch, log::Log, runtime::Runtime};
 
-use crate::{common::options, threads::wait};
+use crate::{keyed::small as options, threads::wait};
 
 #[test]
 fn a_second_open_fails_and_names_the_holder_until_the_first_is_closed() {

@@ -307,6 +307,7 @@ fn rd_05_small_frames_are_read_together_and_as_many_as_are_wanted() {
     assert!(stats.hits > before.1.hits && stats.misses == before.1.misses, "{stats:?}");
     assert!(stats.bytes > 0);
     // If records are read one at a time, frames are not joined.
+    drop(log);
     let log = Log::open(&uncached(&rig), DIR.as_ref(), options()).unwrap();
     codec.0.store(0, Ordering::Relaxed);
     say(&log, 50);

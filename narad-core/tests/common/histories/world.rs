@@ -64,6 +64,8 @@ impl World {
         let mut options = LogOptions::new("test", Arc::<BusyCodec>::clone(&self.codec));
         options.segment_bytes = self.setup.segment_bytes;
         options.retention = by_age();
+        // The driver counts descriptors.
+        options.lock_dir = false;
         Log::open(&self.runtime, Path::new(DIR), options)
     }
 
