@@ -39,7 +39,8 @@ fn main() {
     let rounds = std::env::args().nth(2).map(|text| text.parse().expect("a number of rounds above 0"));
     let rounds = rounds.map_or(DEFAULT_ROUNDS, NonZero::get);
     println!("| what | result | compared with | job |\n| --- | --- | --- | --- |");
-    for &(threads, records, bytes) in JOBS {
+    let is_raft_alone = std::env::args().nth(3).is_some_and(|part| part == "raft");
+    for &(threads, records, bytes) in if is_raft_alone { &[] } else { JOBS } {
         thread::sleep(REST);
         let dir = tempfile::tempdir_in(&dir).expect("a directory of its own");
         let job = Job { dir: dir.path(), rounds, threads, batch: vec![vec![0x5A; bytes]; records] };
