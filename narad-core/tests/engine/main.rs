@@ -30,6 +30,7 @@ mod cp_50_trim;
 mod cp_51_truncate;
 mod cp_52_commit_at;
 mod cp_damage;
+mod cp_format;
 mod cp_histories;
 mod cp_pass;
 mod cp_races;
