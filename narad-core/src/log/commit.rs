@@ -282,7 +282,7 @@ impl Inner {
             }
         };
         let disk = &**self.runtime.disk();
-        match writer.discard(disk, high_watermark, self.start.max(high_watermark)) {
+        match writer.discard(disk, high_watermark, self.next_at_open.max(high_watermark)) {
             Ok(next) => {
                 self.buffer.lock().discard(next, high_watermark);
                 tracing::warn!(log = %self.options.identity, %error, %next, "a commit failed and left nothing behind");

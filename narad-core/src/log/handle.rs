@@ -51,7 +51,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Log(pub(super) Arc<Inner>, pub(super) Option<Arc<Claim>>);
 
-/// Lock order: `writer`, then `unlinking`, then `buffer` or `unlink_again`, then `view`, then a segment's own. Only `writer`, the produce lock, is held
+/// Lock order: `writer`, then `unlinking`, then `buffer` or `unlink_queue`, then `view`, then a segment's own. Only `writer`, the produce lock, is held
 /// across an fsync, and no reader takes it.
 #[derive(Debug)]
 pub(super) struct Inner {
@@ -65,7 +65,7 @@ pub(super) struct Inner {
     /// The pool group that limits how many workers this log can use.
     pub(super) group: Arc<str>,
     /// The offset of the next record at open.
-    pub(super) start: Offset,
+    pub(super) next_at_open: Offset,
     pub(super) buffer: Mutex<Buffer>,
     pub(super) group_commit: GroupCommit,
     pub(super) writer: Mutex<Writer>,
@@ -93,7 +93,7 @@ pub(super) struct Inner {
     /// Only the leader of a commit locks it.
     pub(super) regroup: Mutex<Regroup>,
     /// Files that have left the view, in the order in which they must be unlinked.
-    pub(super) unlink_again: Mutex<Vec<PathBuf>>,
+    pub(super) unlink_queue: Mutex<Vec<PathBuf>>,
     /// Held while files are changed by path. Once the log is closed, those paths may belong to another log.
     pub(super) unlinking: Mutex<()>,
     /// True if the directory holds copies of tails that recovery cut off.

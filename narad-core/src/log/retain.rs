@@ -113,7 +113,7 @@ impl Inner {
     fn detach(&self, expired: &[SegmentInfo], reason: &'static str) -> Swept {
         let Some(last) = expired.last() else { return Swept::default() };
         // The queue is locked first, so that it has the segments in their order.
-        let mut waiting = self.unlink_again.lock();
+        let mut waiting = self.unlink_queue.lock();
         // A pass may have joined an expired segment with a later one meanwhile. That one stays.
         let gone = self.change_segments(|view| view.take_below(last.end));
         waiting.extend(gone.iter().map(|entry| entry.segment.path().to_owned()));
@@ -217,7 +217,7 @@ impl Inner {
 
     /// Makes sure that a sealed segment is not the last one when it is deleted.
     fn ensure_active(&self, last: &SegmentInfo) -> Result<bool> {
-        if self.view.read().has_active || last.end < self.start {
+        if self.view.read().has_active || last.end < self.next_at_open {
             return Ok(true);
         }
         let mut writer = self.writer.lock();
@@ -225,7 +225,7 @@ impl Inner {
             return Ok(false);
         }
         if writer.active.is_none() {
-            self.roll(&mut writer, self.start)?;
+            self.roll(&mut writer, self.next_at_open)?;
         }
         Ok(true)
     }

@@ -15,13 +15,13 @@ impl Inner {
     /// segments that are left.
     pub(super) fn unlink_detached(&self) -> Result<()> {
         let _unlinking = self.unlinking.lock();
-        let mut paths = std::mem::take(&mut *self.unlink_again.lock()).into_iter();
+        let mut paths = std::mem::take(&mut *self.unlink_queue.lock()).into_iter();
         while let Some(path) = paths.next() {
             self.check_open_for_reads()?;
             if let Err(error) = self.unlink(&path) {
                 tracing::warn!(path = %path.display(), %error, "an expired segment could not be unlinked; trying again");
                 self.runtime.metrics().error("storage", "retention_unlink");
-                let mut waiting = self.unlink_again.lock();
+                let mut waiting = self.unlink_queue.lock();
                 let newer = std::mem::take(&mut *waiting);
                 waiting.extend(std::iter::once(path).chain(paths).chain(newer));
                 return Err(error);

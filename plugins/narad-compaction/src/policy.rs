@@ -96,8 +96,8 @@ impl CompactionPolicy for ByKey {
         }
         let sealed = ready.get(..ready.partition_point(|segment| segment.sealed)).unwrap_or_default();
         // While records arrive, the next pass comes anyway.
-        let patience = if dirty.is_empty() { Duration::ZERO } else { self.tombstone_life };
-        let has_expired = view.tombstone_expires_ms.is_some_and(|ms| is_older(ms, patience));
+        let delay = if dirty.is_empty() { Duration::ZERO } else { self.tombstone_life };
+        let has_expired = view.tombstone_expires_ms.is_some_and(|ms| is_older(ms, delay));
         let has_grown = !sealed.is_empty() && bytes(sealed) >= bytes(clean);
         (has_grown || has_expired).then(|| sealed.last().map_or(view.clean_below, |segment| segment.end))
     }

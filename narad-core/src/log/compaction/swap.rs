@@ -98,7 +98,7 @@ impl Pass<'_> {
             Ok(()) => group.members.iter().map(|member| member.segment.path().to_owned()).collect(),
             Err(_) => vec![path.to_owned()],
         };
-        log.unlink_again.lock().splice(..0, given_up);
+        log.unlink_queue.lock().splice(..0, given_up);
         log.hot.forget(group.offsets());
         swapped
     }
