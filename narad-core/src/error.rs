@@ -99,6 +99,13 @@ pub enum Error {
         next: Offset,
     },
 
+    /// A truncate has removed records that this reader has returned. Forget those from `from` on.
+    #[error("the log was truncated at offset {from}, behind this reader")]
+    Truncated {
+        /// The first offset that was removed.
+        from: Offset,
+    },
+
     /// The batch would not have got the expected offset, and was not written. Read what is new, and decide again.
     #[error("the log continues at offset {next}, and not at {expected}")]
     Conflict {

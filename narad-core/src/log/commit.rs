@@ -214,7 +214,9 @@ impl Inner {
             let outcomes = place(buffer.next(), batches, members);
             (buffer.drain(batches)?, outcomes)
         };
-        if drained.batch.is_empty() && !writer.has_pending() {
+        // After a conflict, the caller must be able to read up to the offset that it was told.
+        let must_reveal = || drained.base > self.high_watermark() && outcomes.iter().any(Result::is_err);
+        if drained.batch.is_empty() && !writer.has_pending() && !must_reveal() {
             // Nothing was appended: records hidden since the last close stay hidden.
             return Ok(Committed { outcomes, advanced: false });
         }

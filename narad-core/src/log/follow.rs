@@ -11,7 +11,7 @@ use std::{
 
 use futures_core::Stream;
 
-use super::Log;
+use super::{Log, cuts::CutWatch};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
@@ -29,6 +29,11 @@ pub struct Follow {
     /// Where the next read begins. `None` once the stream ends.
     next: Option<Offset>,
     reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
+    /// The offset after the last record that was returned.
+    returned: Offset,
+    cuts: CutWatch,
+    /// As in [`Records`](super::Records).
+    lost_end: Option<Offset>,
 }
 
 /// What one read has found, and [`Follow::next`] after it.
@@ -36,7 +41,7 @@ type Read = (VecDeque<Result<Record>>, Option<Offset>);
 
 impl Log {
     /// Like [`records`](Self::records), for async code, and waits for new records at the end. Files are read on the
-    /// runtime's workers. When the log is closed, the stream gives `Closed` and ends.
+    /// runtime's workers. When the log is closed, the stream gives `Closed` and ends. After `Truncated`, it goes on at the cut.
     ///
     /// ```
     /// async fn print(log: &narad_core::log::Log) -> narad_core::Result<()> {
@@ -48,7 +53,16 @@ impl Log {
     /// }
     /// ```
     pub fn follow(&self, from: Offset) -> Follow {
-        Follow { log: self.clone(), ready: VecDeque::new(), next: Some(from), reading: None }
+        let (cuts, lost_end) = (self.0.watch_cuts(), self.0.lost_end_from(from));
+        Follow {
+            log: self.clone(),
+            ready: VecDeque::new(),
+            next: Some(from),
+            reading: None,
+            returned: from,
+            cuts,
+            lost_end,
+        }
     }
 }
 
@@ -64,14 +78,28 @@ impl Stream for Follow {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        while this.ready.is_empty()
-            && let Some(from) = this.next
-        {
+        loop {
+            if let Some(from) = this.cuts.take() {
+                let has_passed = this.returned > from;
+                this.returned = this.returned.min(from);
+                (this.ready, this.next, this.reading) = (VecDeque::new(), Some(this.returned), None);
+                if has_passed {
+                    return Poll::Ready(Some(Err(Error::Truncated { from })));
+                }
+            }
+            let coming = this.ready.front().map_or(this.next, |item| Some(item.as_ref().ok()?.offset));
+            if let Some(end) = this.lost_end.take_if(|end| Some(*end) <= coming) {
+                return Poll::Ready(Some(Err(this.log.0.lost_end_error(end))));
+            }
+            if let Some(item) = this.ready.pop_front() {
+                this.returned = item.as_ref().map_or(this.returned, |record| record.offset.saturating_add(1));
+                return Poll::Ready(Some(item));
+            }
+            let Some(from) = this.next else { return Poll::Ready(None) };
             let reading = this.reading.get_or_insert_with(|| Box::pin(read(this.log.clone(), from)));
             (this.ready, this.next) = ready!(reading.as_mut().poll(context));
             this.reading = None;
         }
-        Poll::Ready(this.ready.pop_front())
     }
 }
 
@@ -107,6 +135,8 @@ async fn read(log: Log, from: Offset) -> Read {
 
 fn read_blocking(log: &Log, from: Offset) -> Read {
     let mut records = log.records(from);
+    // The stream reports that itself, and only once.
+    records.lost_end = None;
     let mut found = VecDeque::new();
     let mut bytes = 0;
     for record in records.by_ref().take(MOST_RECORDS) {

@@ -16,6 +16,7 @@ use super::{
     claim::Claim,
     codecs::Codecs,
     compaction::Compaction,
+    cuts::Cuts,
     group_commit::GroupCommit,
     hot::HotSet,
     view::{Times, View},
@@ -51,8 +52,8 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Log(pub(super) Arc<Inner>, pub(super) Option<Arc<Claim>>);
 
-/// Lock order: `writer`, then `unlinking`, then `buffer` or `unlink_queue`, then `view`, then a segment's own. Only `writer`, the produce lock, is held
-/// across an fsync, and no reader takes it.
+/// Lock order: `shrinking`, `writer`, `unlinking`, then `buffer` or `unlink_queue`, then `view`, then a segment's own.
+/// The first three are held across fsyncs. A reader waits for one only if it meets a truncate.
 #[derive(Debug)]
 pub(super) struct Inner {
     pub(super) runtime: Runtime,
@@ -101,6 +102,9 @@ pub(super) struct Inner {
     /// See [`LogStats::lost_at_open`].
     pub(super) lost_at_open: u64,
     pub(super) compaction: Compaction,
+    /// See [`exclude_truncate`](Self::exclude_truncate).
+    pub(super) shrinking: Mutex<()>,
+    pub(super) cuts: Cuts,
     /// See [`LogOptions::lock_dir`]. It is the last field so that it is dropped last.
     pub(super) dir_lock: Mutex<Option<Box<dyn File>>>,
 }
@@ -116,7 +120,7 @@ impl Log {
     /// # Errors
     /// `Locked` while another log has the directory, in this process or another. `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
     /// the largest offset, `InvalidArgument` when two codecs have the same number, or for `may_truncate` with
-    /// `compaction`.
+    /// `compaction` or on a log that was compacted.
     pub fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Self> {
         let log = Inner::open(runtime, dir, options)?;
         let claim = log.options.lock_dir.then(|| Arc::new(Claim(Arc::clone(&log))));

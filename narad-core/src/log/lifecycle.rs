@@ -6,7 +6,8 @@ use super::{
     Inner, LogOptions,
     buffer::{Buffer, Gate},
     codecs::Codecs,
-    compaction::{Compaction, stale_marks},
+    compaction::{Compaction, excludes_compaction, stale_marks},
+    cuts::Cuts,
     group_commit::GroupCommit,
     hot::HotSet,
     notify::{announcements, is_silent},
@@ -45,6 +46,11 @@ impl Inner {
         let dir_lock = options.lock_dir.then(|| lock_dir(disk, dir)).transpose()?;
         let context = ReadContext { disk, codecs: &codecs.readable, log: &options.identity };
         let mut survey = survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()))?;
+        if options.may_truncate
+            && (survey.has_marks || survey.sealed.iter().any(|file| file.rewritten.is_some()))
+        {
+            return Err(excludes_compaction());
+        }
         if survey.has_renamed || options.may_truncate {
             // The last process may have died before its sync. A power loss must not undo what this one has seen.
             sync_dir(disk, dir)?;
@@ -122,6 +128,8 @@ impl Inner {
             has_copies: AtomicBool::new(has_copies),
             lost_at_open,
             compaction,
+            shrinking: Mutex::default(),
+            cuts: Cuts::default(),
             dir_lock: Mutex::new(dir_lock),
         });
         _ = log.unlink_detached();

@@ -25,6 +25,7 @@ mod codecs;
 mod commit;
 mod commit_observer;
 mod compaction;
+mod cuts;
 mod drain;
 pub(crate) mod files;
 mod follow;

@@ -1,4 +1,4 @@
-//! Reads of committed records. They take no lock that is held across an fsync.
+//! Reads of committed records. They wait for no fsync, unless they meet a truncate.
 
 use std::{ops::Range, sync::Arc};
 

@@ -2,7 +2,7 @@
 
 use std::{iter::FusedIterator, sync::Arc};
 
-use super::{Log, read::At};
+use super::{Inner, Log, cuts::CutWatch, read::At};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
@@ -19,6 +19,9 @@ pub struct Records {
     /// The frame of the last record, and the identity that the log's frames had before it was read.
     frame: Option<(CacheId, Arc<DecodedFrame>)>,
     window: ReadWindow,
+    cuts: CutWatch,
+    /// See [`Inner::lost_end_from`].
+    pub(super) lost_end: Option<Offset>,
 }
 
 impl Log {
@@ -27,6 +30,9 @@ impl Log {
     /// Records that cannot be read give an error. `?` stops there. A caller that goes on gets the next record after
     /// `Corrupt`, `UnknownCodec` and `Expired`. After any other error the iterator ends, because a later attempt may
     /// succeed: begin again at [`Records::offset`].
+    ///
+    /// If the open has found that the end of the log [is missing](super::LogStats::lost_at_open), `Corrupt` comes where
+    /// those records were. A [`truncate`](Self::truncate) ends the iterator at the cut.
     ///
     /// ```
     /// # use narad_core::{format::Batch, log::{Log, LogOptions}, runtime::Runtime};
@@ -40,9 +46,32 @@ impl Log {
     /// # Ok::<(), narad_core::Error>(())
     /// ```
     pub fn records(&self, from: Offset) -> Records {
+        let cuts = self.0.watch_cuts();
         let end = self.high_watermark();
         let window = self.0.window(from, usize::MAX, 4 * READ_CHUNK);
-        Records { log: self.clone(), next: from, end, frame: None, window }
+        Records {
+            log: self.clone(),
+            next: from,
+            end,
+            frame: None,
+            window,
+            cuts,
+            lost_end: self.0.lost_end_from(from),
+        }
+    }
+}
+
+impl Inner {
+    /// Returns the offset at which the log ended too early when it was opened, if a reader that begins at `from` misses
+    /// records because of that. New records get the same offsets, so a reader that begins among those misses none.
+    pub(super) fn lost_end_from(&self, from: Offset) -> Option<Offset> {
+        (self.lost_at_open > 0 && (from <= self.next_at_open || from > self.high_watermark()))
+            .then_some(self.next_at_open)
+    }
+
+    pub(super) fn lost_end_error(&self, offset: Offset) -> Error {
+        let reason = "the files ended here, below the high watermark of the last close";
+        Error::Corrupt { offset, segment: self.dir.clone(), reason }
     }
 }
 
@@ -83,11 +112,25 @@ impl Iterator for Records {
     type Item = Result<Record>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while self.next < self.end {
+        loop {
             let offset = self.next;
-            match self.read() {
+            if let Some(end) = self.lost_end.take_if(|end| *end <= offset) {
+                return Some(Err(self.log.0.lost_end_error(end)));
+            }
+            if offset >= self.end {
+                return None;
+            }
+            let found = self.read();
+            if let Some(from) = self.cuts.take() {
+                (self.next, self.end) = (offset.min(from), self.end.min(from));
+                if offset > from {
+                    return Some(Err(Error::Truncated { from }));
+                }
+                continue;
+            }
+            match found {
                 Err(Error::Removed { next, .. }) => self.next = next,
-                // A truncate has removed the rest.
+                // A truncate is removing the rest.
                 Err(Error::NotYet { .. }) => self.end = offset,
                 Err(error) => {
                     match &error {
@@ -100,7 +143,6 @@ impl Iterator for Records {
                 record => return Some(record),
             }
         }
-        None
     }
 }
 

@@ -23,9 +23,10 @@ impl Log {
     ///
     /// # Errors
     /// `NotYet` if `before` lies above the high watermark, `Closed`. After `Io` or `DiskFull`, the next open finds the
-    /// old offset or the new one. If such an error ends a trim beyond the end, the log is closed.
+    /// old offset or the new one. A log with `may_truncate` may be closed then.
     pub fn trim(&self, before: Offset) -> Result<Swept> {
         let log = &self.0;
+        let _shrinking = log.exclude_truncate();
         if log.options.may_truncate && before > log.high_watermark() {
             log.skip_to(before)?;
         }
@@ -34,6 +35,12 @@ impl Log {
                 Err(Error::NotYet { offset: before, high_watermark })
             }
             _ => log.move_start(before),
+        })
+        .inspect_err(|_| {
+            // The file may have the new offset, so a truncate must not go below it.
+            if log.options.may_truncate {
+                log.shut(log.writer.lock());
+            }
         })?;
         let swept = log.detach_trimmed();
         _ = log.unlink_detached();

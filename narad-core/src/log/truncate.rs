@@ -17,7 +17,7 @@ use crate::{
     error::{Error, Result},
     format::{Batch, FrameHeader, Offset, write_entry},
     segment::{Bounds, DecodedFrame, Place, Segment, Step, Stored, Walk},
-    sync::atomic::Ordering,
+    sync::{MutexGuard, atomic::Ordering},
 };
 
 impl Log {
@@ -25,11 +25,12 @@ impl Log {
     /// during the call leaves every record below `from`, and maybe some that follow them. Needs
     /// [`may_truncate`](super::LogOptions::may_truncate).
     ///
-    /// Commits appended records first. If `from` lies inside the batches of one commit, their segment is copied. A
-    /// reader that has passed `from` must go back by itself.
+    /// Commits appended records first. If `from` lies inside the batches of one commit, their segment is copied. Readers
+    /// get no removed record after that. If they have passed `from`, [`records`](Self::records) and
+    /// [`follow`](Self::follow) give `Truncated`.
     ///
     /// # Errors
-    /// `InvalidArgument` without `may_truncate`, or if compaction has rewritten the segment. `Expired` below the oldest
+    /// `InvalidArgument` without `may_truncate`. `Expired` below the oldest
     /// offset, and `NotYet` above the high watermark. Nothing has changed then. After another error, the log may be
     /// closed: open it again, and repeat the call.
     pub fn truncate(&self, from: Offset) -> Result<()> {
@@ -37,6 +38,7 @@ impl Log {
         if !log.options.may_truncate {
             return Err(refused("the log was not opened with `may_truncate`"));
         }
+        let _shrinking = log.exclude_truncate();
         log.commit(Batch::new(), None)?;
         let mut writer = log.writer.lock();
         log.buffer.lock().check_open()?;
@@ -69,6 +71,11 @@ struct Cut {
 }
 
 impl Inner {
+    /// Makes sweeps, trims and truncates take turns. A truncate uses names again that the others may be about to unlink.
+    pub(super) fn exclude_truncate(&self) -> Option<MutexGuard<'_, ()>> {
+        self.options.may_truncate.then(|| self.shrinking.lock())
+    }
+
     /// Only reads. Returns `None` if the log ends at `from` already.
     fn plan_cut(&self, from: Offset) -> Result<Option<Cut>> {
         let high_watermark = self.high_watermark();
@@ -80,13 +87,6 @@ impl Inner {
         }
         let segment = {
             let view = self.view.read();
-            if view
-                .segments
-                .iter()
-                .any(|entry| entry.segment.rewritten().is_some_and(|range| range.end > from))
-            {
-                return Err(refused("compaction has rewritten these records"));
-            }
             view.find(from).filter(|_| from >= view.oldest())
         };
         let (segment, _) = segment.ok_or_else(|| self.gone(from))?;
@@ -147,6 +147,7 @@ impl Inner {
         let path = segment.path();
         writer.watermark.release(disk)?;
         self.high_watermark.store(from.get(), Ordering::Release);
+        self.cuts.tell(from);
         self.remove_above(from)?;
         if rest.is_empty() {
             let file =

@@ -19,7 +19,7 @@ impl Inner {
         while let Some(path) = paths.next() {
             self.check_open_for_reads()?;
             if let Err(error) = self.unlink(&path) {
-                tracing::warn!(path = %path.display(), %error, "an expired segment could not be unlinked; trying again");
+                tracing::warn!(path = %path.display(), %error, "a file that is no longer needed could not be unlinked; trying again");
                 self.runtime.metrics().error("storage", "retention_unlink");
                 let mut waiting = self.unlink_queue.lock();
                 let newer = std::mem::take(&mut *waiting);

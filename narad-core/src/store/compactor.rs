@@ -1,8 +1,8 @@
 //! Compacts the logs of a store, one after the other. A closed partition is opened only if its policy wants a pass.
 //!
-//! A failure ends the pass of one log. The next step tries it again.
+//! A failure ends the pass of one log. The next step tries it again, and after more failures only a later one.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
@@ -10,15 +10,20 @@ use super::{Inner, Store, TopicSpec, topic::Topic};
 use crate::{
     Error, Result,
     format::Offset,
-    identity::{LogIdentity, PartitionId},
+    identity::{Incarnation, LogIdentity, PartitionId},
     log::{Compacted, Order, Reach, check_same_policy, is_compaction_due, no_policy, peek_segments},
     plugin::CompactionPolicy,
 };
+
+/// A log whose passes keep failing is tried in every so many steps. Each attempt may read it whole, or fill the disk.
+const RAREST: u32 = 64;
 
 /// When the policies are asked next.
 #[derive(Debug)]
 pub(super) struct Compactor {
     next: Mutex<Duration>,
+    /// For the logs whose last pass has failed: the number of steps since their first failure.
+    failing: Mutex<HashMap<(Arc<str>, Incarnation, PartitionId), u32>>,
 }
 
 impl Store {
@@ -45,7 +50,7 @@ impl Store {
 
 impl Compactor {
     pub(super) fn new(first: Duration) -> Self {
-        Self { next: Mutex::new(first) }
+        Self { next: Mutex::new(first), failing: Mutex::default() }
     }
 
     /// Runs the passes that the policies want, if that is due. Returns when the next step is due.
@@ -57,6 +62,7 @@ impl Compactor {
             }
             *next = now.saturating_add(store.options.sweep_interval);
         }
+        let failed = std::mem::take(&mut *self.failing.lock());
         for topic in store.topics.all() {
             let Some((policy, spec)) = topic.compaction().and_then(|policy| Some((policy, topic.spec()?)))
             else {
@@ -64,12 +70,17 @@ impl Compactor {
             };
             for partition in spec.partitions_here().take_while(|_| store.check_open().is_ok()) {
                 store.maintenance.beat().at_work(store.now());
-                match visit(store, &topic, (&spec, partition), &policy) {
-                    Ok(()) | Err(Error::Closed) => {}
-                    Err(error) => {
-                        tracing::error!(topic = %spec.name, %partition, %error, "compaction failed; trying again")
+                let log = (spec.name.clone(), spec.incarnation, partition);
+                let steps = failed.get(&log).copied().unwrap_or(0);
+                if steps.is_power_of_two() || steps.is_multiple_of(RAREST) {
+                    match visit(store, &topic, (&spec, partition), &policy) {
+                        Ok(()) | Err(Error::Closed) => continue,
+                        Err(error) => {
+                            tracing::error!(topic = %spec.name, %partition, %error, "compaction failed; trying again")
+                        }
                     }
                 }
+                self.failing.lock().insert(log, steps.wrapping_add(1));
             }
         }
         store.maintenance.beat().rests();

@@ -256,7 +256,8 @@ impl Topic {
         if let Some(spec) = &mut settings.spec {
             spec.compaction = policy.clone();
         }
-        self.open_logs().iter().for_each(|open| open.log.set_compaction(policy.clone()));
+        // No log of a store may truncate, so none refuses.
+        self.open_logs().iter().for_each(|open| _ = open.log.set_compaction(policy.clone()));
     }
 
     /// Stores the settings of a topic whose logs are not open yet.
@@ -284,7 +285,7 @@ impl Topic {
         if let Some(policy) = settings.compaction.since(mark.compaction) {
             spec.compaction = policy;
         }
-        open.log.set_compaction(spec.compaction.clone());
+        _ = open.log.set_compaction(spec.compaction.clone());
         if let Some((codec, readable)) = settings.codec.since(mark.codec) {
             set_codec(&open, &codec, &readable);
             (spec.codec, spec.readable) = (codec, readable);

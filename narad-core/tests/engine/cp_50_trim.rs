@@ -86,7 +86,7 @@ fn cp_50_if_the_file_is_damaged_the_oldest_segment_counts() {
 fn cp_50_a_pass_removes_the_trimmed_rest_of_a_segment() {
     let rig = Rig::new();
     let log = rig.open();
-    log.set_compaction(Some(Arc::new(ByKey::latest())));
+    log.set_compaction(Some(Arc::new(ByKey::latest()))).unwrap();
     commit_each(&log, "a=secret b=1");
 
     log.trim(offset(1)).unwrap();

@@ -1,16 +1,19 @@
 //! `Log::truncate`, and a trim beyond the end.
 
+use std::{sync::Arc, thread};
+
 use narad_core::{
     Error,
     format::Offset,
     log::{Log, LogOptions},
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::{CallKind, Failure, Fault, Gate, Survival},
 };
 
 use crate::{
     common::offset,
     disk::{Rig, read_all, segment},
-    keyed::{batch, commit_each, cut_at_each_call, fork, latest, shown, small},
+    keyed::{DAY, batch, commit_each, cut_at_each_call, fork, latest, shown, small},
+    threads::wait,
 };
 
 fn raft() -> LogOptions {
@@ -102,9 +105,10 @@ fn cp_51_what_cannot_be_done_is_refused_and_changes_nothing() {
     assert!(rig.try_open(both).unwrap_err().to_string().contains("compaction"));
     let compacted = fork(&rig);
     compacted.open_with(latest()).compact_all().unwrap();
-    assert!(compacted.open_with(raft()).truncate(offset(3)).unwrap_err().to_string().contains("compaction"));
+    assert!(compacted.try_open(raft()).unwrap_err().to_string().contains("compaction"));
 
     let log = rig.open_with(raft());
+    assert!(log.set_compaction(latest().compaction).is_err());
     log.trim(offset(2)).unwrap();
     assert!(matches!(log.truncate(offset(1)), Err(Error::Expired { .. })));
     assert!(matches!(log.truncate(offset(13)), Err(Error::NotYet { .. })));
@@ -177,4 +181,65 @@ fn cp_51_a_log_whose_trim_beyond_the_end_has_failed_takes_no_record_below_it() {
     log.trim(offset(50)).unwrap_err();
 
     assert!(matches!(log.commit(batch("k=new")), Err(Error::Closed)));
+}
+
+#[test]
+fn cp_51_a_log_whose_trim_may_have_happened_is_not_truncated_below_it() {
+    let rig = twelve();
+    let log = rig.open_with(raft());
+    rig.disk.inject(Fault::fail(CallKind::SyncDir, Failure::Io));
+
+    log.trim(offset(8)).unwrap_err();
+
+    assert!(matches!(log.truncate(offset(5)), Err(Error::Closed)));
+    assert_eq!(rig.open_with(raft()).oldest_offset(), offset(8));
+}
+
+#[test]
+fn cp_51_a_sweep_beside_a_truncate_does_not_unlink_the_new_segment() {
+    let rig = twelve();
+    let log = rig.open_with(raft());
+    log.set_retention(Arc::new(narad_retention::Age::new(DAY)));
+    rig.clock.advance(2 * DAY);
+    let gate = Gate::new();
+    rig.disk.inject(Fault::hold(CallKind::SyncDir, &gate));
+
+    thread::scope(|scope| {
+        scope.spawn(|| log.truncate(offset(4)).unwrap());
+        gate.wait_for(1);
+        scope.spawn(|| log.sweep(None).unwrap());
+        // If the sweep does not wait, it needs only a few of these.
+        (0..10_000).take_while(|_| log.oldest_offset() == Offset::ZERO).for_each(|_| thread::yield_now());
+        gate.open();
+    });
+
+    commit_each(&log, "k=new");
+    drop(log);
+    assert_eq!(shown(&rig.open()), "4:k=new");
+}
+
+#[test]
+fn cp_51_no_reader_joins_records_from_before_and_after_a_truncate() {
+    let word = |found: Option<narad_core::Result<narad_core::format::Record>>| match found {
+        Some(Ok(record)) => record.payload.escape_ascii().to_string(),
+        Some(Err(Error::Truncated { from })) => format!("cut@{from}"),
+        other => format!("{other:?}"),
+    };
+    for (read, iterated, followed) in
+        [(4, "old4 None None", "old4 new new"), (7, "cut@5 None None", "cut@5 new new")]
+    {
+        let mut rig = twelve();
+        let mut options = narad_core::runtime::RuntimeOptions::default();
+        options.disk = Arc::new(rig.disk.clone());
+        rig.runtime = narad_core::runtime::Runtime::new(options);
+        let log = rig.open_with(raft());
+        let (mut records, mut follow) = (log.records(Offset::ZERO), log.follow(Offset::ZERO));
+        (0..read).for_each(|_| assert_eq!(word(records.next()), word(wait(follow.recv()))));
+
+        log.truncate(offset(5)).unwrap();
+        fill(&log);
+
+        assert_eq!([(); 3].map(|()| word(records.next())).join(" "), iterated);
+        assert_eq!([(); 3].map(|()| word(wait(follow.recv()))).join(" "), followed);
+    }
 }

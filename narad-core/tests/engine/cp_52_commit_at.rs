@@ -66,3 +66,20 @@ fn cp_52_threads_that_check_and_commit_put_each_record_where_they_expect_it() {
 
     assert_eq!(shown(&log), (0..400).map(|at| format!("{at}:k={at}")).collect::<Vec<_>>().join(" "));
 }
+
+#[test]
+fn cp_52_after_a_conflict_the_caller_can_read_records_that_a_close_has_hidden() {
+    let rig = Rig::new();
+    let log = rig.open();
+    log.commit(batch("first=1")).unwrap();
+    log.append(&batch("a=1")).unwrap();
+    log.close().unwrap();
+    let log = rig.open();
+
+    let conflict = log.commit_at(log.high_watermark(), batch("b=1"));
+
+    assert!(matches!(conflict, Err(Error::Conflict { next, .. }) if next == offset(2)));
+    log.commit_at(log.high_watermark(), batch("b=1")).unwrap();
+    rig.disk.power_loss();
+    assert_eq!(shown(&rig.open()), "0:first=1 1:a=1 2:b=1");
+}

@@ -112,7 +112,7 @@ fn cp_10_the_newest_record_stays_even_if_it_has_expired_and_asks_for_no_pass_eac
 fn cp_02_with_tombstones_other_keys_keep_their_history() {
     let rig = Rig::new();
     let log = rig.open_with(latest());
-    log.set_compaction(Some(Arc::new(ByKey::tombstones())));
+    log.set_compaction(Some(Arc::new(ByKey::tombstones()))).unwrap();
     commit_each(&log, "a=secret b=1 a=secret b=2 a a=new");
 
     log.compact_all().unwrap();
@@ -125,11 +125,11 @@ fn cp_02_with_tombstones_other_keys_keep_their_history() {
 fn cp_24_with_another_policy_or_a_damaged_file_everything_is_dirty() {
     let rig = Rig::new();
     let log = rig.open_with(latest());
-    log.set_compaction(Some(Arc::new(ByKey::tombstones())));
+    log.set_compaction(Some(Arc::new(ByKey::tombstones()))).unwrap();
     commit_each(&log, "a=1 a=2 b c=1");
     log.compact_all().unwrap();
 
-    log.set_compaction(Some(Arc::new(ByKey::latest())));
+    log.set_compaction(Some(Arc::new(ByKey::latest()))).unwrap();
     log.compact().unwrap();
     assert_eq!(shown(&log), "1:a=2 2:b 3:c=1");
 
@@ -288,7 +288,7 @@ fn cp_33_a_policy_that_panics_or_changes_its_mind_fails_the_pass_and_leaves_no_f
         let rig = Rig::new();
         let log = rig.open_with(latest());
         log.commit(batch("a=1 a=2 b=1")).unwrap();
-        log.set_compaction(Some(Arc::new(Fickle { left: i64::into(left), then })));
+        log.set_compaction(Some(Arc::new(Fickle { left: i64::into(left), then }))).unwrap();
 
         let error = log.compact().unwrap_err();
 
@@ -386,4 +386,14 @@ fn a_log_without_a_policy_gets_no_new_files() {
     assert_eq!(log.compact().unwrap().removed_records, 0);
     assert!(log.compact_all().unwrap_err().to_string().contains("no compaction policy"));
     assert_eq!(names(&rig, ""), ["0.log", "LOCK"]);
+}
+
+#[test]
+fn the_async_forms_compact_as_the_blocking_ones() {
+    let rig = Rig::new();
+    let log = rig.open_with(latest());
+    commit_each(&log, "a=1 a=2");
+
+    assert_eq!(crate::threads::wait(log.compact_async()).unwrap().removed_records, 0);
+    assert_eq!(crate::threads::wait(log.compact_all_async()).unwrap().removed_records, 1);
 }

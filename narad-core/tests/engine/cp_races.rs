@@ -191,7 +191,7 @@ fn cp_23_a_reopen_does_not_take_a_file_that_waits_to_be_unlinked() {
 fn cp_32_a_close_a_new_policy_or_a_new_codec_ends_a_pass_before_it_replaces_anything() {
     let changes: [fn(&Log); 3] = [
         |log| log.close().unwrap(),
-        |log| log.set_compaction(Some(Arc::new(ByKey::tombstones()))),
+        |log| log.set_compaction(Some(Arc::new(ByKey::tombstones()))).unwrap(),
         |log| log.set_codec(zstd(), codecs()).unwrap(),
     ];
     for change in changes {

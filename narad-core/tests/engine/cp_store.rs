@@ -128,3 +128,16 @@ fn cp_47_a_topic_that_has_lost_its_policy_is_not_compacted() {
     wait(&rig, &store, 7 * DAY);
     assert_eq!(shown(&store.log(&spec, FIRST).unwrap()), "0:a=1 1:a=2");
 }
+
+#[test]
+fn cp_33_a_pass_that_keeps_failing_is_tried_less_often() {
+    let rig = Rig::new();
+    let (store, spec) = open(&rig);
+    commit_each(&store.log(&spec, FIRST).unwrap(), "a=1 a=2");
+    rig.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("*.tmp.log").onwards());
+
+    (0..200).for_each(|_| wait(&rig, &store, 7 * DAY));
+
+    // In the steps 0, 1, 2, 4, 8, 16, 32, 64, 128 and 192.
+    assert_eq!(rig.runtime.metrics().error_count("storage", "compaction"), 10);
+}

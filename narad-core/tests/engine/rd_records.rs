@@ -124,3 +124,22 @@ fn a_notifier_learns_the_high_watermark() {
 
     assert_eq!(*seen.0.lock().unwrap(), [2, 3]);
 }
+
+#[test]
+fn a_lost_end_is_an_error_where_its_records_were() {
+    let rig = Rig::new();
+    let log = rig.open();
+    commit_each(&log, "a=1 b=1");
+    let two = rig.disk.contents(segment(0)).unwrap().iter().rposition(|byte| *byte == b'1').unwrap() + 1;
+    commit_each(&log, "c=1 d=1");
+    log.close().unwrap();
+    rig.disk.alter(segment(0), |bytes| bytes.truncate(two));
+
+    let log = rig.open();
+
+    assert_eq!(both(&log, 3), "0 1 Corrupt");
+    assert_eq!(log.records(offset(4)).map(word).collect::<Vec<_>>(), ["Corrupt"]);
+    commit_each(&log, "e=1 f=1");
+    assert_eq!(both(&log, 5), "0 1 Corrupt 2 3");
+    assert_eq!(log.records(offset(3)).map(word).collect::<Vec<_>>(), ["3"]);
+}

@@ -91,10 +91,22 @@ impl Log {
         self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.compact())
     }
 
-    /// Replaces the compaction policy, and ends a pass that runs with another one. What was removed stays removed. Has
-    /// no effect with [`may_truncate`](LogOptions::may_truncate).
-    pub fn set_compaction(&self, policy: Option<Arc<dyn CompactionPolicy>>) {
-        *self.0.compaction.policy.write() = policy.filter(|_| !self.0.options.may_truncate);
+    /// Like [`compact_all`](Self::compact_all), on the runtime's workers.
+    pub fn compact_all_async(&self) -> impl Future<Output = Result<Compacted>> + Send + use<> {
+        let log = self.clone();
+        self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.compact_all())
+    }
+
+    /// Replaces the compaction policy, and ends a pass that runs with another one. What was removed stays removed.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a policy with [`may_truncate`](LogOptions::may_truncate).
+    pub fn set_compaction(&self, policy: Option<Arc<dyn CompactionPolicy>>) -> Result<()> {
+        if self.0.options.may_truncate && policy.is_some() {
+            return Err(excludes_compaction());
+        }
+        *self.0.compaction.policy.write() = policy;
+        Ok(())
     }
 
     fn compact_by_own_policy(&self, reach: Reach) -> Option<Result<Compacted>> {
@@ -142,8 +154,7 @@ impl Log {
 impl Compaction {
     pub(in crate::log) fn new(options: &LogOptions) -> Result<Self> {
         if options.may_truncate && options.compaction.is_some() {
-            let reason = "a log cannot have it together with compaction: a truncate could remove the only value of a key";
-            return Err(Error::InvalidArgument { name: "may_truncate", reason: reason.to_owned() });
+            return Err(excludes_compaction());
         }
         Ok(Self { policy: RwLock::new(options.compaction.clone()), running: Mutex::default() })
     }
@@ -212,6 +223,12 @@ fn view_of<'a>(
 
 fn decide(runtime: &Runtime, policy: &dyn CompactionPolicy, view: &CompactionView<'_>) -> Option<Offset> {
     runtime.metrics().calls("compaction", policy.name(), "decide").time(|| policy.decide(view))
+}
+
+pub(in crate::log) fn excludes_compaction() -> Error {
+    let reason =
+        "a log cannot have it with or after compaction: a truncate could remove the only value of a key";
+    Error::InvalidArgument { name: "may_truncate", reason: reason.to_owned() }
 }
 
 pub(crate) fn no_policy() -> Error {

@@ -22,4 +22,7 @@ mod swap;
 
 pub use self::api::Compacted;
 pub(crate) use self::api::{Order, Reach, check_same_policy, is_compaction_due, no_policy};
-pub(super) use self::{api::Compaction, marks::stale_marks};
+pub(super) use self::{
+    api::{Compaction, excludes_compaction},
+    marks::stale_marks,
+};

@@ -148,7 +148,7 @@ impl<'a> Pass<'a> {
             Some(end) => log.roll(&mut writer, end.max(log.high_watermark())).map(|()| below),
             None if self.order.reach == Reach::AsDecided => Ok(base),
             None => {
-                let reason = "the active segment has appended records; commit them first".to_owned();
+                let reason = "the active segment has appended records; commit them first, with a batch that is not empty".to_owned();
                 Err(Error::InvalidArgument { name: "compaction", reason })
             }
         }
