@@ -78,7 +78,7 @@ async fn one_message(url: &str) -> Result<(), Box<dyn Error>> {
     let handle = message.get("receipt_handle").and_then(Value::as_str).ok_or("no receipt")?;
     let ack = client.post(format!("{letters}/ack")).query(&[("receipt_handle", handle)]).send().await?;
     let tally = client.get(format!("{url}/tally")).send().await?.error_for_status()?.text().await?;
-    println!("announcements: {tally}");
+    println!("high watermark: {tally}");
     let text = |path| message.pointer(path).and_then(Value::as_str);
     match (text("/payload"), text("/headers/sender"), ack.status()) {
         (Some("hello"), Some("external:postman"), StatusCode::NO_CONTENT) => Ok(()),

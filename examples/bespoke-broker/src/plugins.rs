@@ -7,7 +7,7 @@ use std::{
 };
 
 use narad_core::{
-    format::CodecNumber,
+    format::{CodecNumber, Offset},
     identity::LogIdentity,
     plugin::{
         Codec, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView, WakeNotifier,
@@ -77,7 +77,7 @@ impl RetentionPolicy for Newest {
     }
 }
 
-/// Counts the announcements of new messages.
+/// Remembers the highest offset that any partition has reached.
 #[derive(Debug, Default)]
 pub(crate) struct Tally(AtomicU64);
 
@@ -86,10 +86,10 @@ impl WakeNotifier for Tally {
         "tally"
     }
 
-    fn wake(&self, _: &LogIdentity, reason: WakeReason) {
-        if reason == WakeReason::Committed {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
+    fn wake(&self, _: &LogIdentity, _: WakeReason) {}
+
+    fn wake_at(&self, _: &LogIdentity, _: WakeReason, high_watermark: Offset) {
+        self.0.fetch_max(high_watermark.get(), Ordering::Relaxed);
     }
 }
 

@@ -29,8 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     log.close()?;
 
     let log = open()?;
-    let batch = log.read_batch(offsets.start, 1, 1 << 20)?;
-    let record = batch.records.first().ok_or("the record is gone")?;
+    let record = log.records(offsets.start).next().ok_or("the record is gone")??;
     assert_eq!(record.payload, payload.as_bytes());
     println!("read {} bytes back after reopening", record.payload.len());
     Ok(log.close()?)
