@@ -208,3 +208,24 @@ async fn a_queue_inside_a_program_has_the_check_too() {
     assert!(matches!(refused, Err(BrokerError::Refused(_))));
     queue.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_cannot_go_around_the_check_by_way_of_dead_letters() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = config(dir.path());
+    secure(&mut config);
+    let server = Builder::new().unwrap().message_check(ByPayload::default()).start(config).await.unwrap();
+    let narad = Secured(Narad { server, client: crate::clean_env::client(), dir });
+    narad.root(Method::POST, "/v1/topics", &json!({"name": "strict"})).await.is(201);
+    let grants = ["create", "produce"].map(|action| json!({"action": action, "patterns": ["*"]}));
+    narad.user("writer", "a long password", json!(grants)).await;
+    let create =
+        async |topic| narad.ask("writer", "a long password", Method::POST, "/v1/topics", &topic).await;
+
+    let refused = create(json!({"name": "own", "dead_letter": "strict"})).await.error(403);
+
+    assert!(refused.contains("dead letters are not checked"), "{refused}");
+    create(json!({"name": "dead"})).await.is(201);
+    create(json!({"name": "own", "dead_letter": "dead"})).await.is(201);
+    narad.stop().await;
+}

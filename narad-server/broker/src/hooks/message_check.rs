@@ -79,6 +79,7 @@ pub enum Verdict {
 /// # The usual mistake
 ///
 /// Guarding a topic, but not its parent and the topics that send it their dead letters. Their messages arrive unchecked.
+/// Only the topic's owner or an admin can make such links in a broker that has a check.
 pub trait MessageCheck: Send + Sync + 'static {
     /// Decides what happens to one message.
     fn check(&self, message: &Incoming<'_>) -> Verdict;

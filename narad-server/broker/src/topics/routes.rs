@@ -61,6 +61,12 @@ impl Topics {
             return invalid(format!("topic {topic} cannot be its own dead-letter topic"));
         }
         let dead = self.get(name).await?;
+        if self.has_message_check.load(std::sync::atomic::Ordering::Relaxed) && !caller.owns(&dead.topic) {
+            let reason = format!(
+                "dead letters are not checked, so only the owner of topic {name} or an admin may send them there"
+            );
+            return Err(BrokerError::forbidden(reason));
+        }
         if dead.topic.parent.as_ref().is_some_and(|link| link.delay_ms > 0) {
             return invalid(format!("topic {name} gets its messages with a delay, and takes no others"));
         }

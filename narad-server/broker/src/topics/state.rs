@@ -1,6 +1,6 @@
 //! Looks topics up, and keeps what this node counts for each of them.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
@@ -30,6 +30,8 @@ pub(crate) struct Topics {
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: Arc<tokio::sync::Mutex<()>>,
     pub(super) deletes: Deletes,
+    /// True if a custom broker checks messages.
+    pub(crate) has_message_check: AtomicBool,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
 }
 
@@ -85,6 +87,7 @@ impl Topics {
             defaults: Defaults::of(settings),
             routes: Arc::default(),
             deletes: Deletes::default(),
+            has_message_check: AtomicBool::new(false),
             entries: DashMap::default(),
         }
     }
