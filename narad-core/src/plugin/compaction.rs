@@ -31,12 +31,14 @@ pub struct CompactionView<'a> {
     pub clean_below: Offset,
     /// When the next tombstone below `clean_below` expires, in Unix milliseconds. Any pass after that removes it.
     pub tombstone_expires_ms: Option<i64>,
+    /// True if a quota keeps the log from growing. A policy that waits for more records would then wait for ever.
+    pub is_full: bool,
 }
 
 impl<'a> CompactionView<'a> {
     /// Creates a view of a log without tombstones.
     pub fn new(now_ms: i64, segments: &'a [SegmentInfo], clean_below: Offset) -> Self {
-        Self { now_ms, segments, clean_below, tombstone_expires_ms: None }
+        Self { now_ms, segments, clean_below, tombstone_expires_ms: None, is_full: false }
     }
 
     /// Returns the segments without a dirty record, and the others.

@@ -72,13 +72,9 @@ impl Compactor {
                 store.maintenance.beat().at_work(store.now());
                 let log = (spec.name.clone(), spec.incarnation, partition);
                 let steps = failed.get(&log).copied().unwrap_or(0);
-                if steps.is_power_of_two() || steps.is_multiple_of(RAREST) {
-                    match visit(store, &topic, (&spec, partition), &policy) {
-                        Ok(()) | Err(Error::Closed) => continue,
-                        Err(error) => {
-                            tracing::error!(topic = %spec.name, %partition, %error, "compaction failed; trying again")
-                        }
-                    }
+                let is_due = steps.is_power_of_two() || steps.is_multiple_of(RAREST);
+                if is_due && succeeds(store, &topic, (&spec, partition), &policy) {
+                    continue;
                 }
                 self.failing.lock().insert(log, steps.wrapping_add(1));
             }
@@ -89,6 +85,17 @@ impl Compactor {
 }
 
 type Partition<'a> = (&'a TopicSpec, PartitionId);
+
+/// Visits a log, and notes a failure for the metrics. That includes one before the pass has begun.
+fn succeeds(store: &Inner, topic: &Topic, at: Partition<'_>, policy: &Arc<dyn CompactionPolicy>) -> bool {
+    let failure = visit(store, topic, at, policy).err().filter(|error| !matches!(error, Error::Closed));
+    if let Some(error) = &failure {
+        tracing::error!(topic = %at.0.name, partition = %at.1, %error, "compaction failed; trying again");
+    }
+    let has_succeeded = failure.is_none();
+    store.runtime.metrics().log(&identity(at)).note_compaction(|stats| stats.failure = failure);
+    has_succeeded
+}
 
 fn visit(store: &Inner, topic: &Topic, at: Partition<'_>, policy: &Arc<dyn CompactionPolicy>) -> Result<()> {
     let (spec, partition) = at;
@@ -113,8 +120,19 @@ fn is_due_while_closed(
     let segments = known.map_or_else(|| peek_segments(&store.runtime, paths.dir()), Ok)?;
     // A slow policy must not delay the users of the partition.
     drop(guarded);
-    let identity = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);
-    is_compaction_due(&store.runtime, (&identity, paths.dir()), &segments, policy)
+    let log = (&identity((spec, partition)), paths.dir());
+    is_compaction_due(&store.runtime, log, &segments, policy, is_full(store, spec))
+}
+
+fn identity((spec, partition): Partition<'_>) -> LogIdentity {
+    LogIdentity::partition(spec.name.clone(), spec.incarnation, partition)
+}
+
+fn is_full(store: &Inner, spec: &TopicSpec) -> bool {
+    store
+        .followers
+        .get()
+        .is_some_and(|followers| followers.wanted_bytes(&spec.name, spec.incarnation).is_some())
 }
 
 /// Compacts a log that is open.
@@ -139,5 +157,11 @@ fn compact(
         store.check_open()?;
         check_same_policy(policy, topic.compaction())
     };
-    open.log.compact_as(&Order { policy: &**policy, reach, unread_from: &unread_from, goes_on: &goes_on })
+    let is_full = is_full(store, spec);
+    let order = Order { policy: &**policy, reach, is_full, unread_from: &unread_from, goes_on: &goes_on };
+    let done = open.log.compact_as(&order)?;
+    if let Some(followers) = store.followers.get().filter(|_| done.removed_records > 0) {
+        followers.swept(spec.incarnation);
+    }
+    Ok(done)
 }

@@ -48,7 +48,7 @@ pub trait Followers: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Called after retention has deleted records of a topic. Must do no I/O and must not block.
+    /// Called after retention or compaction has deleted records of a topic. Must do no I/O and must not block.
     fn swept(&self, _incarnation: Incarnation) {}
 }
 
@@ -91,6 +91,10 @@ pub(super) struct FollowersSeat(RwLock<Option<Arc<dyn Followers>>>);
 impl FollowersSeat {
     pub(super) fn set(&self, followers: Arc<dyn Followers>) {
         *self.0.write() = Some(followers);
+    }
+
+    pub(super) fn get(&self) -> Option<Arc<dyn Followers>> {
+        self.0.read().clone()
     }
 }
 
@@ -139,7 +143,7 @@ impl Inner {
         incarnation: Incarnation,
         segments: impl FnOnce() -> Vec<SegmentInfo>,
     ) -> Option<(u64, Offset)> {
-        let followers = self.followers.0.read().clone()?;
+        let followers = self.followers.get()?;
         let refused_at_ms = followers.refused_at_ms(topic, incarnation);
         let bytes = followers.wanted_bytes(topic, incarnation)?;
         let Some(refused_at_ms) = refused_at_ms else { return Some((bytes, Offset::MAX)) };
@@ -159,7 +163,7 @@ impl Inner {
         log: &Log,
         consumers: Option<Offset>,
     ) -> Result<Swept> {
-        let Some(followers) = self.followers.0.read().clone() else { return log.sweep(consumers) };
+        let Some(followers) = self.followers.get() else { return log.sweep(consumers) };
         let settled = || self.settled_by_all(topic, incarnation, partition, consumers);
         let frontier = settled();
         let topic = &**topic.name();
@@ -192,7 +196,7 @@ impl Inner {
         segments: &[SegmentInfo],
         consumers: Option<Offset>,
     ) -> bool {
-        let (followers, incarnation) = (self.followers.0.read().clone(), spec.incarnation);
+        let (followers, incarnation) = (self.followers.get(), spec.incarnation);
         let frontier = self.settled_by_all(topic, incarnation, partition, consumers);
         let (topic, now_ms) = (&**topic.name(), self.runtime.clock().unix_ms());
         let wanted = self.wanted_in(topic, incarnation, || segments.to_vec()).map(|(bytes, _)| bytes);
@@ -225,7 +229,7 @@ impl Inner {
         partition: PartitionId,
         consumers: Option<Offset>,
     ) -> Option<Offset> {
-        let Some(followers) = self.followers.0.read().clone() else { return consumers };
+        let Some(followers) = self.followers.get() else { return consumers };
         if consumers.is_none() && !followers.decide_without_consumers() {
             return None;
         }
@@ -255,7 +259,7 @@ impl Inner {
             None if self.has_consumers(topic, incarnation) == Some(false) => Offset::MAX,
             None => Offset::ZERO,
         };
-        let followers = self.followers.0.read().clone();
+        let followers = self.followers.get();
         match followers.map(|followers| followers.followed(topic.name(), incarnation, partition)) {
             None | Some(Followed::ByNobody) => of_consumers,
             Some(Followed::Below(next)) => next.min(of_consumers),

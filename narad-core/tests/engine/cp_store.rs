@@ -141,3 +141,55 @@ fn cp_33_a_pass_that_keeps_failing_is_tried_less_often() {
     // In the steps 0, 1, 2, 4, 8, 16, 32, 64, 128 and 192.
     assert_eq!(rig.runtime.metrics().error_count("storage", "compaction"), 10);
 }
+
+/// A quota that is reached. It counts how often it hears of new room.
+#[derive(Debug, Default)]
+struct Full(Mutex<u32>);
+
+impl Followers for Full {
+    fn followed(&self, _: &str, _: Incarnation, _: PartitionId) -> Followed {
+        Followed::ByNobody
+    }
+    fn wanted_bytes(&self, _: &str, _: Incarnation) -> Option<u64> {
+        Some(1)
+    }
+    fn swept(&self, _: Incarnation) {
+        *self.0.lock().unwrap() += 1;
+    }
+}
+
+#[test]
+fn cp_03_a_topic_that_cannot_grow_gets_a_pass_whether_it_is_open_or_closed() {
+    for days in [0, 3] {
+        let rig = Rig::new();
+        let (store, spec) = open(&rig);
+        commit_each(&store.log(&spec, FIRST).unwrap(), "a=1 a=2");
+        (0..days).for_each(|_| wait(&rig, &store, DAY));
+        let full = Arc::new(Full::default());
+        store.set_followers(full.clone());
+
+        wait(&rig, &store, Duration::from_secs(60));
+
+        assert_eq!(
+            (shown(&store.log(&spec, FIRST).unwrap()).as_str(), *full.0.lock().unwrap()),
+            ("1:a=2", 1)
+        );
+    }
+}
+
+#[test]
+fn cp_33_a_closed_partition_that_cannot_be_asked_counts_as_failing() {
+    let rig = Rig::new();
+    let (store, spec) = open(&rig);
+    commit_each(&store.log(&spec, FIRST).unwrap(), "a=1 a=2");
+    store.compact(&spec, FIRST).unwrap();
+    (0..3).for_each(|_| wait(&rig, &store, DAY));
+    let has_failed = || rig.runtime.metrics().logs()[0].compaction().unwrap().failure.is_some();
+    rig.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("compaction"));
+
+    wait(&rig, &store, DAY);
+    assert_eq!((store.counts().open_logs, has_failed()), (0, true));
+
+    wait(&rig, &store, DAY);
+    assert!(!has_failed());
+}

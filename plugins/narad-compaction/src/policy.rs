@@ -13,7 +13,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Compacts by the key of each record. A null payload is a tombstone. A record with an empty or null key always stays.
 ///
 /// It wants a pass when the dirty sealed segments are as large as the clean ones, when a dirty record is
-/// [`max_delay`](Self::max_delay) old, or when a tombstone has expired.
+/// [`max_delay`](Self::max_delay) old, when a tombstone has expired, or when a dirty log is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ByKey {
     keeps_history: bool,
@@ -91,7 +91,7 @@ impl CompactionPolicy for ByKey {
             // Its first record is old enough. The pass seals it, so that the others can become so.
             return Some(active.start.saturating_add(1));
         }
-        if ready.first().is_some_and(is_overdue) {
+        if ready.first().is_some_and(|first| view.is_full || is_overdue(first)) {
             return ready.last().map(|segment| segment.end);
         }
         let sealed = ready.get(..ready.partition_point(|segment| segment.sealed)).unwrap_or_default();

@@ -193,7 +193,9 @@ impl SnapshotState {
             let file = self.disk.open(path, OpenMode::Read);
             file.and_then(|file| self.keep(state, &*file, 0..state.len))
         } else if self.removed.lock().len() >= MAX_REMOVED {
-            Err(io::Error::other("too many files were removed since; the target is too slow"))
+            Err(io::Error::other(
+                "retention or compaction removed too many files since; the target is too slow",
+            ))
         } else {
             // Open for writing, because a file that is only in a bucket then gets a local copy.
             self.disk.open(path, OpenMode::ReadWrite).map(|file| {

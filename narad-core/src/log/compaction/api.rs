@@ -46,6 +46,8 @@ pub(in crate::log) struct Compaction {
 pub(crate) struct Order<'a> {
     pub(crate) policy: &'a dyn CompactionPolicy,
     pub(crate) reach: Reach,
+    /// See [`CompactionView::is_full`].
+    pub(crate) is_full: bool,
     /// Returns the offset from which tombstones stay, because a reader still needs them.
     pub(crate) unread_from: &'a dyn Fn() -> Offset,
     /// Called for each frame. An error ends the pass.
@@ -116,6 +118,7 @@ impl Log {
         Some(self.compact_as(&Order {
             policy: &*policy,
             reach,
+            is_full: false,
             unread_from: &|| Offset::MAX,
             goes_on: &goes_on,
         }))
@@ -169,7 +172,9 @@ impl Inner {
             let segments = self.segment_infos();
             let view = view_of(&self.runtime, &self.metrics, &segments, &marks);
             let below = match order.reach {
-                Reach::AsDecided => decide(&self.runtime, order.policy, &view),
+                Reach::AsDecided => {
+                    decide(&self.runtime, order.policy, &CompactionView { is_full: order.is_full, ..view })
+                }
                 Reach::Below(below) => Some(below),
             };
             let Some(below) = below else { return Ok(()) };
@@ -193,11 +198,12 @@ pub(crate) fn is_compaction_due(
     (identity, dir): (&LogIdentity, &Path),
     segments: &[SegmentInfo],
     policy: &dyn CompactionPolicy,
+    is_full: bool,
 ) -> Result<bool> {
     let ask = || {
         let marks = Marks::read(&**runtime.disk(), dir, policy)?;
         let view = view_of(runtime, &runtime.metrics().log(identity), segments, &marks);
-        Ok(decide(runtime, policy, &view).is_some())
+        Ok(decide(runtime, policy, &CompactionView { is_full, ..view }).is_some())
     };
     // After a panic, the pass reports it for this log.
     catch_unwind(AssertUnwindSafe(ask)).unwrap_or(Ok(true))
