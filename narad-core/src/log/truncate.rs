@@ -42,8 +42,6 @@ impl Log {
         log.commit(Batch::new(), None)?;
         let mut writer = log.writer.lock();
         log.buffer.lock().check_open()?;
-        // The queue may have the name of an unfinished segment, which the cut is about to use.
-        log.unlink_detached()?;
         let outcome =
             log.with_paths(|| Ok::<_, Error>(log.plan_cut(from)?.map(|cut| log.cut(&mut writer, cut))))?;
         outcome.unwrap_or(Ok(())).inspect_err(|_| log.shut(writer))

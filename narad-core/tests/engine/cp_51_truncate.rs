@@ -202,7 +202,7 @@ fn cp_51_a_sweep_beside_a_truncate_does_not_unlink_the_new_segment() {
     log.set_retention(Arc::new(narad_retention::Age::new(DAY)));
     rig.clock.advance(2 * DAY);
     let gate = Gate::new();
-    rig.disk.inject(Fault::hold(CallKind::SyncDir, &gate));
+    rig.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("hwm"));
 
     thread::scope(|scope| {
         scope.spawn(|| log.truncate(offset(4)).unwrap());
@@ -242,4 +242,19 @@ fn cp_51_no_reader_joins_records_from_before_and_after_a_truncate() {
         assert_eq!([(); 3].map(|()| word(records.next())).join(" "), iterated);
         assert_eq!([(); 3].map(|()| word(wait(follow.recv()))).join(" "), followed);
     }
+}
+
+#[test]
+fn cp_51_the_name_of_a_file_that_was_set_aside_leaves_no_hole() {
+    let rig = twelve();
+    rig.disk.plant(segment(7).with_added_extension("passed-over-1"), "set aside");
+
+    cut_at_each_call(
+        &rig,
+        raft,
+        |log| log.truncate(offset(6)).is_ok(),
+        |log, _, why| {
+            assert_eq!(shown(log), old(log.next_offset().get()).trim_end(), "{why}");
+        },
+    );
 }

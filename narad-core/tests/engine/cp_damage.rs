@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use narad_core::{
     disk::Disk,
     format::{Batch, FrameHeader, HEADER_LEN},
+    testkit::CallKind,
 };
 
 use crate::{
@@ -27,7 +28,12 @@ fn cp_34_lost_offsets_stay_a_hole_and_the_damaged_file_is_kept_once() {
     let damaged = rig.disk.contents(segment(0));
     let log = rig.open_with(latest());
 
+    rig.disk.take_calls();
     log.compact_all().unwrap();
+    let calls = rig.disk.take_calls();
+    let since_copy = calls.iter().skip_while(|call| !call.path.to_string_lossy().contains("damaged"));
+    let mut until_swap = since_copy.take_while(|call| call.kind != CallKind::Rename);
+    assert!(until_swap.any(|call| call.kind == CallKind::SyncDir), "the copy's name is durable first");
     commit_each(&log, "c=2");
     log.compact_all().unwrap();
 
