@@ -5,6 +5,7 @@ use std::{io, path::Path};
 use narad_core::{
     disk::{Disk, File, FileExt, OpenMode, named},
     format::{FrameHeader, HEADER_LEN},
+    internal::SegmentName,
 };
 
 use crate::{BackupDir, Manifest};
@@ -27,8 +28,10 @@ pub fn damaged_segments(
             let (len, next) = sound_frames(&*disk.open(&to.join(path), OpenMode::Read)?, record.len)?;
             // Preallocated space may follow the frames. No message is missing if the next segment continues them.
             let is_continued = |next: u64| {
-                let successor = path.with_file_name(format!("{next:020}.log"));
-                manifest.files.iter().any(|file| Path::new(&file.path) == successor)
+                manifest.files.iter().map(|file| Path::new(&file.path)).any(|other| {
+                    SegmentName::of(other).is_some_and(|name| name.base.get() == next)
+                        && other.parent() == path.parent()
+                })
             };
             Ok(len == record.len || next.is_some_and(is_continued))
         };

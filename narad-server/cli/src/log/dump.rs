@@ -29,7 +29,8 @@ use crate::{
         \"codec\",\"segment\"}, also at or above the high watermark. It has \"created_at_ms\" and \"headers\" \
         ({\"name\":\"value\"}) if there are any. What describes a null key or payload is null. A record that cannot be read is \
         {\"offset\",\"error\":\"corrupt\"|\"unknown_codec\"|\"lacking\"}, a run of missing offsets \
-        {\"from\",\"to\",\"error\":\"gap\"} with both ends included. The last line is \
+        {\"from\",\"to\",\"error\":\"gap\"} with both ends included. Offsets that compaction has removed are \
+        {\"from\",\"to\",\"removed\":true}, and trimmed ones are left out. The last line is \
         {\"next_offset\",\"high_watermark\",\"segments\",\"torn_tail_bytes\",\"damaged_tail_bytes\",\
         \"prepared_bytes\"} as an open would recover them."
 )]
@@ -78,6 +79,11 @@ enum Line<'a> {
         from: u64,
         to: u64,
         error: &'static str,
+    },
+    Removed {
+        from: u64,
+        to: u64,
+        removed: bool,
     },
     Summary {
         next_offset: u64,
@@ -130,6 +136,10 @@ impl DumpArgs {
             Inspected::Gap { offsets } => self.clip(offsets).map_or(Ok(()), |clipped| {
                 let (from, to) = clipped.into_inner();
                 emit(Line::Gap { from, to, error: "gap" })
+            }),
+            Inspected::Removed { offsets } => self.clip(offsets).map_or(Ok(()), |clipped| {
+                let (from, to) = clipped.into_inner();
+                emit(Line::Removed { from, to, removed: true })
             }),
             _ => Ok(()),
         }

@@ -147,10 +147,8 @@ fn sorted(mut entries: Vec<DirEntry>) -> Vec<DirEntry> {
     entries
 }
 
-/// Returns true if the name is 20 digits and `.log`.
 fn is_segment(name: &OsStr) -> bool {
-    let stem = name.to_str().and_then(|name| name.strip_suffix(".log"));
-    stem.is_some_and(|stem| stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit()))
+    narad_core::internal::SegmentName::parse(name).is_some()
 }
 
 /// Returns true if the name is `p` and at least five digits.

@@ -28,7 +28,7 @@ use crate::{
 #[command(
     after_help = "Exit status: 0 when nothing is damaged, 1 when a message is (a corrupt record, a gap), 2 when something \
         could not be looked at. A torn tail alone, which the next open cuts, and frames of a codec that \
-        is not registered are reported and are not damage. BYTES are those of frames; PREPARED are zeros behind the \
+        is not registered are reported and are not damage. Nor are offsets that compaction has removed. BYTES are those of frames; PREPARED are zeros behind the \
         last one, which a broker keeps ready for frames to come and leaves there when it is killed."
 )]
 pub struct VerifyArgs {
@@ -43,6 +43,9 @@ struct Findings {
     segments: usize,
     /// Readable records.
     records: u64,
+    /// The number of offsets whose records compaction has removed.
+    #[serde(skip_serializing_if = "is_zero")]
+    removed: u64,
     /// The bytes of all intact frames. The rest is damage, or follows the last frame.
     bytes: u64,
     /// Runs of missing offsets.
@@ -69,6 +72,10 @@ struct Findings {
     error: Option<String>,
 }
 
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 impl Findings {
     fn note(&mut self, found: &Inspected<'_>) {
         let count = |offsets: &Range<Offset>| offsets.end.since(offsets.start);
@@ -85,6 +92,7 @@ impl Findings {
             Inspected::Unreadable { offsets, .. } => {
                 self.corrupt = self.corrupt.saturating_add(count(offsets));
             }
+            Inspected::Removed { offsets } => self.removed = self.removed.saturating_add(count(offsets)),
             Inspected::Gap { offsets } => self.lose(offsets.clone()),
             Inspected::Damaged { bytes, .. } => {
                 self.damaged_bytes = self.damaged_bytes.saturating_add(*bytes)
@@ -121,6 +129,7 @@ impl Findings {
             None if self.unknown_codec > 0 => "ok, unknown codec".to_owned(),
             None if self.torn_tail_bytes > 0 => "ok, torn tail".to_owned(),
             None if self.damaged_bytes > 0 => format!("ok, {} unused", human_bytes(self.damaged_bytes)),
+            None if self.removed > 0 => format!("ok, {} removed by compaction", self.removed),
             None => "ok".to_owned(),
         }
     }

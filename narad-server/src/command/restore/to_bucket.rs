@@ -59,7 +59,7 @@ fn has_local_topics(backup: &BackupDir, manifest: &Manifest) -> io::Result<bool>
         if file.path.starts_with("shards/local-") || Path::new(&file.path).ends_with(NOT_IN_BUCKET) {
             return Ok(true);
         }
-        if file.path.starts_with("ingress-local/") && file.path.ends_with(".log") {
+        if file.path.starts_with("ingress-local/") && SegmentName::of(file.path.as_ref()).is_some() {
             // A segment without frames is empty, or preallocated.
             let mut head = [0; 8];
             backup.disk.open(&backup.data().join(&file.path), OpenMode::Read)?.read_full_at(&mut head, 0)?;

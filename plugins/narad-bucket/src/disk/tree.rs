@@ -83,7 +83,7 @@ impl FileState {
     }
 }
 
-/// Returns true for the segments of a log.
+/// Returns true for the files that only grow: the segments of a log, also those that compaction is still writing.
 pub(super) fn is_segment(path: &str) -> bool {
     path.ends_with(".log")
 }

@@ -13,6 +13,7 @@ use std::{
 use narad_core::{
     disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, if_there, parent_of},
     identity::{Incarnation, LogIdentity, PartitionId},
+    internal::SegmentName,
     plugin::MAX_PLUGIN_FILE_BYTES,
     store::mark_directory,
 };
@@ -24,6 +25,8 @@ use crate::shard::Hosted;
 /// Names in a topic's directory: see `store/layout.rs` of narad-core.
 const MARKER: &str = "incarnation";
 const PLUGINS: &str = "plugins";
+/// Ends the name of a segment that compaction is still writing. No open uses it.
+const UNFINISHED: &str = ".tmp.log";
 /// The files of the stock codecs that may differ between shards, because no frame needs them: which dictionary is in
 /// use, and which keys were seen.
 const OF_THE_SHARD: [&str; 2] = ["current", "fingerprints"];
@@ -52,7 +55,9 @@ impl ShardFiles {
         let (dir, own) = (self.topic_dir(topic)?, partition_name(partition));
         // Without its directory, the partition would arrive empty.
         self.disk.metadata(&dir.join(&own))?;
-        let mut names = [self.walk(&dir, &own)?, self.walk(&dir, PLUGINS)?].concat();
+        let mut names = self.walk(&dir, &own)?;
+        names.retain(|name| !name.ends_with(UNFINISHED));
+        names.extend(self.walk(&dir, PLUGINS)?);
         names.sort_unstable();
         // The writer cuts a segment for the last time before it writes to the next one. So the newest comes first.
         let (mut all, mut has_later_frames) = (Vec::new(), false);
@@ -65,7 +70,7 @@ impl ShardFiles {
         Ok(all)
     }
 
-    /// Reads up to `len` bytes of a listed file. A file that retention has deleted has none.
+    /// Reads up to `len` bytes of a listed file. A file that was deleted meanwhile has none.
     pub(crate) fn read(&self, topic: &str, name: &str, at: u64, len: usize) -> io::Result<Vec<u8>> {
         let path = below(&self.topic_dir(topic)?, name)?;
         let Some(file) = if_there(self.disk.open(&path, OpenMode::Read))? else { return Ok(Vec::new()) };
@@ -282,8 +287,7 @@ fn partition_name(partition: PartitionId) -> String {
 
 /// Returns true for a slash and the name of a segment.
 fn is_segment(name: &str) -> bool {
-    let digits = name.strip_prefix('/').and_then(|name| name.strip_suffix(".log"));
-    digits.is_some_and(|digits| digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit()))
+    name.strip_prefix('/').is_some_and(|name| SegmentName::parse(name.as_ref()).is_some())
 }
 
 /// Joins a path that another node has sent. Fails if it could lead out of `dir`.
