@@ -38,6 +38,7 @@ mod terminal;
 mod token;
 mod topic;
 mod topic_text;
+mod trim;
 mod user;
 
 pub use cluster::ClusterCommand;

@@ -80,6 +80,9 @@ pub struct PubArgs {
     /// Store the message only once, even if the command is repeated with the same key within 10 minutes
     #[arg(long, value_name = "K", conflicts_with = "lines")]
     idempotency_key: Option<String>,
+    /// Store the message only if it gets this offset. Otherwise the error names the next offset
+    #[arg(long, value_name = "OFFSET", requires = "partition", conflicts_with_all = ["lines", "idempotency_key"])]
+    expected_offset: Option<u64>,
     /// Give up when the broker was busy or away for this long, such as 10s; a request gets at least 5s. Without it, a
     /// busy broker is tried six more times, and one that is away for 30s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -130,6 +133,9 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
         (None, None) => read_whole(Path::new("-"))?,
     };
     let (bytes, message) = (message.len(), Bytes::from(message));
+    if let Some(expected) = args.expected_offset {
+        return append(client, retry, &target, (expected, &message), out).await;
+    }
     let (target, message) = (&target, &message);
     let call =
         |client: Client, key: String| async move { client.produce(target, &key, message.clone()).await };
@@ -138,6 +144,29 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
         out.object(&json!({ "topic": target.topic, "accepted": 1, "bytes": bytes }))?;
     } else {
         out.line(format_args!("accepted, {}", counted(bytes as u64, "byte")))?;
+    }
+    Ok(Outcome::Complete)
+}
+
+/// Publishes a message at an expected offset. It goes as a batch: an older broker refuses the unknown field of a body,
+/// but would ignore a parameter.
+async fn append(
+    client: &Client,
+    retry: Retry,
+    target: &Target,
+    (offset, message): (u64, &Bytes),
+    out: &mut Output,
+) -> Result<Outcome, CliError> {
+    let body = &lines::append_body(target, offset, message);
+    // The offset keeps repeats out, so the request needs no key.
+    let call = |client: Client, _| async move { client.append(&target.topic, offset, body.clone()).await };
+    produce::once(client, retry, None, pending(), call).await.0?;
+    let bytes = message.len();
+    if out.is_json() {
+        let Target { topic, partition, .. } = target;
+        out.object(&json!({ "topic": topic, "accepted": 1, "bytes": bytes, "partition": partition, "offset": offset }))?;
+    } else {
+        out.line(format_args!("accepted at offset {offset}, {}", counted(bytes as u64, "byte")))?;
     }
     Ok(Outcome::Complete)
 }

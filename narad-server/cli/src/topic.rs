@@ -14,6 +14,7 @@ use crate::{
     quotas::Quotas,
     schema::{self, SchemaArgs, SchemaFile},
     topic_text::{field, info, list, list_directories, show, show_adopted},
+    trim::{self, TrimArgs},
 };
 
 /// The subcommands of `narad topic`.
@@ -29,6 +30,8 @@ pub enum TopicCommand {
     Info(InfoArgs),
     /// Change a topic's settings
     Edit(EditArgs),
+    /// Delete the messages of a partition below an offset
+    Trim(TrimArgs),
     /// Turn a directory below topics/ into a topic, such as restored or quarantined data
     Adopt(AdoptArgs),
     /// Give up messages whose disk or directory is missing, and serve their partitions again
@@ -224,6 +227,7 @@ pub(super) async fn run(
                 out.remark(reason);
             }
         }
+        TopicCommand::Trim(args) => trim::run(args, client, out).await?,
         TopicCommand::Adopt(AdoptArgs { directory: Some(directory), settings }) => {
             show_adopted(&client.adopt(&directory, &settings).await?, client, out).await?;
         }

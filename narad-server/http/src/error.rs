@@ -15,6 +15,9 @@ use serde::Serialize;
 pub(crate) struct ErrorObject {
     /// What went wrong, and what it concerns.
     error: String,
+    /// Only if `expected_offset` was wrong: the offset that the first message would have got.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_offset: Option<u64>,
 }
 
 /// An error response: `{"error": "<what and which>"}`.
@@ -26,6 +29,7 @@ pub struct ApiError {
     pub(crate) retry_after: Option<u32>,
     /// True if the connection must be closed after this answer.
     pub(crate) close: bool,
+    next_offset: Option<u64>,
 }
 
 impl ApiError {
@@ -40,7 +44,7 @@ impl ApiError {
     }
 
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), retry_after: None, close: false }
+        Self { status, message: message.into(), retry_after: None, close: false, next_offset: None }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -69,7 +73,9 @@ impl From<BrokerError> for ApiError {
         let retry_after = error.retry_after().map(|after| u32::try_from(after.as_secs()).unwrap_or(u32::MAX));
         // A client that kept the connection for its next try would still take it from others.
         let close = matches!(error, BrokerError::TooManyInFlight { .. });
-        Self { status: status_of(kind), message: error.to_string(), retry_after, close }
+        let next_offset =
+            if let BrokerError::WrongOffset { next, .. } = error { Some(next.get()) } else { None };
+        Self { status: status_of(kind), message: error.to_string(), retry_after, close, next_offset }
     }
 }
 
@@ -96,7 +102,8 @@ fn status_of(kind: ErrorKind) -> StatusCode {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let mut response = (self.status, Json(ErrorObject { error: self.message })).into_response();
+        let body = ErrorObject { error: self.message, next_offset: self.next_offset };
+        let mut response = (self.status, Json(body)).into_response();
         if let Some(seconds) = self.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
         }

@@ -14,7 +14,7 @@ use axum::{
     Extension, Router,
     body::Body,
     extract::{MatchedPath, Request, State},
-    http::{HeaderValue, Method, StatusCode, header::CACHE_CONTROL},
+    http::{HeaderValue, Method, header::CACHE_CONTROL},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
@@ -109,8 +109,7 @@ impl Routes {
                     );
                     drop((request, query));
                     let (producer, message) = begun.map_err(ApiError::into_response)?;
-                    let produced = producer.produce(message).await;
-                    produced.map(|()| StatusCode::ACCEPTED).map_err(ApiError::from).into_response()
+                    message.send(&producer).await.into_response()
                 }
                 Single::Consume => {
                     drop(request);

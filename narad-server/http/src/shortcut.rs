@@ -6,7 +6,7 @@
 use std::{fmt, pin::pin};
 
 use axum::{
-    http::{Request, StatusCode},
+    http::Request,
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use http_body_util::Empty;
 use narad_broker::{Headers, security::Access};
 
 use crate::{
-    ApiError, App, PRODUCE, Peer,
+    App, PRODUCE, Peer,
     gate::{Admitted, Repeat, counting::Counted, prepare},
     handlers::messages,
     requests::{headers, idempotency::IDEMPOTENCY_KEY, params::Query},
@@ -50,10 +50,9 @@ impl Shortcut {
                 prepare(&self.app, self.access, Some(PRODUCE), peer, &mut self.head, repeat).await?;
             let produced = async {
                 let producer = session.producer(&self.topic)?;
-                producer
-                    .produce(messages::message(&query, self.headers.clone(), self.trace.clone(), body)?)
-                    .await?;
-                Ok::<_, ApiError>(StatusCode::ACCEPTED)
+                messages::message(&query, self.headers.clone(), self.trace.clone(), body)?
+                    .send(&producer)
+                    .await
             };
             Ok(produced.await.into_response())
         });

@@ -188,11 +188,7 @@ impl ProduceLog {
     /// `Full` if the earlier messages are not in the partition within `produce_wait`. `Failed` if the partition fails
     /// or was deleted, or the messages are not for one partition. None of the messages was kept.
     pub async fn append(&self, messages: Vec<Staged>) -> Result<Offset, ProduceLogError> {
-        // An append takes no room: its partition may hang, and producers of others would wait for that room.
-        if self.inner.closed.load(Ordering::SeqCst) {
-            return Err(ProduceLogError::Closed);
-        }
-        self.inner.direct.append(&messages).await
+        append_at(self, messages, None).await
     }
 
     /// Returns the number of acknowledged messages that are not yet committed to their partitions.
@@ -289,6 +285,22 @@ impl ProduceLog {
             tracing::error!(%error, "the produce log was not closed cleanly");
         }
     }
+}
+
+/// Like [`ProduceLog::append`], but only if the first message gets the offset `expected`, if there is one.
+///
+/// # Errors
+/// `Failed` with a `Conflict` if it would get another offset. Otherwise as `append`.
+pub async fn append_at(
+    log: &ProduceLog,
+    messages: Vec<Staged>,
+    expected: Option<Offset>,
+) -> Result<Offset, ProduceLogError> {
+    // An append takes no room: its partition may hang, and producers of others would wait for that room.
+    if log.inner.closed.load(Ordering::SeqCst) {
+        return Err(ProduceLogError::Closed);
+    }
+    log.inner.direct.append(&messages, expected).await
 }
 
 /// Like [`ProduceLog::clear_of_working`], for all topics.

@@ -47,7 +47,7 @@ pub use thread_lender::ThreadLender;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
-        handle::{clear_of_all_working, count_waiting},
+        handle::{append_at, clear_of_all_working, count_waiting},
         lanes::Waiting,
     };
 }

@@ -66,6 +66,7 @@ impl BrokerError {
             | Self::Link(_)
             | Self::DelayedChild { .. }
             | Self::BackupRuns(_)
+            | Self::WrongOffset { .. }
             | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,

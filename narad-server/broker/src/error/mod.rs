@@ -211,7 +211,15 @@ pub enum BrokerError {
     /// The lease has expired, was settled, or never existed.
     #[error("the lease is gone: expired, settled, or of another topic or group")]
     LeaseGone,
-    /// Retention has deleted the record.
+    /// The messages would not have got the expected offset. Nothing was kept. Read what is new, and decide again.
+    #[error("expected_offset: the partition continues at offset {next}, not at {expected}")]
+    WrongOffset {
+        /// The offset that the caller expected.
+        expected: Offset,
+        /// The offset that the first message would have got.
+        next: Offset,
+    },
+    /// Retention or a trim has deleted the record.
     #[error("offset {offset} is no longer kept; the oldest is {oldest}")]
     Expired {
         /// The requested offset.
@@ -430,6 +438,9 @@ impl From<ProduceLogError> for BrokerError {
         match error {
             ProduceLogError::Full => Self::Overloaded,
             ProduceLogError::DiskFull(_) => Self::DiskFull,
+            ProduceLogError::Failed(narad_core::Error::Conflict { expected, next }) => {
+                Self::WrongOffset { expected, next }
+            }
             ProduceLogError::Failed(source) => Self::ProduceLog(source),
             ProduceLogError::Closed => Self::ShuttingDown,
         }

@@ -119,10 +119,12 @@ impl Messages {
     }
 
     /// Like [`produce`](Self::produce) for one partition, but waits until the messages are in it. Returns their offsets.
+    /// With `expected`, stores them only if they begin there.
     pub(crate) async fn append(
         &self,
         topic: &str,
         partition: PartitionId,
+        expected: Option<Offset>,
         mut messages: Vec<Message>,
         payer: &Payer,
     ) -> Result<Range<Offset>, BrokerError> {
@@ -140,8 +142,13 @@ impl Messages {
         messages.iter_mut().for_each(|message| message.partition = Some(partition));
         let (mut staged, _) = self.stage(&entry, messages, None)?;
         self.admit(&entry, &mut staged, payer).await?;
-        let first =
-            write(&entry, staged, |staged| self.shards.append(&entry.hosted, staged), |_| true).await?;
+        let append = |staged| async {
+            match expected {
+                Some(expected) => self.shards.append_at(&entry.hosted, partition, staged, expected).await,
+                None => self.shards.append(&entry.hosted, staged).await,
+            }
+        };
+        let first = write(&entry, staged, append, |_| true).await?;
         Ok(first..first.saturating_add(count))
     }
 

@@ -9,11 +9,11 @@ use tokio::time::sleep;
 use tracing::Instrument;
 
 use super::{
-    Shards,
+    Shards, append_at,
     call::{At, Call, CallBack, End, PLANNED},
     changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports, restores,
     served::Served,
-    settle, snapshots, totals, writes,
+    settle, snapshots, totals, trim, writes,
 };
 use crate::{
     BrokerError,
@@ -121,6 +121,8 @@ calls!(
     CallBack,
     writes::Store,
     writes::Append,
+    append_at::AppendAt,
+    trim::Trim,
     writes::IsStored,
     writes::WantRoom,
     leases::Lease,

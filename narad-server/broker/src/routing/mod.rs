@@ -5,6 +5,7 @@
 //! subject, next to the code that splits a request and joins the answers. `home.rs` has what needs no call.
 
 mod answer;
+mod append_at;
 mod call;
 mod changes;
 mod coordinators;
@@ -32,6 +33,7 @@ mod snapshots;
 mod split;
 mod summary;
 mod totals;
+mod trim;
 mod writes;
 
 pub use self::restores::{NewRestore, RestoreReport};

@@ -17,6 +17,7 @@ mod requests;
 mod table;
 mod tokens;
 mod topics;
+mod trim;
 mod users;
 
 pub use self::{

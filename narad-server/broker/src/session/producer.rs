@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Action;
 use narad_security::quotas::Slot;
@@ -82,7 +83,43 @@ impl<'a> Producer<'a> {
                 "an append takes none: a repeat could not get the offsets",
             ));
         }
-        self.session.parts.messages.append(self.topic, partition, messages, &self.payer).await
+        self.session.parts.messages.append(self.topic, partition, None, messages, &self.payer).await
+    }
+
+    /// Like [`append`](Self::append), but only if the first message gets the offset `expected`. Of callers that expect
+    /// the same offset, at most one succeeds, also across a takeover. So a repeat never stores the messages twice.
+    ///
+    /// # Errors
+    /// `WrongOffset`, with the next offset; nothing was kept. `Invalid` in a cluster that has a node of 6e924cd7.
+    /// Otherwise as `append`.
+    pub async fn append_at(
+        &self,
+        partition: PartitionId,
+        expected: Offset,
+        messages: Vec<Message>,
+    ) -> Result<Range<Offset>, BrokerError> {
+        if self.request.is_some() {
+            return Err(BrokerError::invalid(
+                "Idempotency-Key",
+                "not together with expected_offset, which refuses a repeat by itself",
+            ));
+        }
+        self.boxed_append_at(partition, expected, messages).await
+    }
+
+    fn boxed_append_at(
+        &self,
+        partition: PartitionId,
+        expected: Offset,
+        messages: Vec<Message>,
+    ) -> BoxFuture<'_, Result<Range<Offset>, BrokerError>> {
+        Box::pin(self.session.parts.messages.append(
+            self.topic,
+            partition,
+            Some(expected),
+            messages,
+            &self.payer,
+        ))
     }
 
     async fn send(&self, batch: impl MessageList) -> Result<(), BrokerError> {

@@ -3,7 +3,7 @@
 //! In a cluster, requests and answers travel between nodes. So they have no password and no secret, only hashes.
 
 use futures_util::future::BoxFuture;
-use narad_core::identity::PartitionId;
+use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::{
     Action, GivenSettings, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User,
     internal::as_record,
@@ -38,6 +38,11 @@ pub(super) enum Request {
     RemoveSchema(TopicRef),
     DeleteTopic(TopicRef),
     AcceptLoss(TopicRef),
+    Trim {
+        topic: TopicRef,
+        partition: PartitionId,
+        before: Offset,
+    },
     Attach {
         parent: TopicRef,
         child: TopicRef,
@@ -149,6 +154,9 @@ impl Session {
                 Request::DeleteTopic(topic) => topics.delete(self.still_owned(&topic).await?).await?.into(),
                 Request::AcceptLoss(topic) => {
                     topics.accept_loss(self.still_owned(&topic).await?).await?.into()
+                }
+                Request::Trim { topic, partition, before } => {
+                    shards.trim(&self.still_owned(&topic).await?.hosted, partition, before).await?.into()
                 }
                 Request::Attach { parent, child, delay_ms } => {
                     let parent = self.still_owned(&parent).await?;
@@ -285,6 +293,7 @@ answers! {
     #[serde(with = "as_record")]
     User(User),
     Group((Group, bool)),
+    Offset(Offset),
     Move(PartitionMove),
     Restore(RestoreReport),
     Lost(Vec<LocalPartition>)

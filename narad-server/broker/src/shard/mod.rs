@@ -29,6 +29,7 @@ mod state;
 mod table_file;
 mod tables;
 mod topics;
+mod trim;
 mod writes;
 
 pub use self::{

@@ -8,7 +8,7 @@ use narad_core::{
     identity::PartitionId,
 };
 use narad_meta::TopicChange;
-use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
+use narad_produce_log::{ProduceLog, ProduceLogError, Staged, internal::append_at};
 use tokio::sync::RwLockReadGuard;
 
 use super::{FirstRun, Hosted, Shard, files::unreported::News, running_calls::Running, topics::waiting};
@@ -48,10 +48,23 @@ impl Shard {
     /// Like [`store`](Self::store) for messages of one partition, but returns only when they are in that partition,
     /// behind every message that was stored before. Returns the offset of the first.
     pub(crate) async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError> {
+        self.append_at(hosted, staged, None).await
+    }
+
+    /// Like [`append`](Self::append), but only if the first message gets the offset `expected`, if there is one.
+    ///
+    /// # Errors
+    /// `WrongOffset`.
+    pub(crate) async fn append_at(
+        &self,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+        expected: Option<Offset>,
+    ) -> Result<Offset, BrokerError> {
         let write = Write::begin(self, hosted, &staged).await?;
         let appended = {
             // It waits for the earlier commits of its partition, and then for its own.
-            let work = pin!(write.log.append(staged));
+            let work = pin!(append_at(write.log, staged, expected));
             match write.patience() {
                 Some(patience) => within(Some(patience), self.bucket.hurry(patience / 2, work)).await?,
                 None => work.await,

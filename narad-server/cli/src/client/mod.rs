@@ -10,6 +10,7 @@ mod http;
 mod message;
 mod messages;
 pub(super) mod model;
+mod offsets;
 mod repeat;
 mod server;
 mod tls;

@@ -34,7 +34,12 @@ impl Envelope {
     }
 
     pub(super) fn body(&self, payloads: &[&Bytes]) -> Bytes {
-        let mut body = String::from(r#"{"messages":["#);
+        self.body_with("", payloads)
+    }
+
+    /// Like [`body`](Self::body), with other `fields` before the messages. Each must end in a comma.
+    fn body_with(&self, fields: &str, payloads: &[&Bytes]) -> Bytes {
+        let mut body = format!(r#"{{{fields}"messages":["#);
         for (index, payload) in payloads.iter().enumerate() {
             body += if index == 0 { "" } else { "," };
             body += &self.head;
@@ -43,6 +48,11 @@ impl Envelope {
         }
         (body + "]}").into()
     }
+}
+
+/// Returns a batch of one message that must get the offset `expected`.
+pub(crate) fn append_body(target: &Target, expected: u64, payload: &Bytes) -> Bytes {
+    Envelope::new(target).body_with(&format!(r#""expected_offset":{expected},"#), &[payload])
 }
 
 /// Returns the headers as HTTP would deliver them: names in lower case, values without the spaces around them, and the

@@ -12,6 +12,7 @@ mod sizes;
 mod source;
 
 pub(super) use self::{
+    batch::append_body,
     failed::FailedFile,
     send::{MAX_MESSAGE, Options, publish},
     source::{Source, input_error},

@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{MAX_BATCH_MESSAGES, Message, Session, UpTo};
+use narad_broker::{MAX_BATCH_MESSAGES, Message, Offset, Session, UpTo};
 use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
@@ -22,7 +22,10 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-use super::messages::deliver;
+use super::{
+    append::{EXPECTED_OFFSET, append},
+    messages::deliver,
+};
 use crate::{
     ApiError, App,
     gate::body::MAX_BATCH_BYTES,
@@ -30,7 +33,10 @@ use crate::{
         encoding::Encoding,
         headers::{self, JsonHeaders},
         idempotency::idempotency_key,
-        params::{NamePath, Ordinal, from_base64, is_object, json_object, strict, utf8_body},
+        params::{
+            GivenOffset, NamePath, Ordinal, Query, from_base64, is_object, json_object, offset_of, strict,
+            utf8_body,
+        },
     },
 };
 
@@ -42,6 +48,14 @@ type Millis = UpTo<{ i64::MAX as u64 }>;
 struct RawBatch<'a> {
     #[serde(borrow, deserialize_with = "first_messages")]
     messages: FirstMessages<'a>,
+    expected_offset: Option<GivenOffset>,
+}
+
+/// The content of a body.
+#[derive(Debug)]
+struct Parsed {
+    messages: Vec<Message>,
+    expected: Option<Offset>,
 }
 
 /// The first messages of a batch, up to the limit, and the number of all. Messages beyond the limit take no memory.
@@ -57,6 +71,8 @@ struct FirstMessages<'a> {
 pub(crate) struct Batch<'a> {
     #[schemars(length(min = 1, max = MAX_BATCH_MESSAGES))]
     messages: Vec<MessageBody<'a>>,
+    /// Store the messages only if the first gets this offset. They go to the one partition that they name.
+    expected_offset: Option<GivenOffset>,
 }
 
 /// How many messages were accepted.
@@ -91,6 +107,7 @@ pub(crate) async fn produce(
     Extension(session): Extension<Session>,
     NamePath(topic): NamePath,
     uri: Uri,
+    query: Query,
     request: HeaderMap,
     body: Bytes,
 ) -> Result<Response, ApiError> {
@@ -102,24 +119,35 @@ pub(crate) async fn produce(
         let message = "Narad-Header-… is not allowed with a batch: set \"headers\" in each message";
         return Err(ApiError::bad_request(message.to_owned()));
     }
+    if query.bytes(EXPECTED_OFFSET)?.is_some() {
+        return Err(ApiError::bad_request(
+            "expected_offset: a batch has it in its body, beside \"messages\"",
+        ));
+    }
     let encoding = Encoding::of(&request)?;
     let reading = app.0.decoders.read(encoding, body, MAX_BATCH_BYTES, session.identity(), parse);
-    let (mut messages, _held) = reading.await?;
+    let (Parsed { mut messages, expected }, _held) = reading.await?;
     let trace = headers::trace_of(&request);
     if !trace.is_empty() {
         messages.iter_mut().for_each(|message| message.trace = trace.clone());
+    }
+    if let Some(expected) = expected {
+        return append(&producer, expected, messages, true).await;
     }
     let accepted = producer.produce_batch(messages).await?;
     Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
 }
 
 /// Reads the messages of a body. Payloads share the memory of the body if they make up most of it.
-fn parse(body: &Bytes) -> Result<Vec<Message>, ApiError> {
+fn parse(body: &Bytes) -> Result<Parsed, ApiError> {
     let body = match utf8_body(body)? {
         Cow::Borrowed(part) => body.slice_ref(part),
         Cow::Owned(converted) => converted.into(),
     };
-    let mut messages = quick::read(&body).map_or_else(|| read_each(&body), Ok)?;
+    let Parsed { mut messages, expected } = match quick::read(&body) {
+        Some(messages) => Parsed { messages, expected: None },
+        None => read_each(&body)?,
+    };
     // A view keeps the whole body in memory. If the payloads are only a small part of it, copies take less.
     let kept: usize = messages.iter().map(|message| message.payload.len()).sum();
     if kept < body.len() / 2 {
@@ -127,12 +155,12 @@ fn parse(body: &Bytes) -> Result<Vec<Message>, ApiError> {
             message.payload = Bytes::copy_from_slice(&message.payload);
         }
     }
-    Ok(messages)
+    Ok(Parsed { messages, expected })
 }
 
 /// Reads the messages one by one, and returns an error for the first that is refused.
-fn read_each(body: &Bytes) -> Result<Vec<Message>, ApiError> {
-    let RawBatch { messages: FirstMessages { first: messages, count } } = json_object(body)?;
+fn read_each(body: &Bytes) -> Result<Parsed, ApiError> {
+    let RawBatch { messages: FirstMessages { first: messages, count }, expected_offset } = json_object(body)?;
     if count > MAX_BATCH_MESSAGES {
         return Err(ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}")));
     }
@@ -140,7 +168,7 @@ fn read_each(body: &Bytes) -> Result<Vec<Message>, ApiError> {
         let refused = |reason| ApiError::bad_request(format!("message {index}: {reason}"));
         message(body, raw.get()).map_err(refused)
     });
-    messages.collect()
+    Ok(Parsed { messages: messages.collect::<Result<_, _>>()?, expected: expected_offset.map(offset_of) })
 }
 
 fn message(within: &Bytes, raw: &str) -> Result<Message, String> {
@@ -220,7 +248,7 @@ mod tests {
 
     fn message(raw: &str) -> Result<Message, String> {
         let body = Bytes::from(format!(r#"{{"messages":[{raw}]}}"#));
-        let mut messages = parse(&body).map_err(|error| error.message)?;
+        let mut messages = parse(&body).map_err(|error| error.message)?.messages;
         Ok(messages.remove(0))
     }
 
@@ -230,11 +258,11 @@ mod tests {
             Bytes::from(format!(r#"{{"messages":[{}]}}"#, vec![r#"{"payload":[1]}"#; count].join(",")))
         };
         let body = batch(MAX_BATCH_MESSAGES);
-        let messages = parse(&body).unwrap();
+        let messages = parse(&body).unwrap().messages;
         assert_eq!(messages.len(), MAX_BATCH_MESSAGES);
         let error = parse(&batch(MAX_BATCH_MESSAGES + 1)).unwrap_err();
         assert_eq!(error.message, "messages: 1 to 1000, not 1001");
-        assert_eq!(parse(&batch(0)).unwrap(), [], "that it is too small is the broker's to say");
+        assert_eq!(parse(&batch(0)).unwrap().messages, [], "that it is too small is the broker's to say");
         for (body, name) in
             [("[[]]", "object"), (r#"{"messages":{}}"#, "messages"), (r#"{"message":[]}"#, "message")]
         {
@@ -247,7 +275,7 @@ mod tests {
     fn messages_are_views_of_the_body_that_they_are_most_of_and_keep_no_other() {
         let is_view = |payload: &str| {
             let body = Bytes::from(format!(r#"{{"messages":[{{"payload":{payload}}}]}}"#));
-            let messages = parse(&body).unwrap();
+            let messages = parse(&body).unwrap().messages;
             body.as_ptr_range().contains(&messages[0].payload.as_ptr())
         };
         assert!(is_view(&format!("\"{}\"", "x".repeat(100))));

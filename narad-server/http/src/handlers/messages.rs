@@ -10,14 +10,15 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{
-    Consumer, DeliverTime, GroupStart, Headers, LONGEST_LEASE, Message, Producer, SHORTEST_LEASE, Session,
+    Consumer, DeliverTime, GroupStart, Headers, LONGEST_LEASE, Message, Offset, Producer, SHORTEST_LEASE,
+    Session,
 };
 use narad_core::units::duration::{self, DurationError, WithUnits};
 use narad_queue::leases::{Consume, Delivery, Settle};
 use smallvec::SmallVec;
 
 use super::{
-    groups,
+    append, groups,
     message_json::{self, Lease, List, Object},
     replay,
 };
@@ -41,10 +42,26 @@ pub(crate) async fn produce(
     query: Query,
     request: HeaderMap,
     body: Bytes,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     let (producer, message) = begin_produce(&session, &topic, &uri, &query, &request, body)?;
-    producer.produce(message).await?;
-    Ok(StatusCode::ACCEPTED)
+    message.send(&producer).await
+}
+
+/// The message of a request, and the offset that it must get.
+pub(crate) struct Outgoing {
+    message: Message,
+    expected: Option<Offset>,
+}
+
+impl Outgoing {
+    /// Stores the message, and returns the answer.
+    pub(crate) async fn send(self, producer: &Producer<'_>) -> Result<Response, ApiError> {
+        if let Some(expected) = self.expected {
+            return Box::pin(append::append(producer, expected, vec![self.message], false)).await;
+        }
+        producer.produce(self.message).await?;
+        Ok(StatusCode::ACCEPTED.into_response())
+    }
 }
 
 /// Returns the producer and the message of a request.
@@ -55,7 +72,7 @@ pub(crate) fn begin_produce<'a>(
     query: &Query,
     request: &HeaderMap,
     body: Bytes,
-) -> Result<(Producer<'a>, Message), ApiError> {
+) -> Result<(Producer<'a>, Outgoing), ApiError> {
     let mut producer = session.producer(topic)?;
     if let Some(key) = idempotency_key(uri, request, &body)? {
         producer = producer.idempotent(key);
@@ -63,19 +80,20 @@ pub(crate) fn begin_produce<'a>(
     Ok((producer, message(query, headers::of_single(request)?, headers::trace_of(request), body)?))
 }
 
-/// Returns a message with the key, time and partition of `query`.
+/// Returns a message with the key, time, partition and expected offset of `query`.
 pub(crate) fn message(
     query: &Query,
     headers: Headers,
     trace: Headers,
     payload: Bytes,
-) -> Result<Message, ApiError> {
+) -> Result<Outgoing, ApiError> {
     let key = query.bytes("key")?.map(Bytes::copy_from_slice).unwrap_or_default();
     let after = query.duration("deliver_after", Duration::ZERO, Duration::MAX)?;
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
-    Ok(Message { key, payload, partition, deliver, headers, trace })
+    let expected = append::expected_offset(query)?;
+    Ok(Outgoing { message: Message { key, payload, partition, deliver, headers, trace }, expected })
 }
 
 /// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.

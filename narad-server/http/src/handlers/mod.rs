@@ -2,6 +2,7 @@
 
 pub(crate) mod access_keys;
 pub(crate) mod activity;
+pub(crate) mod append;
 pub(crate) mod backups;
 pub(crate) mod batch;
 pub(crate) mod children;
@@ -20,4 +21,5 @@ pub(crate) mod schemas;
 pub(crate) mod settle;
 pub(crate) mod tokens;
 pub(crate) mod topics;
+pub(crate) mod trim;
 pub(crate) mod users;

@@ -12,7 +12,10 @@ use super::{
 };
 use crate::{
     ACK, App, CONSUME, METRICS, PRODUCE, PRODUCE_BATCH, error,
-    handlers::{batch, children, groups, message_json, messages, redrive, replay, schemas, settle, topics},
+    handlers::{
+        append, batch, children, groups, message_json, messages, redrive, replay, schemas, settle, topics,
+        trim,
+    },
 };
 
 /// A route: a path and the methods that it supports.
@@ -60,6 +63,11 @@ pub(super) const PUT: Operation = Operation { method: "put", ..GET };
 pub(super) const PATCH: Operation = Operation { method: "patch", ..GET };
 pub(super) const DELETE: Operation =
     Operation { method: "delete", answers: &[Answer::empty(204, "Removed")], ..GET };
+
+const APPENDED: Answer =
+    Answer::json(200, "With `expected_offset`: synced to disk at these offsets", |answers| {
+        answers.subschema_for::<append::Appended>()
+    });
 
 const NEW_TOPIC: &[(&str, &str)] = &[("topic", "$response.body#/name")];
 const OF_A_NEW_TOPIC: &[Link] = &[
@@ -150,6 +158,20 @@ static ROUTES: &[Route] = &[
                 answers.subschema_for::<topics::TopicObject<'_>>()
             })],
             errors: &[404],
+            ..POST
+        }],
+    },
+    Route {
+        path: "/v1/topics/{topic}/trim",
+        handlers: || post(trim::trim),
+        operations: &[Operation {
+            id: "trim",
+            summary: "Delete the messages of a partition below an offset",
+            body: Body::Json(|requests| requests.subschema_for::<trim::TrimBody>()),
+            answers: &[Answer::json(200, "Where the partition begins now", |answers| {
+                answers.subschema_for::<trim::Trimmed>()
+            })],
+            errors: &[404, 409],
             ..POST
         }],
     },
@@ -276,6 +298,11 @@ static ROUTES: &[Route] = &[
             query: &[
                 Parameter::new("key", Kind::Text, "Picks the partition if `partition` is not given"),
                 PARTITION,
+                Parameter::new(
+                    "expected_offset",
+                    Kind::Number(0, u64::MAX >> 1),
+                    "Store the message only if it gets this offset; needs `partition`",
+                ),
                 Parameter::new("deliver_after", Kind::Duration, "Consumers get the message after this time"),
                 Parameter::new(
                     "deliver_at",
@@ -285,7 +312,7 @@ static ROUTES: &[Route] = &[
             ],
             body: Body::Bytes(MAX_PAYLOAD_BYTES),
             repeatable: true,
-            answers: &[Answer::empty(202, "It is synced to disk")],
+            answers: &[APPENDED, Answer::empty(202, "It is synced to disk")],
             errors: &[404, 409, 422],
             ..POST
         }],
@@ -298,9 +325,12 @@ static ROUTES: &[Route] = &[
             summary: "Produce up to a thousand messages, all or none, in order",
             repeatable: true,
             body: Body::Json(|requests| requests.subschema_for::<batch::Batch<'_>>()),
-            answers: &[Answer::json(202, "They are synced to disk", |answers| {
-                answers.subschema_for::<batch::Accepted>()
-            })],
+            answers: &[
+                APPENDED,
+                Answer::json(202, "They are synced to disk", |answers| {
+                    answers.subschema_for::<batch::Accepted>()
+                }),
+            ],
             errors: &[404, 409, 415, 422],
             ..POST
         }],

@@ -11,6 +11,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use narad_broker::front_end::check_field_names;
 use narad_core::{
+    format::Offset,
     identity::PartitionId,
     units::{
         duration::{self, shown},
@@ -28,6 +29,13 @@ use crate::ApiError;
 
 /// A partition number or a version number.
 pub(crate) type Ordinal = UpTo<{ u32::MAX as u64 }>;
+
+/// An offset in a body.
+pub(crate) type GivenOffset = UpTo<{ i64::MAX as u64 }>;
+
+pub(crate) fn offset_of(given: GivenOffset) -> Offset {
+    Offset::new(given.into()).unwrap_or(Offset::MAX)
+}
 
 /// The decoded name of a topic, user or directory in the path. It need not exist.
 pub(crate) struct NamePath(pub(crate) String);

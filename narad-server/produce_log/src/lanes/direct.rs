@@ -173,7 +173,7 @@ impl Direct {
         if !none_is_late() || log.committing_for().is_some_and(|time| time > BULK_TIMEOUT) {
             return false;
         }
-        let (mut commit, late) = (commit(&log, messages, bytes), Arc::downgrade(&self.late));
+        let (mut commit, late) = (commit(&log, messages, bytes, None), Arc::downgrade(&self.late));
         // Runs to the end even if the producer disconnects: the commit keeps its slot while it occupies a worker.
         let see_through = async move {
             let _held = (slot, turn);
@@ -186,19 +186,23 @@ impl Direct {
         matches!(tokio::spawn(see_through.in_current_span()).await, Ok(Ok(_)))
     }
 
-    /// See [`ProduceLog::append`](crate::ProduceLog::append).
-    pub(crate) async fn append(&self, messages: &[Staged]) -> Result<Offset, ProduceLogError> {
+    /// See [`append_at`](crate::internal::append_at).
+    pub(crate) async fn append(
+        &self,
+        messages: &[Staged],
+        expected: Option<Offset>,
+    ) -> Result<Offset, ProduceLogError> {
         let route = messages.first().filter(|_| has_one_partition(messages)).map(Route::of);
         let route = route.ok_or_else(|| invalid("messages", "they must be for one partition"))?;
         let bytes = messages.iter().map(Staged::size).sum();
         if let Some((log, _turn)) = self.free_turn(&route) {
-            match commit(&log, messages, bytes).await {
+            match commit(&log, messages, bytes, expected).await {
                 // The log was closed for being idle.
                 Err(Error::Closed) => {}
                 outcome => return outcome.map_err(refuse),
             }
         }
-        Box::pin(self.wait_and_append(route, messages, bytes)).await
+        Box::pin(self.wait_and_append(route, messages, bytes, expected)).await
     }
 
     /// Appends once the lane has committed its earlier messages, and the log is open.
@@ -207,6 +211,7 @@ impl Direct {
         route: Route,
         messages: &[Staged],
         bytes: usize,
+        expected: Option<Offset>,
     ) -> Result<Offset, ProduceLogError> {
         let (lanes, end) = (&self.lanes, self.lanes.state.lock().logged);
         let turn = lanes.until(|state| {
@@ -220,7 +225,8 @@ impl Direct {
         let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
         let Route { topic, id, partition } = &route;
-        match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, bytes)).await {
+        let commit = |log| commit(&log, messages, bytes, expected);
+        match on_log(&*lanes.partitions, topic, *id, *partition, commit).await {
             Lookup::Here(first) => Ok(first),
             Lookup::Gone => Err(invalid("topic", "it was deleted")),
             Lookup::Unavailable(Error::Closed) => Err(ProduceLogError::Failed(Error::Closed)),
@@ -250,8 +256,11 @@ fn has_one_partition(messages: &[Staged]) -> bool {
 }
 
 /// Commits messages of at most `bytes` bytes to their common partition, all or none, in this order.
-fn commit(log: &Log, messages: &[Staged], bytes: usize) -> Commit {
-    commit_with(messages, bytes, |batch| log.commit_async(batch))
+fn commit(log: &Log, messages: &[Staged], bytes: usize, expected: Option<Offset>) -> Commit {
+    match expected {
+        Some(expected) => commit_with(messages, bytes, |batch| log.commit_at_async(expected, batch)),
+        None => commit_with(messages, bytes, |batch| log.commit_async(batch)),
+    }
 }
 
 /// Like [`commit`], but `begin` gives the batch to the log.

@@ -98,7 +98,7 @@ mod tests {
             let body = Bytes::from(body.replace("LIST", r#"[{"payload":1},{"key":"k","payload":[]}]"#));
 
             assert_eq!(read(&body).is_some(), is_taken, "{body:?}");
-            assert_eq!(read(&body), read_each(&body).ok(), "{body:?}");
+            assert_eq!(read(&body), read_each(&body).ok().map(|read| read.messages), "{body:?}");
         }
     }
 
@@ -117,7 +117,7 @@ mod tests {
             let changed = (0..=u8::MAX)
                 .flat_map(|byte| [rest, &rest[1..]].map(|rest| [before, &[byte], rest].concat()));
             for body in changed.chain([before.to_vec(), [before, &rest[1..]].concat()]).map(Bytes::from) {
-                assert_eq!(read(&body), read_each(&body).ok(), "{body:?}");
+                assert_eq!(read(&body), read_each(&body).ok().map(|read| read.messages), "{body:?}");
             }
         }
     }
@@ -128,13 +128,13 @@ mod tests {
             let payload = format!(r#""{}\"""#, "a".repeat(length));
             let body = Bytes::from(format!(r#"{{"messages":[{{"payload":{payload}}}]}}"#));
 
-            assert_eq!(read(&body).unwrap()[0].payload, payload);
+            assert_eq!(read(&body).unwrap().messages[0].payload, payload);
         }
     }
 
     #[test]
     fn rare_json_is_still_accepted() {
-        assert_eq!(parse(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap()[0].payload, "1");
+        assert_eq!(parse(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap().messages[0].payload, "1");
         let deep = "[".repeat(1000) + &"]".repeat(1000);
         let long = "9".repeat(5000);
         for (name, payload) in
@@ -142,7 +142,7 @@ mod tests {
         {
             let body = Bytes::from(format!(r#"{{"messages":[{{"{name}":{payload}}}]}}"#));
 
-            assert_eq!(parse(&body).unwrap()[0].payload, payload);
+            assert_eq!(parse(&body).unwrap().messages[0].payload, payload);
         }
     }
 }

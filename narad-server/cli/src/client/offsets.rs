@@ -1,0 +1,34 @@
+//! The requests that change a partition at an offset: an append and a trim.
+
+use bytes::Bytes;
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{Client, Result};
+
+impl Client {
+    /// Produces a batch that has `expected_offset`, and checks that its messages begin there.
+    pub(crate) async fn append(&self, topic: &str, expected: u64, body: Bytes) -> Result<()> {
+        #[derive(Deserialize)]
+        struct Appended {
+            offset: u64,
+        }
+        let Appended { offset } = self.json(self.batch_request(topic, body)?).await?;
+        if offset == expected {
+            return Ok(());
+        }
+        Err(self.not_understood("POST produce/batch".into(), format!("offset {offset}, not {expected}")))
+    }
+
+    /// Deletes the messages of a partition below `before`. Returns its oldest offset.
+    pub(crate) async fn trim(&self, topic: &str, partition: u32, before: u64) -> Result<u64> {
+        #[derive(Deserialize)]
+        struct Trimmed {
+            oldest_offset: u64,
+        }
+        let body = json!({ "partition": partition, "before": before });
+        let request = self.request(Method::POST, &["topics", topic, "trim"])?.json(&body);
+        self.json(request).await.map(|Trimmed { oldest_offset }| oldest_offset)
+    }
+}
