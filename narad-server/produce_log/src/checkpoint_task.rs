@@ -17,7 +17,7 @@ use crate::{
     log::{
         checkpoint::CheckpointFile,
         commit_notes::CommitNotes,
-        retention::{DoneSegments, sweep_below},
+        retention::{AGE_CHECK, DoneSegments, sweep_below},
     },
 };
 
@@ -45,6 +45,8 @@ impl CheckpointTask {
     pub(crate) async fn run(self: Arc<Self>, mut written: Offset) {
         // When to sync the last write, or to retry a failed one.
         let mut sync_at = self.retention.is_short_of_room().then(Instant::now);
+        // When to sync without a write, so that segments are deleted by age.
+        let mut age_check_at = Instant::now() + AGE_CHECK;
         let mut failing = false;
         loop {
             let (changed, is_last) = (self.lanes.changed(), self.lanes.has_stopped());
@@ -66,6 +68,7 @@ impl CheckpointTask {
             if is_last {
                 return;
             }
+            let has_finished = self.produce_log.oldest_offset() < written;
             let rests_until = Instant::now() + REST;
             let moved = async {
                 changed.await;
@@ -75,6 +78,10 @@ impl CheckpointTask {
                 () = moved => {}
                 () = sleep_until(sync_at.unwrap_or(rests_until)), if sync_at.is_some() => {}
                 () = self.disk_full.notified(), if sync_at.is_none() => sync_at = Some(Instant::now() + self.interval),
+                () = sleep_until(age_check_at), if sync_at.is_none() && has_finished => {
+                    sync_at = Some(age_check_at);
+                    age_check_at = Instant::now() + AGE_CHECK;
+                }
             }
         }
     }

@@ -14,7 +14,11 @@ use super::{
 };
 use crate::{
     Staged,
-    log::{destination::Route, parked::Found, retention::DoneSegments},
+    log::{
+        destination::Route,
+        parked::Found,
+        retention::{AGE_CHECK, DoneSegments},
+    },
 };
 
 /// On a disk with little room, messages are parked so many times sooner.
@@ -49,10 +53,11 @@ impl Lanes {
     pub(super) async fn watch_for_stuck(self: Arc<Self>, retention: Arc<DoneSegments>) {
         let mut failing = false;
         // An earlier process may have left copies that are of no use.
-        let mut has_waste = true;
+        let mut has_waste = self.parked.has_waste();
+        let mut age_check_at = Instant::now() + AGE_CHECK;
         loop {
             let changed = self.changed();
-            if self.backlog() == 0 && self.parked.is_empty() {
+            if self.backlog() == 0 && self.parked.is_empty() && !has_waste {
                 changed.await;
             } else {
                 drop(changed);
@@ -71,6 +76,10 @@ impl Lanes {
                 }
             }
             let mut outcome = self.park(Lane::has_stalled).await;
+            if age_check_at <= Instant::now() {
+                age_check_at = Instant::now() + AGE_CHECK;
+                has_waste |= self.parked.has_waste();
+            }
             if has_waste || self.parked.has_releases() {
                 let freed = self.free_parked_space().await;
                 has_waste = freed.is_err();

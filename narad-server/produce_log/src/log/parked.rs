@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 
 use super::{
     destination::{self, Route},
-    retention::{DoneSegments, SMALL_SEGMENT, sweep_below},
+    retention::{DoneSegments, SMALL_SEGMENT, is_old, sweep_below},
 };
 use crate::ProduceLogOptions;
 
@@ -157,6 +157,11 @@ impl Parked {
         self.count() == 0 && !self.has_releases()
     }
 
+    /// Returns true if the log has records that are of no use: releases, and the copies of messages that no longer wait.
+    pub(crate) fn has_waste(&self) -> bool {
+        self.log.get().is_some_and(|log| log.high_watermark().since(log.oldest_offset()) > self.count())
+    }
+
     /// Returns true if a release is not written yet.
     pub(crate) fn has_releases(&self) -> bool {
         !self.index.lock().done.is_empty()
@@ -240,8 +245,8 @@ impl Parked {
         Ok(())
     }
 
-    /// Deletes the segments before the first copy in use. If most of what stays is still of no use, returns the parked
-    /// messages: new copies of them would free it.
+    /// Deletes the segments before the first copy in use. If most of what stays is still of no use, or some of it is and
+    /// has become old, returns the parked messages: new copies of them would free it.
     pub(crate) async fn sweep(&self) -> Vec<Offset> {
         let Some(log) = self.log.get() else { return Vec::new() };
         let (needed, used) = self
@@ -251,8 +256,14 @@ impl Parked {
             .values()
             .fold((log.high_watermark(), 0), |(first, sum), spot| (first.min(spot.at), sum + spot.bytes));
         let sweeping = log.clone();
-        self.runtime.run_blocking(&self.name, move || sweep_below(&sweeping, needed)).await;
-        if log.stats().bytes <= 2 * (used + self.segment_bytes) {
+        let sweep = move || {
+            sweep_below(&sweeping, needed);
+            sweeping.segments().first().copied()
+        };
+        let oldest = self.runtime.run_blocking(&self.name, sweep).await;
+        let is_overdue =
+            self.has_waste() && oldest.is_some_and(|one| is_old(&one, self.runtime.clock().unix_ms()));
+        if !is_overdue && log.stats().bytes <= 2 * (used + self.segment_bytes) {
             return Vec::new();
         }
         self.index.lock().copies.keys().copied().collect()

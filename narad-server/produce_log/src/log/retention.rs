@@ -2,6 +2,8 @@
 //!
 //! Where the disk has little room, segments end early. Otherwise finished messages could fill a small volume, and no
 //! message would ever come that ends their segment.
+//!
+//! Segments also end by age. Otherwise a quiet broker would keep a message for ever that its topic has erased.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -13,12 +15,17 @@ use narad_core::{
     format::Offset,
     log::Log,
     plugin::{RetentionDecision, RetentionPolicy, RetentionView, SegmentInfo},
+    units::duration::millis,
 };
 
 /// A segment takes at most the free space divided by this.
 const SHARE: u64 = 16;
 /// No segment ends early below this size. Each costs some fsyncs.
 pub(crate) const SMALL_SEGMENT: u64 = 1 << 20;
+/// A segment ends when its first record is this old.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+/// How often an idle log that has finished records looks at their age.
+pub(crate) const AGE_CHECK: Duration = Duration::from_secs(600);
 const NO_LIMIT: u64 = u64::MAX;
 
 /// Expires the segments that lie wholly at or below the frontier, the last record that is done.
@@ -72,6 +79,11 @@ impl DoneSegments {
     }
 }
 
+/// Returns true if a segment is too old to stay for longer than its records are needed.
+pub(crate) fn is_old(segment: &SegmentInfo, now_ms: i64) -> bool {
+    now_ms.saturating_sub(segment.first_write_ms) > millis(MAX_AGE)
+}
+
 /// Deletes the segments of `log` that have only records below `needed`. Blocks.
 pub(crate) fn sweep_below(log: &Log, needed: Offset) {
     if let Err(error) = log.sweep(needed.get().checked_sub(1).and_then(Offset::new)) {
@@ -85,14 +97,15 @@ impl RetentionPolicy for DoneSegments {
     }
 
     fn roll_age(&self) -> Option<Duration> {
-        self.wants_roll.swap(false, Ordering::Relaxed).then_some(Duration::ZERO)
+        Some(if self.wants_roll.swap(false, Ordering::Relaxed) { Duration::ZERO } else { MAX_AGE })
     }
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         let Some(frontier) = view.frontier else { return RetentionDecision::KEEP };
         let (done, limit) = (frontier.saturating_add(1), self.limit.load(Ordering::Relaxed));
-        let may_go =
-            |segment: &&SegmentInfo| segment.end <= done && (segment.sealed || segment.bytes >= limit);
+        let may_go = |segment: &&SegmentInfo| {
+            segment.end <= done && (segment.sealed || segment.bytes >= limit || is_old(segment, view.now_ms))
+        };
         RetentionDecision::expire(view.segments.iter().take_while(may_go).count(), "done")
     }
 }
