@@ -107,8 +107,8 @@ impl Shared {
     }
 
     async fn store_checkpoint(self: &Arc<Self>) -> Result<Stored, Error> {
-        let (shared, moment) = (Arc::clone(self), self.moment());
-        let (objects, mut moment) = self.compute(move || (shared.plan(&moment), moment)).await?;
+        let (shared, mut moment) = (Arc::clone(self), self.moment());
+        let (objects, mut moment) = self.compute(move || (shared.plan(&mut moment), moment)).await?;
         let uploads: Vec<_> =
             objects.into_iter().map(|parts| self.upload(files_of(&moment.tree, parts))).collect();
         let mut uploads = stream::iter(uploads).buffer_unordered(UPLOADS);
@@ -158,8 +158,9 @@ impl Shared {
     }
 
     /// Returns the parts to upload, by object.
-    fn plan(&self, Moment { tree, joining, lost, .. }: &Moment) -> Vec<Vec<Part>> {
-        let (to_empty, unreadable) = self.objects.lock().plan_moves(tree);
+    fn plan(&self, Moment { tree, joining, lost, .. }: &mut Moment) -> Vec<Vec<Part>> {
+        let (to_empty, unreadable) = self.objects.lock().plan_moves(tree, self.clock.unix_ms());
+        let lost = &*lost;
         let (with_lost, without_lost) = (&to_empty | lost, &to_empty - lost);
         let mut files: Vec<_> = tree.files().collect();
         files.sort_unstable_by_key(|(number, _)| *number);
@@ -286,6 +287,7 @@ impl Shared {
                 None => {}
             }
         }
+        state.tree.scrubbed_ms = tree.scrubbed_ms;
         state.trim_lost();
         state.log_end = state.log_end.max(confirmed);
         state.held.free(*log_size);

@@ -38,6 +38,9 @@ struct Manifest {
     /// The names of the base that are gone.
     #[prost(string, repeated, tag = "6")]
     removed: Vec<String>,
+    /// See [`Tree::scrubbed_ms`]. Older programs leave it out.
+    #[prost(int64, tag = "7")]
+    scrubbed_ms: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -103,6 +106,7 @@ pub(super) fn encode(tree: Tree, next_change: u64, at: Position, base: Option<Ba
             names: tree.names().filter(differs).map(|(path, name)| stored_name(path, name, &tree)).collect(),
             excluded: tree.excluded().collect(),
             base: base.map(|base| base.at.slot),
+            scrubbed_ms: tree.scrubbed_ms,
             removed: old_paths.filter(is_gone).map(str::to_owned).collect(),
         }
     };
@@ -161,6 +165,7 @@ pub(super) async fn read(log: &SharedLog, at: Position) -> Result<(Tree, u64, Ve
     manifest.removed.iter().for_each(|path| drop(names.remove(path)));
     let mut tree = Tree::default();
     tree.skip_files(manifest.next_file);
+    tree.scrubbed_ms = manifest.scrubbed_ms;
     for (path, file) in names {
         let file = file.map(|file| (file.number, restored(path.clone(), &file)));
         tree.restore(path, file);

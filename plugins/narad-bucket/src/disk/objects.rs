@@ -23,7 +23,7 @@ pub(super) struct Objects {
     /// The checkpoints that the next owner would read.
     pub(super) needed_checkpoints: Vec<Position>,
     /// True once the objects of older sessions are known.
-    is_swept: bool,
+    pub(super) is_swept: bool,
     /// The objects that can be deleted.
     garbage: BTreeSet<Path>,
     /// The files whose stored content a checkpoint could not read, with their path and the reason.
@@ -60,9 +60,15 @@ impl Objects {
     }
 
     /// Returns the objects whose pieces the next checkpoint moves, and the files whose pieces it leaves where they are.
-    pub(super) fn plan_moves(&mut self, tree: &Tree) -> (HashSet<Position>, HashSet<u64>) {
-        let (to_empty, has_more) = plan::objects_to_empty(tree, &self.data);
+    /// If those moves complete a scrub, notes `now_ms` in `tree`.
+    pub(super) fn plan_moves(&mut self, tree: &mut Tree, now_ms: i64) -> (HashSet<Position>, HashSet<u64>) {
+        // A scrub needs the size of each object.
+        let scrubs = self.is_swept && plan::is_scrub_due(tree, now_ms);
+        let (to_empty, has_more) = plan::objects_to_empty(tree, &self.data, scrubs);
         self.is_untidy = has_more;
+        if scrubs && !has_more {
+            tree.scrubbed_ms = now_ms;
+        }
         self.unreadable.retain(|file, _| tree.file(*file).is_some());
         (to_empty, self.unreadable.keys().copied().collect())
     }

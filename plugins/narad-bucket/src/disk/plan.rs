@@ -1,7 +1,8 @@
 //! Decides what a checkpoint uploads, and how it packs that into objects. Does no I/O.
 //!
 //! A checkpoint must store what is new. It also stores some bytes again, so that a start needs few requests and little
-//! space is wasted.
+//! space is wasted. Twice a day it **scrubs**: it empties each object that has any unused byte, so that the content of
+//! deleted files leaves the bucket.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,6 +30,8 @@ const SCATTERED_OBJECTS: usize = 64;
 /// The most bytes that one checkpoint moves out of old objects, and the most that it takes from directories that are
 /// being included. More would hold up the next checkpoint.
 pub(super) const EXTRA_BYTES: u64 = if cfg!(test) { 100 } else { 128 << 20 };
+/// The time from one scrub to the next, in milliseconds.
+const SCRUB_MS: u64 = 12 * 3_600_000;
 
 /// A part of a file that is to be stored as one piece.
 #[derive(Debug, Clone)]
@@ -43,13 +46,24 @@ impl Part {
     }
 }
 
+/// Returns true if it is time for a scrub, also if the clock was set back. Checkpoints store the time of the last one,
+/// so that restarts neither delay nor repeat it.
+pub(super) fn is_scrub_due(tree: &Tree, now_ms: i64) -> bool {
+    now_ms.abs_diff(tree.scrubbed_ms) >= SCRUB_MS
+}
+
 /// Returns the objects whose pieces are to move, and true if more are left for the next checkpoint. `sizes` has the
 /// objects whose size is known.
-pub(super) fn objects_to_empty(tree: &Tree, sizes: &HashMap<Position, u64>) -> (HashSet<Position>, bool) {
+pub(super) fn objects_to_empty(
+    tree: &Tree,
+    sizes: &HashMap<Position, u64>,
+    scrubs: bool,
+) -> (HashSet<Position>, bool) {
     let used = bytes_by_object(tree.files().flat_map(|(_, file)| file.extents.iter()));
-    let is_mostly_unused =
-        |(object, used): &(&Position, &u64)| sizes.get(object).is_some_and(|size| *used * 2 < *size);
-    let mut due: Vec<Position> = used.iter().filter(is_mostly_unused).map(|(object, _)| *object).collect();
+    let is_wasteful = |(object, used): &(&Position, &u64)| {
+        sizes.get(object).is_some_and(|size| *used * 2 < *size || (scrubs && *used < size))
+    };
+    let mut due: Vec<Position> = used.iter().filter(is_wasteful).map(|(object, _)| *object).collect();
     due.sort_unstable();
     let small =
         tree.files_of_a_start().flat_map(|file| file.extents.iter()).filter(|extent| extent.len() < SMALL);

@@ -115,6 +115,8 @@ pub(super) struct Tree {
     next_file: u64,
     /// The number of local copies that were made.
     copies: u64,
+    /// When a checkpoint last emptied all objects that had unused bytes, in Unix milliseconds. See `plan::is_scrub_due`.
+    pub(super) scrubbed_ms: i64,
 }
 
 /// Returns a path and every directory above it.

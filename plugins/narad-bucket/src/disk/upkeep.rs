@@ -5,7 +5,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::state::Shared;
+use super::{plan, state::Shared};
 use crate::{Error, store};
 
 /// Make a checkpoint after this time if anything has changed, so that the space of deleted files comes back.
@@ -92,9 +92,10 @@ impl Shared {
     }
 
     fn is_checkpoint_due(&self) -> bool {
-        let (is_long, log) = {
-            let held = &self.state.lock().held;
-            (held.is_long(), held.size())
+        let now_ms = self.clock.unix_ms();
+        let (is_long, log, is_scrub_due) = {
+            let state = self.state.lock();
+            (state.held.is_long(), state.held.size(), plan::is_scrub_due(&state.tree, now_ms))
         };
         let upkeep = self.upkeep.lock();
         let [failure, ..] = &upkeep.failures;
@@ -102,7 +103,12 @@ impl Shared {
         if is_long || upkeep.is_unfinished || self.log.loss().is_some() {
             return true;
         }
-        is_late && (log.entries > 0 || failure.is_some() || self.objects.lock().is_untidy)
+        let objects = self.objects.lock();
+        is_late
+            && (log.entries > 0
+                || failure.is_some()
+                || objects.is_untidy
+                || (is_scrub_due && objects.is_swept))
     }
 
     async fn keep_cleaning(&self) {
