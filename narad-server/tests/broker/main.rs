@@ -22,7 +22,10 @@ mod codec_plugins;
 mod counts;
 mod durations;
 mod embedded;
+mod expected_offset;
 mod failed_changes;
+#[cfg(feature = "bucket")]
+mod files_forget;
 mod first_password;
 mod first_release;
 mod front_ends;
@@ -47,6 +50,7 @@ mod retention_promises;
 mod simulated;
 mod stock_plugins;
 mod topic_plugins;
+mod trim;
 mod turns;
 mod unread_topics;
 mod wake_http;

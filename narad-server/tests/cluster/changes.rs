@@ -122,6 +122,7 @@ fn cl_30_each_change_needs_the_grants_that_the_leader_knows() {
             ann.update_table(&topic, TableChange::default(), TopicEdit::default()).await.map(drop),
             ann.remove_schema(&topic).await.map(drop),
             ann.accept_loss(&topic).await.map(drop),
+            ann.trim(&topic, PartitionId(0), 0.into()).await.map(drop),
             ann.attach(&topic, &other, 0).await.map(drop),
             ann.detach("t", "u").await,
             ann.delete_topic(&topic).await,

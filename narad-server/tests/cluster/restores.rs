@@ -42,7 +42,7 @@ async fn assert_is_filled(session: &Session, topic: &str) {
     }
 }
 
-async fn back_up(cluster: &SimCluster) {
+pub(crate) async fn back_up(cluster: &SimCluster) {
     let session = cluster.session("b");
     session.begin_backup(BACKUP).await.unwrap();
     let state = || session.backups().unwrap().remove(0).state;
@@ -74,7 +74,7 @@ async fn outcome(cluster: &SimCluster, id: &str) -> Result<(), String> {
     look().await.unwrap().map(|damaged| assert_eq!(damaged.unwrap_or_default(), [""; 0]))
 }
 
-async fn restore(cluster: &SimCluster, new_name: Option<&str>) -> Result<(), String> {
+pub(crate) async fn restore(cluster: &SimCluster, new_name: Option<&str>) -> Result<(), String> {
     outcome(cluster, &begin(cluster, new_name).await.unwrap()).await
 }
 

@@ -52,12 +52,13 @@ const HEADERS: [&str; 8] = [
     "host: localhost\r\ntraceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
     "host: localhost\r\nidempotency-key: once",
 ];
-const REQUESTS: [(&str, &str); 11] = [
+const REQUESTS: [(&str, &str); 12] = [
     ("t/produce?key=first", "1"),
     ("t/produce?key=first", "1"),
     ("t/produce", "more than nine bytes"),
     ("t/produce?key=a%20b&partition=0", "2"),
     ("t/produce?deliver_after=1h", "3"),
+    ("t/produce?partition=0&expected_offset=5", "only at 5"),
     ("t/produce?kye=a", "4"),
     ("t/produce?partition=1", "5"),
     ("t/produce?key=%", "6"),

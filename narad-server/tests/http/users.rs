@@ -234,6 +234,7 @@ async fn each_route_of_a_topic_takes_its_own_grant_or_its_owner() {
         ("see", Method::GET, "/v1/topics/own", Value::Null, 200),
         ("own", Method::PATCH, "/v1/topics/own", json!({"retention_ms": 0}), 200),
         ("own", Method::POST, "/v1/topics/own/accept-loss", Value::Null, 200),
+        ("own", Method::POST, "/v1/topics/own/trim", json!({"partition": 0, "before": 0}), 200),
     ];
     let mut who = vec!["admin".to_owned(), "owner".to_owned(), "none".to_owned()];
     for action in ["produce", "consume", "create"] {

@@ -1,6 +1,7 @@
 //! Tests of the produce log, its lanes, and direct and bulk commits.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod age;
 mod append;
 mod bulk;
 mod bundles;

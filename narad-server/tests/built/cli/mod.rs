@@ -7,6 +7,7 @@ mod config;
 mod groups;
 mod input;
 mod log;
+mod offsets;
 mod plugin;
 mod proxy;
 mod publish;

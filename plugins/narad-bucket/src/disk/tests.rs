@@ -10,6 +10,7 @@ mod local_copies;
 mod losses;
 mod reading_ahead;
 mod rebuilds;
+mod scrubs;
 mod troubles;
 
 use std::{

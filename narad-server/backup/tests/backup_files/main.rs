@@ -1,6 +1,8 @@
 //! Tests that the files of a backup are complete and durable once its manifest exists, whatever failed before.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
+mod beside_a_pass;
+
 use std::{
     io,
     path::{Path, PathBuf},

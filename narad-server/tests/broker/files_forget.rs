@@ -1,0 +1,98 @@
+//! A day after a segment was removed, no file and no object has its messages, even if nothing else happens.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use narad_bucket::{
+    BucketDisk, Local, Options,
+    testkit::{Faults, SimBucket},
+};
+use narad_core::{
+    disk::Disk,
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{ManualClock, SimDisk, seed},
+};
+use narad_server::broker::{Broker, PartitionId, default_plugins};
+use object_store::ObjectStoreExt;
+use serde_json::json;
+use tokio::time::{advance, pause, resume};
+
+use crate::{
+    http_support::config,
+    simulated::{HOUR, Simulated, message, until},
+};
+
+const SECRET: &str = "the address of a customer";
+
+fn has_secret(bytes: &[u8]) -> bool {
+    String::from_utf8_lossy(bytes).contains(SECRET)
+}
+
+/// Returns the files and objects that have the secret.
+async fn places(disk: &SimDisk, bucket: &SimBucket) -> Vec<String> {
+    let files =
+        disk.paths().into_iter().filter(|path| disk.contents(path).is_some_and(|bytes| has_secret(&bytes)));
+    let mut places: Vec<String> = files.map(|path| path.display().to_string()).collect();
+    for (name, _) in bucket.sizes() {
+        if let Ok(object) = bucket.get(&name).await
+            && has_secret(&object.bytes().await.unwrap())
+        {
+            places.push(name.to_string());
+        }
+    }
+    places
+}
+
+/// Moves the broker's clock and the timers of tokio.
+async fn pass(clock: &ManualClock, time: Duration) {
+    clock.advance(time);
+    pause();
+    advance(time).await;
+    resume();
+}
+
+async fn start(disk: &SimDisk, bucket: Option<&SimBucket>, clock: &ManualClock) -> Simulated {
+    let mut own: Arc<dyn Disk> = Arc::new(disk.process());
+    if let Some(bucket) = bucket {
+        let local = Local { disk: own, dir: "/data".into() };
+        let mut options = Options::default();
+        options.write_interval = Duration::ZERO;
+        own = Arc::new(
+            BucketDisk::open(local, Arc::new(bucket.clone()), &"narad".into(), options).await.unwrap(),
+        );
+    }
+    let mut options = RuntimeOptions::default();
+    (options.disk, options.clock) = (own, Arc::new(clock.clone()));
+    let mut config = config(Path::new("/data"));
+    config.storage.prepare_segments = false;
+    let broker = Broker::open(Runtime::new(options), default_plugins().unwrap(), &config).await.unwrap();
+    Simulated { disk: disk.clone(), clock: clock.clone(), session: crate::session(&broker), broker }
+}
+
+#[tokio::test]
+async fn cp_49_an_idle_broker_forgets_a_message_whose_segment_was_removed() {
+    for (has_bucket, durability) in [(false, "local"), (true, "local"), (true, "shared")] {
+        let clock = ManualClock::new();
+        let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
+        let bucket = SimBucket::new(seed(), Faults::default());
+        let narad = start(&disk, has_bucket.then_some(&bucket), &clock).await;
+        let topic = narad.create("t", json!({"codec": "none", "durability": durability})).await;
+        let batch = vec![message(SECRET), message("other")];
+        narad.session.producer("t").unwrap().produce_batch(batch).await.unwrap();
+
+        narad.session.trim(&topic, PartitionId(0), 2.into()).await.unwrap();
+
+        let found = places(&disk, &bucket).await;
+        assert!(found.iter().any(|place| place.starts_with("/data/ingress")), "{found:?}");
+        assert_eq!(
+            found.iter().any(|place| place.starts_with("narad/")),
+            durability == "shared",
+            "{found:?}"
+        );
+        pass(&clock, 2 * HOUR).await;
+        until(async || !places(&disk, &bucket).await.iter().any(|place| place.starts_with("/data"))).await;
+        // A checkpoint of the bucket is due after 45 s.
+        pass(&clock, HOUR).await;
+        until(async || places(&disk, &bucket).await.is_empty()).await;
+        narad.stop().await;
+    }
+}
