@@ -16,7 +16,10 @@ use narad_broker::{
 };
 use narad_bucket::{BackupFolder, BucketDisk, Local, Options, check_new_bucket, last_owner, shards};
 use narad_cli::CliError;
-use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk, Replica, parent_of};
+use narad_core::{
+    disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk, Replica, parent_of},
+    internal::SegmentName,
+};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 use tokio::runtime::Handle;
 
