@@ -1,6 +1,10 @@
 //! A day after a segment was removed, no file and no object has its messages, even if nothing else happens.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use narad_bucket::{
     BucketDisk, Local, Options,
@@ -14,11 +18,11 @@ use narad_core::{
 use narad_server::broker::{Broker, PartitionId, default_plugins};
 use object_store::ObjectStoreExt;
 use serde_json::json;
-use tokio::time::{advance, pause, resume};
+use tokio::time::{advance, pause, resume, sleep};
 
 use crate::{
     http_support::config,
-    simulated::{HOUR, Simulated, message, until},
+    simulated::{HOUR, PATIENCE, Simulated, message},
 };
 
 const SECRET: &str = "the address of a customer";
@@ -42,12 +46,12 @@ async fn places(disk: &SimDisk, bucket: &SimBucket) -> Vec<String> {
     places
 }
 
-/// Moves the broker's clock and the timers of tokio.
-async fn pass(clock: &ManualClock, time: Duration) {
-    clock.advance(time);
+/// Lets the timers of tokio fire that are due within the hour, and gives their work a moment.
+async fn fire_timers() {
     pause();
-    advance(time).await;
+    advance(HOUR).await;
     resume();
+    sleep(Duration::from_millis(10)).await;
 }
 
 async fn start(disk: &SimDisk, bucket: Option<&SimBucket>, clock: &ManualClock) -> Simulated {
@@ -88,11 +92,12 @@ async fn cp_49_an_idle_broker_forgets_a_message_whose_segment_was_removed() {
             durability == "shared",
             "{found:?}"
         );
-        pass(&clock, 2 * HOUR).await;
-        until(async || !places(&disk, &bucket).await.iter().any(|place| place.starts_with("/data"))).await;
-        // A checkpoint of the bucket is due after 45 s.
-        pass(&clock, HOUR).await;
-        until(async || places(&disk, &bucket).await.is_empty()).await;
+        clock.advance(2 * HOUR);
+        let began = Instant::now();
+        while let [place, ..] = &*places(&disk, &bucket).await {
+            assert!(began.elapsed() < PATIENCE, "{place} still has it");
+            fire_timers().await;
+        }
         narad.stop().await;
     }
 }
