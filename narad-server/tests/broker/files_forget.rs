@@ -46,12 +46,16 @@ async fn places(disk: &SimDisk, bucket: &SimBucket) -> Vec<String> {
     places
 }
 
-/// Lets the timers of tokio fire that are due within the hour, and gives their work a moment.
-async fn fire_timers() {
-    pause();
-    advance(HOUR).await;
-    resume();
-    sleep(Duration::from_millis(10)).await;
+/// Lets the timers of tokio fire early, until `holds` returns true. The broker's clock does not move.
+async fn with_timers(what: &str, holds: impl AsyncFn() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < PATIENCE, "never: {what}");
+        pause();
+        advance(HOUR).await;
+        resume();
+        sleep(Duration::from_millis(10)).await;
+    }
 }
 
 async fn start(disk: &SimDisk, bucket: Option<&SimBucket>, clock: &ManualClock) -> Simulated {
@@ -59,7 +63,7 @@ async fn start(disk: &SimDisk, bucket: Option<&SimBucket>, clock: &ManualClock) 
     if let Some(bucket) = bucket {
         let local = Local { disk: own, dir: "/data".into() };
         let mut options = Options::default();
-        options.write_interval = Duration::ZERO;
+        options.clock = Arc::new(clock.clone());
         own = Arc::new(
             BucketDisk::open(local, Arc::new(bucket.clone()), &"narad".into(), options).await.unwrap(),
         );
@@ -85,19 +89,18 @@ async fn cp_49_an_idle_broker_forgets_a_message_whose_segment_was_removed() {
 
         narad.session.trim(&topic, PartitionId(0), 2.into()).await.unwrap();
 
-        let found = places(&disk, &bucket).await;
-        assert!(found.iter().any(|place| place.starts_with("/data/ingress")), "{found:?}");
-        assert_eq!(
-            found.iter().any(|place| place.starts_with("narad/")),
-            durability == "shared",
-            "{found:?}"
-        );
-        clock.advance(2 * HOUR);
-        let began = Instant::now();
-        while let [place, ..] = &*places(&disk, &bucket).await {
-            assert!(began.elapsed() < PATIENCE, "{place} still has it");
-            fire_timers().await;
+        let has_place =
+            async |start| places(&disk, &bucket).await.iter().any(|place| place.starts_with(start));
+        assert!(has_place("/data/ingress").await);
+        assert_eq!(has_place("narad/").await, durability == "shared");
+        // A checkpoint packs the segment of the produce log with other files.
+        if durability == "shared" {
+            with_timers("a checkpoint", async || has_place("narad/data/").await).await;
         }
+        clock.advance(2 * HOUR);
+        with_timers("the files forget", async || !has_place("/data").await).await;
+        clock.advance(12 * HOUR);
+        with_timers("the objects forget", async || !has_place("").await).await;
         narad.stop().await;
     }
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use narad_core::clock::{Clock, SystemClock};
 use object_store::{ObjectStore, path::Path};
 use tokio::{
     sync::Mutex,
@@ -58,6 +59,9 @@ pub struct Options {
     /// For a [`BucketDisk`](crate::BucketDisk): false if another service tells who is alive. An idle disk then writes
     /// nothing, and [`wait_for_turn`](crate::wait_for_turn) takes its owner for dead.
     pub sends_heartbeats: bool,
+    /// For a [`BucketDisk`](crate::BucketDisk): gives files their times, and says when to empty old objects. Not promised.
+    #[doc(hidden)]
+    pub clock: Arc<dyn Clock>,
     /// The bytes that all disks with these options keep in memory until their next checkpoints.
     pub(crate) held_bytes: Arc<AtomicU64>,
 }
@@ -73,6 +77,7 @@ impl Default for Options {
             delays_only_commits: false,
             keep_local_bytes: 10 << 30,
             sends_heartbeats: true,
+            clock: Arc::new(SystemClock::new()),
             held_bytes: Arc::default(),
         }
     }

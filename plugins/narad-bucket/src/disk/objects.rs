@@ -62,8 +62,9 @@ impl Objects {
     /// Returns the objects whose pieces the next checkpoint moves, and the files whose pieces it leaves where they are.
     /// If those moves complete a scrub, notes `now_ms` in `tree`.
     pub(super) fn plan_moves(&mut self, tree: &mut Tree, now_ms: i64) -> (HashSet<Position>, HashSet<u64>) {
-        // A scrub needs the size of each object.
-        let scrubs = self.is_swept && plan::is_scrub_due(tree, now_ms);
+        // A scrub needs the size of each object in use. A new directory has none.
+        let is_new = || tree.files().all(|(_, file)| file.extents.pieces().next().is_none());
+        let scrubs = plan::is_scrub_due(tree, now_ms) && (self.is_swept || is_new());
         let (to_empty, has_more) = plan::objects_to_empty(tree, &self.data, scrubs);
         self.is_untidy = has_more;
         if scrubs && !has_more {

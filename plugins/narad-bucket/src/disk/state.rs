@@ -9,11 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{
-    clock::{Clock, SystemClock},
-    disk::Disk,
-    plugin::Regroup,
-};
+use narad_core::{clock::Clock, disk::Disk, plugin::Regroup};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use tokio::{
     sync::{Notify, Semaphore, watch},
@@ -204,7 +200,7 @@ impl Shared {
             local: disk,
             dir,
             heartbeat,
-            clock: Arc::new(SystemClock::new()),
+            clock: Arc::clone(&options.clock),
             opened_at: Instant::now(),
             options,
             runtime: tokio::runtime::Handle::current(),

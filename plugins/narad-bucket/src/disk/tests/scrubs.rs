@@ -11,9 +11,9 @@ const SECRET: &str = "secret";
 const UPKEEP: Duration = Duration::from_secs(300);
 
 async fn open(bucket: &SimBucket, clock: &ManualClock) -> BucketDisk {
-    let mut shared = own_directory(&SimDisk::new(0), bucket).await.unwrap();
-    Arc::get_mut(&mut shared).unwrap().clock = Arc::new(clock.clone());
-    BucketDisk::start(shared)
+    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
+    let options = Options { clock: Arc::new(clock.clone()), ..Options::default() };
+    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await.unwrap()
 }
 
 async fn objects_with_secret(bucket: &SimBucket) -> usize {
