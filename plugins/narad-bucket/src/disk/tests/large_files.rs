@@ -51,7 +51,10 @@ impl Owner {
         let shared = own_directory(&SimDisk::new(1), &self.bucket).await.unwrap();
         assert!(directory_of(&shared).await.unwrap()["file"].as_ref() == Some(&self.content));
         self.disk = BucketDisk { shared, tasks: Vec::new() };
-        self.bucket.requests() - before
+        let requests = self.bucket.requests() - before;
+        // Only an audit finds the objects of earlier owners, so that checkpoints can delete them.
+        self.disk.shared.audit().await.unwrap();
+        requests
     }
 }
 
