@@ -12,7 +12,7 @@ use crate::{
 };
 pub use crate::{
     routing::{NewRestore, RestoreReport},
-    session::{ack_dead_letter, begin_restore, restore_report},
+    session::{ack_dead_letter, begin_restore, create_topic, read_run, restore_report},
     shard::{is_needed_for, separate_from_backup},
 };
 

@@ -56,7 +56,7 @@ pub use narad_security::quotas::{Exceeded, Identity, Scope};
 pub use narad_core::{
     format::{Headers, Offset, Record},
     identity::PartitionId,
-    log::OffsetAt,
+    log::{Compacted, OffsetAt},
     metrics::series,
     store::TopicDirectory,
     units::secret::Secret,

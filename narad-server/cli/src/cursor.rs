@@ -21,6 +21,8 @@ pub(super) struct Cursor<'a> {
     fetched: VecDeque<Message>,
     /// The offset after those that the last answer covers.
     fetched_to: u64,
+    /// True if compaction has removed the offsets that the last answer leaves out. They are no loss.
+    is_compacted: bool,
     has_skipped: bool,
     /// False for an older broker, which refuses to return several messages.
     has_runs: bool,
@@ -35,6 +37,7 @@ impl<'a> Cursor<'a> {
             left: offsets,
             fetched: VecDeque::new(),
             fetched_to: 0,
+            is_compacted: false,
             has_skipped: false,
             has_runs: true,
         }
@@ -45,7 +48,9 @@ impl<'a> Cursor<'a> {
     pub(super) async fn next(&mut self, most: u64, out: &Output) -> Result<Option<Message>, ClientError> {
         while !self.left.is_empty() {
             let resume = self.fetched.front().map_or(self.fetched_to, |message| message.offset);
-            if resume > self.left.start {
+            if resume > self.left.start && self.is_compacted {
+                self.left.start = resume;
+            } else if resume > self.left.start {
                 self.skip_to(resume.min(self.left.end), out).await?;
             } else if let Some(message) = self.fetched.pop_front() {
                 self.left.start += 1;
@@ -64,7 +69,8 @@ impl<'a> Cursor<'a> {
     async fn fetch(&mut self, most: u64) -> Result<(), ClientError> {
         let run = if self.has_runs { self.read_run(most).await } else { self.read_one().await };
         match run {
-            Ok(Run { messages, next_offset }) => {
+            Ok(Run { messages, next_offset, is_compacted }) => {
+                self.is_compacted = is_compacted;
                 if messages.is_empty() {
                     self.left.end = self.left.end.min(next_offset);
                 }
@@ -90,13 +96,15 @@ impl<'a> Cursor<'a> {
         for offset in self.left.clone() {
             match self.replay(offset).await? {
                 Replayed::Record(message) => {
-                    return Ok(Run { messages: vec![message], next_offset: offset + 1 });
+                    return Ok(Run { messages: vec![message], next_offset: offset + 1, is_compacted: false });
                 }
-                Replayed::End => return Ok(Run { messages: Vec::new(), next_offset: offset }),
+                Replayed::End => {
+                    return Ok(Run { messages: Vec::new(), next_offset: offset, is_compacted: false });
+                }
                 Replayed::Gone(_) => {}
             }
         }
-        Ok(Run { messages: Vec::new(), next_offset: self.left.end })
+        Ok(Run { messages: Vec::new(), next_offset: self.left.end, is_compacted: false })
     }
 
     async fn replay(&self, offset: u64) -> Result<Replayed, ClientError> {

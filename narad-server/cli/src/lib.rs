@@ -9,6 +9,7 @@ mod bench;
 mod client;
 mod cluster;
 mod command;
+mod compaction;
 mod contexts;
 mod ctx;
 mod cursor;

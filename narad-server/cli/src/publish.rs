@@ -30,7 +30,7 @@ use crate::{
 /// What to publish. A message has at most [`lines::MAX_MESSAGE`] bytes.
 #[derive(Debug, Args)]
 #[command(
-    group = ArgGroup::new("source").args(["message", "file", "lines"]),
+    group = ArgGroup::new("source").args(["message", "file", "lines", "tombstone"]),
     after_help = "Without MESSAGE, --file or --lines the message is all of standard input, byte for byte. A message has \
         at most 1 MiB (1048576 bytes).\n\
         \n\
@@ -62,6 +62,9 @@ pub struct PubArgs {
     /// Publish each line of this file as a message; - is standard input. Add --key or --partition to keep all in order
     #[arg(long, value_name = "FILE")]
     lines: Option<PathBuf>,
+    /// Publish a tombstone: a message without a payload, which deletes its key in a compacted topic
+    #[arg(long, requires = "key")]
+    tombstone: bool,
     /// The key of the message, or of every line; it picks the partition
     #[arg(short, long, value_name = "K")]
     key: Option<String>,
@@ -105,6 +108,7 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
     let target = Target {
         topic: args.topic,
         key: args.key,
+        is_tombstone: args.tombstone,
         partition: args.partition,
         headers: args.headers,
         deliver_after: args.deliver_after,
@@ -121,6 +125,7 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
     let message = match (args.message, args.file) {
         (Some(message), _) => message.into_vec(),
         (None, Some(path)) => read_whole(&path)?,
+        (None, None) if args.tombstone => Vec::new(),
         (None, None) if stdin_is_terminal() => {
             return Err(CliError::Usage(format!(
                 "nothing to publish: give `narad pub {} MESSAGE`, --file FILE or --lines FILE, or pipe it in",

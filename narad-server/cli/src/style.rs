@@ -5,7 +5,7 @@ use std::io;
 use narad_core::units::text::escaped;
 
 use crate::{
-    client::Message,
+    client::{Message, PayloadType},
     error::CliError,
     output::{Output, printable},
 };
@@ -39,6 +39,9 @@ impl Style {
         match self {
             Self::Raw => out.raw_line(&message.payload),
             Self::Object => out.object(message),
+            Self::Shown if message.payload_type == PayloadType::Null => {
+                out.line(shown(message.partition, message.offset, &message.key, b"(tombstone)"))
+            }
             Self::Shown => out.line(shown(message.partition, message.offset, &message.key, &message.payload)),
         }
     }

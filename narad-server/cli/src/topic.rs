@@ -7,6 +7,7 @@ use serde_json::{Value, json, value::RawValue};
 
 use crate::{
     client::Client,
+    compaction::{self, CompactionCommand},
     error::{CliError, Outcome},
     groups::{self, GroupCommand},
     links::{self, LinkCommand},
@@ -51,6 +52,8 @@ pub enum TopicCommand {
     Link(LinkCommand),
     #[command(flatten)]
     Group(GroupCommand),
+    #[command(flatten)]
+    Compaction(CompactionCommand),
 }
 
 /// The topic to create. Missing settings get the broker's defaults.
@@ -62,6 +65,9 @@ pub struct AddArgs {
     #[command(flatten)]
     #[serde(flatten)]
     settings: NewSettings,
+    #[command(flatten)]
+    #[serde(flatten)]
+    policy: Policy,
     #[command(flatten)]
     #[serde(skip)]
     schema: SchemaFile,
@@ -102,7 +108,7 @@ pub struct InfoArgs {
 #[derive(Debug, Args, Serialize)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args([
     "partitions", "retention", "codec", "max_in_flight_per_partition", "max_acked_ahead_per_partition", "durability", "dead_letter", "max_deliveries",
-    "max_bytes_per_second", "max_messages_per_second", "max_bytes", "file",
+    "max_bytes_per_second", "max_messages_per_second", "max_bytes", "compaction", "file",
 ]))]
 pub struct EditArgs {
     /// The topic
@@ -111,6 +117,9 @@ pub struct EditArgs {
     #[command(flatten)]
     #[serde(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    #[serde(flatten)]
+    policy: Policy,
     #[command(flatten)]
     #[serde(skip)]
     schema: SchemaFile,
@@ -181,6 +190,16 @@ struct Settings {
     quotas: Quotas,
 }
 
+/// The compaction policy. An adopted directory gets none, so that no message is removed by surprise.
+#[derive(Debug, Args, Serialize)]
+struct Policy {
+    /// Remove messages that later ones replace: `latest` keeps the last of each key, `tombstones` all until a tombstone
+    /// deletes their key, `none` all. Or a JSON object with the policy's name and keys
+    #[arg(long, value_name = "POLICY", value_parser = plugin)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compaction: Option<Value>,
+}
+
 /// How long messages are kept.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 enum Retention {
@@ -242,6 +261,7 @@ pub(super) async fn run(
         TopicCommand::Schema(args) => schema::show(&args, client, out).await?,
         TopicCommand::Link(command) => links::run(command, client, out).await?,
         TopicCommand::Group(command) => groups::run(command, client, out).await?,
+        TopicCommand::Compaction(command) => compaction::run(command, client, out).await?,
     }
     Ok(Outcome::Complete)
 }

@@ -81,6 +81,7 @@ pub(super) fn show(topic: &Topic, done: &str, out: &mut Output) -> Result<(), Cl
     let has_schema = field(topic, "schema_version").filter(|version| version != "0");
     let own = [
         ("codec", field(topic, "codec")),
+        ("compaction", field(topic, "compaction")),
         ("schema version", has_schema),
         ("dead letters", dead_letters(topic)),
     ];
@@ -117,6 +118,7 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
         ("id", Some(topic.id.clone())),
         ("partitions", Some(topic.partitions.to_string())),
         ("retention", Some(retention_of(topic))),
+        ("compaction", field(topic, "compaction")),
         ("visibility timeout", Some(shown(topic.visibility_timeout_ms))),
         ("max in flight", field(topic, "max_in_flight_per_partition")),
         ("max acked ahead", field(topic, "max_acked_ahead_per_partition")),

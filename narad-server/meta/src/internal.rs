@@ -2,6 +2,7 @@
 
 use crate::{PasswordHash, Topic, User, UserName};
 pub use crate::{
+    compaction::COMPACTION,
     copy::{
         change::Recorded,
         image::{Position, image_after},

@@ -8,6 +8,7 @@
 //! no leases and serves no HTTP.
 
 mod backend;
+mod compaction;
 mod compat;
 mod coordinators;
 pub mod copy;

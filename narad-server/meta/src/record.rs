@@ -10,9 +10,11 @@ use serde_json::Value;
 
 use crate::{ChildLink, LocalPlace, MetaError, Move, ParentLink, Table, Topic, TopicSettings, reads};
 
-/// The newest layout that this program reads: a topic with local shards. Programs that do not know them would look for
-/// them in the bucket.
-const LAYOUT: u32 = 6;
+/// The newest layout that this program reads: a topic that has or had a compaction policy. Programs that do not know
+/// compaction would overlook its rewritten segments.
+const LAYOUT: u32 = 7;
+/// The layout of a topic with local shards. Programs that do not know them would look for them in the bucket.
+const WITHOUT_COMPACTION: u32 = 6;
 /// The layout of a topic with partitions that move or have moved. Programs that do not know moves would look for them in
 /// their old shards.
 const WITHOUT_NODES: u32 = 5;
@@ -141,8 +143,10 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
 }
 
 fn layout_of(topic: &Topic) -> u32 {
-    if !topic.nodes.is_empty() {
+    if topic.table.contains_key(crate::compaction::COMPACTION) {
         LAYOUT
+    } else if !topic.nodes.is_empty() {
+        WITHOUT_COMPACTION
     } else if !topic.moved.is_empty() || !topic.moves.is_empty() {
         WITHOUT_NODES
     } else if !topic.places.is_empty() {

@@ -79,6 +79,14 @@ impl CheckpointTask {
         }
     }
 
+    /// Makes sure that no start repeats a message below `end` that is in its partition. Waits until the others are
+    /// parked.
+    pub(crate) async fn pass(self: &Arc<Self>, end: Offset) -> Result<(), Error> {
+        let checkpoint = self.lanes.checkpoint_from(end).await;
+        self.lanes.write_releases().await?;
+        self.write(checkpoint, true).await
+    }
+
     /// Makes the checkpoint of a closed produce log durable.
     pub(crate) async fn sync_closed(self: &Arc<Self>, checkpoint: Offset) -> Result<(), Error> {
         let task = Arc::clone(self);
@@ -93,6 +101,11 @@ impl CheckpointTask {
     /// Writes the checkpoint. If `sync` is true, or the disk needs the room, also makes it durable and deletes the
     /// segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
+        if self.lanes.parked.has_releases() {
+            // Otherwise a start could repeat a parked message, and not the later ones. On a full disk this fails, and
+            // only the checkpoint makes room.
+            _ = self.lanes.write_releases().await;
+        }
         let task = Arc::clone(self);
         let work = move || {
             let mut file = task.file.lock();
@@ -103,6 +116,7 @@ impl CheckpointTask {
             if task.retention.make_room(&task.produce_log, checkpoint) || sync {
                 task.retention.measure(&**task.runtime.disk(), &task.produce_log);
                 file.sync()?;
+                task.lanes.note_durable(checkpoint);
                 sweep_below(&task.produce_log, checkpoint);
             }
             Ok(())

@@ -126,7 +126,7 @@ impl ProduceLog {
             options,
             health: Arc::default(),
             bundles: Bundles::new(Arc::clone(&lanes)),
-            direct: Direct::new(Arc::clone(&lanes)),
+            direct: Direct::new(Arc::clone(&lanes), Arc::clone(&checkpoints)),
             lanes,
             closed: AtomicBool::new(false),
             checkpoint_task: Mutex::new(Some(tokio::spawn(Arc::clone(&checkpoints).run(checkpoint)))),
@@ -294,6 +294,17 @@ impl ProduceLog {
 /// Like [`ProduceLog::clear_of_working`], for all topics.
 pub async fn clear_of_all_working(log: &ProduceLog) {
     log.inner.lanes.clear_of(None, true).await;
+}
+
+/// Waits until the acknowledged messages of a topic are in their partitions, and no start can repeat them. Other topics
+/// delay this only until their messages are parked.
+///
+/// # Errors
+/// The checkpoint could not be written or synced.
+pub async fn finish_topic(log: &ProduceLog, topic: Incarnation) -> Result<(), Error> {
+    let end = log.inner.produce_log.high_watermark();
+    log.clear_of(topic).await;
+    log.inner.checkpoints.pass(end).await
 }
 
 /// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.

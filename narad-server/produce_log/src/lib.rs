@@ -47,7 +47,7 @@ pub use thread_lender::ThreadLender;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
-        handle::{clear_of_all_working, count_waiting},
+        handle::{clear_of_all_working, count_waiting, finish_topic},
         lanes::Waiting,
     };
 }

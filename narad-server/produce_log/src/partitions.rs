@@ -64,6 +64,13 @@ pub trait Partitions: Send + Sync + 'static {
         true
     }
 
+    /// Returns true if later messages of the topic replace earlier ones. No power loss then repeats a pinned message
+    /// behind a later one without repeating that too. Never waits.
+    fn is_compacted(&self, topic: &str, id: Incarnation) -> bool {
+        _ = (topic, id);
+        false
+    }
+
     /// Returns false while a program may open the produce log next that knows no parked messages. Never waits.
     /// Not promised.
     #[doc(hidden)]

@@ -65,11 +65,15 @@ impl BrokerError {
             | Self::Table(_)
             | Self::Link(_)
             | Self::DelayedChild { .. }
+            | Self::NotCompacted(_)
+            | Self::RedriveToCompacted(_)
             | Self::BackupRuns(_)
             | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,
-            Self::LeaseGone | Self::Expired { .. } | Self::Unreadable { .. } => ErrorKind::Gone,
+            Self::LeaseGone | Self::Expired { .. } | Self::Removed { .. } | Self::Unreadable { .. } => {
+                ErrorKind::Gone
+            }
             Self::MessageTooLarge { .. } => ErrorKind::TooLarge,
             Self::Throttled { .. } | Self::TooManyInFlight { .. } | Self::Quota(_) => ErrorKind::TooMany,
             Self::Message { source, .. } => source.kind(),

@@ -219,6 +219,25 @@ pub enum BrokerError {
         /// The oldest offset that is kept.
         oldest: Offset,
     },
+    /// Compaction has removed the record, because a later one has replaced it.
+    #[error("offset {offset} was removed by compaction; go on at {next}")]
+    Removed {
+        /// The requested offset.
+        offset: Offset,
+        /// The next offset that may have a record.
+        next: Offset,
+    },
+
+    /// The call needs a compaction policy, and the topic has none.
+    #[error(
+        "topic {0} has no compaction policy: set one with `narad topic edit {0} --compaction tombstones`"
+    )]
+    NotCompacted(Arc<str>),
+
+    /// The topic is compacted, so it takes no dead letters back.
+    #[error("topic {0} is compacted, and a redrive would bring old values back: move them to another topic")]
+    RedriveToCompacted(Arc<str>),
+
     /// The record exists but cannot be read.
     #[error("offset {offset} cannot be read: {}", without_path(source))]
     Unreadable {

@@ -17,6 +17,7 @@ mod replay;
 mod settle;
 mod staging;
 mod state;
+mod tombstones;
 
 pub use self::{
     consume::{LONGEST_LEASE, SHORTEST_LEASE},

@@ -65,7 +65,8 @@ impl Messages {
     /// their partition.
     ///
     /// # Errors
-    /// `NoTopic` for either topic; the errors of a produce to the target, if no message was moved. Messages that the
+    /// `NoTopic` for either topic; the errors of a produce to the target, and `RedriveToCompacted`, if no message was
+    /// moved. Messages that the
     /// schema of their origin refuses stay without an error.
     pub(crate) fn redrive<'a>(
         &'a self,
@@ -87,6 +88,7 @@ impl Messages {
             };
             // A message that goes back to a child with a delay is not a new one, and has waited already.
             to.iter().try_for_each(|to| check_takes_produce(to, 1))?;
+            to.iter().try_for_each(|to| check_not_compacted(to))?;
             // Each redrive stores the messages again. Only an admin who moves them back to their origin bypasses the
             // quotas.
             let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
@@ -116,6 +118,9 @@ impl Messages {
             // Report a failure only if nothing was moved. The caller repeats the call anyway.
             match redrive {
                 Redrive { moved: 0, to: Some(_), refusal: Some(refusal), .. } => outcome.and(Err(refusal)),
+                Redrive { moved: 0, refusal: Some(refusal @ BrokerError::RedriveToCompacted(_)), .. } => {
+                    outcome.and(Err(refusal))
+                }
                 Redrive { moved: 0, .. } => outcome.map(|()| 0),
                 Redrive { moved, .. } => Ok(moved),
             }
@@ -192,6 +197,10 @@ impl Messages {
             Some(topic) => (Target { topic: Arc::clone(topic), group: None }, Headers::default()),
             None => (self.origin(redrive, &record.headers).await?, first_death(&record.headers)),
         };
+        if let Err(refusal) = check_not_compacted(&topic) {
+            redrive.refusal = Some(refusal);
+            return None;
+        }
         let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
         // This fails if the topic is not served now.
         let mut staged = restage(&topic, record, first.iter().chain(group)).ok()?;
@@ -251,6 +260,14 @@ impl Messages {
         let is_possible = has_group && redrive.caller.may(Action::Produce, name);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
     }
+}
+
+/// An old message would replace the later ones of its key, or come back after their tombstone.
+fn check_not_compacted(target: &TopicEntry) -> Result<(), BrokerError> {
+    if target.topic.is_compacted() {
+        return Err(BrokerError::RedriveToCompacted(Arc::clone(&target.topic.name)));
+    }
+    Ok(())
 }
 
 /// Returns when a message was both committed and due.

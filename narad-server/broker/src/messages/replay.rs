@@ -6,7 +6,7 @@ use super::{Messages, headers::hide_own};
 use crate::{
     BrokerError,
     error::check_time,
-    shard::{ReadRun, Replayed, Run},
+    shard::{ReadRun, Replayed, SparseRun},
 };
 
 impl Messages {
@@ -26,7 +26,7 @@ impl Messages {
     }
 
     /// Reads consecutive messages.
-    pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<Run, BrokerError> {
+    pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<SparseRun, BrokerError> {
         let entry = self.topics.get(topic).await?;
         let mut run = self.shards.read_run(&entry.hosted, request).await?;
         run.records.iter_mut().for_each(hide_own);

@@ -16,7 +16,7 @@ use super::{Messages, headers};
 use crate::{
     BrokerError,
     error::check_time,
-    topics::{TopicEntry, Turn},
+    topics::{LATEST, TopicEntry, Turn},
 };
 
 /// The largest payload of a message, in bytes.
@@ -32,7 +32,7 @@ pub const MAX_BATCH_MESSAGES: usize = 1000;
 pub struct Message {
     /// Picks the partition if `partition` is `None`. Empty if there is no key; at most 64 KiB.
     pub key: Bytes,
-    /// The content: 1 byte to 1 MiB.
+    /// The content: 1 byte to 1 MiB. Only a [tombstone](Self::into_tombstone) has none.
     pub payload: Bytes,
     /// The partition, which takes precedence over the key. The message is never rerouted: it waits while this partition
     /// accepts no messages.
@@ -102,11 +102,21 @@ impl Messages {
         if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
             return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
         }
+        let needs_keys = entry.hosted.is_compacted_by(LATEST);
         for (index, message) in messages.as_mut().iter_mut().enumerate() {
+            let mut is_tombstone = false;
             if !message.headers.is_empty() {
+                is_tombstone = message.take_tombstone_mark().map_err(|refusal| refusal.at(index))?;
                 check(&message.headers).map_err(|refusal| refusal.at(index))?;
             }
-            self.prepare(entry, message).map_err(|refusal| refusal.at(index))?;
+            if needs_keys && message.key.is_empty() {
+                let reason = format!(
+                    "topic {} keeps the latest message of each key, so it needs one",
+                    entry.topic.name
+                );
+                return Err(BrokerError::invalid("key", reason).at(index));
+            }
+            self.prepare(entry, message, is_tombstone).map_err(|refusal| refusal.at(index))?;
         }
         let (turns, partitions) = (&entry.life.turns, entry.topic.settings.partitions);
         let mut turn = None;
@@ -119,6 +129,7 @@ impl Messages {
             let partition = message.partition(partitions, in_turn);
             let mut staged = stager(partition, message.key, message.payload, message.headers);
             staged.pinned |= message.partition.is_some();
+            staged.null_payload = staged.payload.is_empty();
             staged
         });
         let staged = staged.collect();
@@ -140,13 +151,18 @@ impl Messages {
 
     /// Checks a message, and adds its trace context and delivery time to its headers.
     #[inline]
-    fn prepare(&self, entry: &TopicEntry, message: &mut Message) -> Result<(), BrokerError> {
+    fn prepare(
+        &self,
+        entry: &TopicEntry,
+        message: &mut Message,
+        is_tombstone: bool,
+    ) -> Result<(), BrokerError> {
         let Message { key, payload, partition, deliver, headers, trace } = message;
         let deliver_at = match *deliver {
             Some(time) => deliver_at(entry, time, self.clock.unix_ms())?,
             None => None,
         };
-        if payload.is_empty() {
+        if payload.is_empty() && !is_tombstone {
             return Err(BrokerError::invalid("payload", "a message has at least one byte"));
         }
         if payload.len() > MAX_PAYLOAD_BYTES {

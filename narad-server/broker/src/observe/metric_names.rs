@@ -63,6 +63,9 @@ metrics! {
     FLUSH_BYTES = Counter "narad_storage_flush_bytes_total", "Bytes of frames written to a partition's log.";
     RETENTION_BYTES = Counter "narad_storage_retention_bytes_deleted_total", "Bytes that retention deleted, by the policy's reason.";
     RETENTION_MESSAGES = Counter "narad_storage_retention_messages_deleted_total", "Messages that retention deleted, by the policy's reason.";
+    COMPACTION_DIRTY_BYTES = Gauge "narad_compaction_dirty_bytes", "Bytes of a partition's segments with messages that no pass of compaction has covered, when its policy was last asked.";
+    COMPACTION_DIRTY_AGE = Gauge "narad_compaction_dirty_age_seconds", "Age of the oldest of those segments; 0 when there is none.";
+    COMPACTION_REMOVED = Counter "narad_compaction_removed_messages_total", "Messages that compaction removed.";
     RECOVERY_SCANNED = Counter "narad_storage_recovery_scanned_bytes_total", "Bytes that opens of a partition's log have scanned.";
     RECOVERY_CUT = Counter "narad_storage_recovery_truncated_bytes_total", "Bytes of torn tails that opens of a partition's log have cut.";
     RECOVERY_GAPS = Counter "narad_storage_recovery_gaps_total", "Runs of messages lost to damage that opens of a partition's log have found in its newest segment.";

@@ -57,6 +57,7 @@ impl Observer {
             let engine = self.runtime.metrics();
             let logs = engine.logs();
             engine_logs(&logs, &entries, out);
+            self.add_compaction_series(&logs, &entries, out);
             for calls in engine.plugin_calls() {
                 plugin(&calls, out);
             }

@@ -2,6 +2,7 @@
 
 mod activity;
 mod audit_log;
+mod compaction_series;
 mod group_series;
 pub mod metric_names;
 mod metrics;

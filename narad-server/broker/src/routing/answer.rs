@@ -11,7 +11,8 @@ use tracing::Instrument;
 use super::{
     Shards,
     call::{At, Call, CallBack, End, PLANNED},
-    changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports, restores,
+    changes, compaction, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports,
+    restores,
     served::Served,
     settle, snapshots, totals, writes,
 };
@@ -149,6 +150,8 @@ calls!(
     changes::AcceptLoss,
     changes::RemoveFiles,
     changes::ForgetDeleted,
+    compaction::CheckCompaction,
+    compaction::Compact,
     holds::Hold,
     holds::StillHolds,
     keys::EncodeProbe,

@@ -7,6 +7,7 @@
 mod answer;
 mod call;
 mod changes;
+mod compaction;
 mod coordinators;
 mod default_group;
 mod gather;

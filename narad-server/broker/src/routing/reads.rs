@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, ReadRun, Replayed, Run},
+    shard::{Hosted, ReadRun, Replayed, SparseRun},
 };
 
 impl Shards {
@@ -45,20 +45,24 @@ impl Shards {
         self: &Arc<Self>,
         hosted: &Hosted,
         mut request: ReadRun,
-    ) -> Result<Run, BrokerError> {
+    ) -> Result<SparseRun, BrokerError> {
         if self.is_direct(hosted) {
             return self.home.read_run(hosted, request).await;
         }
         let (begun, wait) = (Instant::now(), request.wait);
+        let mut has_no_loss = true;
         loop {
             let run = tokio::select! {
                 run = self.call_for(hosted, request.partition, |topic| ReadMany { topic, request }) => run?,
-                () = self.home.consumes_stopped(), if !wait.is_zero() => return Ok(Run { records: Vec::new(), next: request.from }),
+                () = self.home.consumes_stopped(), if !wait.is_zero() => {
+                    return Ok(SparseRun { records: Vec::new(), next: request.from, has_no_loss });
+                }
             };
+            has_no_loss &= run.has_no_loss;
             request =
                 ReadRun { from: run.next, wait: wait.saturating_sub(begun.elapsed() + RETRY), ..request };
             if !run.records.is_empty() || request.wait.is_zero() {
-                return Ok(run);
+                return Ok(SparseRun { has_no_loss, ..run });
             }
             // The shard has ended the wait, because it goes to another node.
             sleep(RETRY).await;
@@ -146,7 +150,7 @@ pub(super) struct ReadMany {
 
 impl Call for ReadMany {
     const NAME: &'static str = "read_run";
-    type Answer = Run;
+    type Answer = SparseRun;
 
     fn is_waiting(&self) -> bool {
         !self.request.wait.is_zero()
@@ -156,7 +160,7 @@ impl Call for ReadMany {
         Some((&self.topic, self.request.partition))
     }
 
-    async fn run(self, at: &At) -> Result<Run, BrokerError> {
+    async fn run(self, at: &At) -> Result<SparseRun, BrokerError> {
         at.check_proof()?;
         let run = at.shard().read_run(&*at.topic(&self.topic).await?, self.request).await?;
         // The wait can outlast the proof.

@@ -136,6 +136,11 @@ impl Shards {
         self.is_alone && hosted.topic.places.is_empty()
     }
 
+    /// Returns true if this process has the shard.
+    pub(crate) fn serves(&self, shard: u32) -> bool {
+        self.served.borrow().contains_key(&shard)
+    }
+
     pub(crate) fn is_node(&self) -> bool {
         self.link.is_some()
     }

@@ -18,7 +18,7 @@ use narad_security::{
 use super::{Session, requests::Request};
 use crate::{
     BrokerError,
-    shard::{Outcomes, ReadRun, Replayed, Run},
+    shard::{Outcomes, ReadRun, Replayed, Run, SparseRun},
     topics::ConsumerGroup,
 };
 
@@ -231,7 +231,8 @@ impl<'a> Consumer<'a> {
     /// Reads one message without leasing it.
     ///
     /// # Errors
-    /// `Quota`; `Expired` if retention deleted it, `Unreadable` if it is damaged or its codec is unknown.
+    /// `Quota`; `Expired` if retention deleted it, `Removed` if compaction did, `Unreadable` if it is damaged or its
+    /// codec is unknown.
     pub async fn replay(&self, partition: PartitionId, offset: Offset) -> Result<Replayed, BrokerError> {
         let replay = self.session.parts.messages.replay(self.topic, partition, offset);
         let amount = |found: &Replayed| match found {
@@ -248,6 +249,10 @@ impl<'a> Consumer<'a> {
     /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn read_run(&self, request: ReadRun) -> Result<Run, BrokerError> {
+        self.read_sparse_run(request).await.map(|SparseRun { records, next, .. }| Run { records, next })
+    }
+
+    pub(super) async fn read_sparse_run(&self, request: ReadRun) -> Result<SparseRun, BrokerError> {
         self.take_slot()?;
         let read = self.session.parts.messages.read_run(self.topic, request);
         self.metered(read, |run| Amount::of(run.records.iter().map(Record::size))).await

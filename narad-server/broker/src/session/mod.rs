@@ -7,6 +7,7 @@ mod audit;
 mod caller;
 mod change;
 mod cluster;
+mod compaction;
 mod consumer;
 mod coordinator;
 mod local_partitions;
@@ -22,6 +23,7 @@ mod users;
 pub use self::{
     admin::{begin_restore, restore_report},
     caller::Session,
+    compaction::{create_topic, read_run},
     consumer::Consumer,
     coordinator::Coordinator,
     owners::OwnerWatch,

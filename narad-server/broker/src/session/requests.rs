@@ -109,6 +109,8 @@ pub(super) enum Request {
     BeginRestore(NewRestore),
     /// Changes nothing: see [`Session::check_admin_at_leader`].
     CheckAdmin,
+    /// Changes nothing. Fails unless the leader knows the caller as the owner of the topic.
+    CheckOwner(TopicRef),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -240,6 +242,7 @@ impl Session {
                     self.check_admin()?;
                     parts.restores.begin(caller.clone(), new).await?.into()
                 }
+                Request::CheckOwner(topic) => self.still_owned(&topic).await.map(drop)?.into(),
                 Request::CheckAdmin => self.check_admin()?.into(),
             })
         })

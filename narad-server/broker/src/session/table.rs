@@ -6,7 +6,7 @@
 use narad_meta::{TableChange, Topic};
 use narad_security::audit::Change;
 
-use super::{Session, requests::Request};
+use super::{Session, compaction::policy_name, requests::Request};
 use crate::{
     BrokerError,
     routing::TopicRef,
@@ -30,7 +30,8 @@ impl Session {
     ///
     /// # Errors
     /// As [`update_topic`](Self::update_topic), but `edit` may be empty. `Table` if a condition does not hold or the table
-    /// would have more than 64 KiB. `Invalid` for a key that begins with `narad.`.
+    /// would have more than 64 KiB. `Invalid` for a key that begins with `narad.`, and for a
+    /// [compaction policy](TableChange::set_compaction) that a node cannot build.
     pub async fn update_table(
         &self,
         topic: &Topic,
@@ -39,6 +40,7 @@ impl Session {
     ) -> Result<Topic, BrokerError> {
         let change = Change::new("topic.update", &topic.name)
             .with_settings(&edit.settings)
+            .with("compaction", policy_name(&table))
             .with("table", table.keys().collect::<Vec<_>>());
         self.change(change, Request::UpdateTable(TopicRef::of(topic), table, edit)).await
     }

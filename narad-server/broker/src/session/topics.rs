@@ -128,6 +128,7 @@ impl Session {
     ) -> Result<Topic, BrokerError> {
         let change = Change::new("topic.create", &new.name)
             .with_settings(&new.settings)
+            .with("compaction", super::compaction::policy_name(&table))
             .with("schema", new.schema.is_some().then_some(true))
             .with("parent", new.parent.as_ref().map(|of| &*of.parent.name))
             .with("delay_ms", new.parent.as_ref().map(|of| of.delay_ms));

@@ -10,6 +10,7 @@
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
 
 mod bucket;
+mod compaction;
 mod demand;
 mod files;
 mod leases;
@@ -51,6 +52,7 @@ pub(crate) use self::{
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
+    reads::SparseRun,
     repeats::{
         idempotency::FirstRun,
         once::PURGE,

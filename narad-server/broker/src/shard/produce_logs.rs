@@ -13,7 +13,7 @@ use narad_core::{
 };
 use narad_produce_log::{
     FailingPartition, ProduceLog, ProduceLogOptions,
-    internal::{Waiting, clear_of_all_working, count_waiting},
+    internal::{Waiting, clear_of_all_working, count_waiting, finish_topic},
     partitions::Partitions,
 };
 use tokio::time::{Instant, timeout};
@@ -174,6 +174,14 @@ impl ProduceLogs {
                     return Err(stuck(&log.failing()));
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Waits until the accepted messages of a topic are in their partitions, and no crash can repeat them.
+    pub(super) async fn finish_topic(&self, topic: Incarnation) -> Result<(), BrokerError> {
+        for log in self.all() {
+            timeout(CHECKPOINT_WAIT, finish_topic(log, topic)).await.map_err(|_| stuck(&log.failing()))??;
         }
         Ok(())
     }

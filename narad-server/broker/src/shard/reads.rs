@@ -59,6 +59,16 @@ pub struct Run {
     pub next: Offset,
 }
 
+/// A [`Run`] that also says why offsets are missing.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) struct SparseRun {
+    pub(crate) records: Vec<Record>,
+    pub(crate) next: Offset,
+    /// True if compaction has removed each offset that is missing. Nodes of 6e924cd7 do not say it.
+    #[serde(default)]
+    pub(crate) has_no_loss: bool,
+}
+
 impl Shard {
     /// Reads one record.
     pub(crate) async fn read(
@@ -73,6 +83,7 @@ impl Shard {
             Ok(record) => Ok(Replayed::Record(record)),
             Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
             Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
+            Err(Error::Removed { offset, next }) => Err(BrokerError::Removed { offset, next }),
             Err(source @ (Error::Corrupt { .. } | Error::UnknownCodec { .. })) => {
                 let topic = &hosted.topic.name;
                 tracing::warn!(%topic, %partition, error = %source, "a record that was asked for cannot be read");
@@ -83,12 +94,13 @@ impl Shard {
     }
 
     /// Reads consecutive records. Waits for the first one as long as `request` says, but not once consumes are stopped.
-    pub(crate) async fn read_run(&self, hosted: &Hosted, request: ReadRun) -> Result<Run, BrokerError> {
+    pub(crate) async fn read_run(&self, hosted: &Hosted, request: ReadRun) -> Result<SparseRun, BrokerError> {
         let ReadRun { partition, mut from, max, max_bytes, wait } = request;
         hosted.check_partition(partition)?;
         let now = Instant::now();
         let until = now.checked_add(wait).unwrap_or(now);
         let _reading = reading(self, hosted).await;
+        let mut has_no_loss = true;
         loop {
             let read = move |log: &Log| {
                 // Subscribe before looking for records, so that none is missed between looking and waiting.
@@ -99,11 +111,13 @@ impl Shard {
                 Ok(read) => read,
                 Err(Error::Expired { oldest, .. }) => {
                     from = oldest;
+                    has_no_loss = false;
                     continue;
                 }
                 Err(error) => return Err(failed(self, hosted, error).await),
             };
-            let run = Run { records: batch.records, next: batch.next };
+            has_no_loss &= batch.unreadable.is_empty();
+            let run = SparseRun { records: batch.records, next: batch.next, has_no_loss };
             let is_at_end = run.next == from;
             if !run.records.is_empty() || (is_at_end && Instant::now() >= until) {
                 return Ok(run);

@@ -185,6 +185,7 @@ impl Topics {
         (topic.history, topic.is_adopted, topic.adoption) = (None, true, adoption);
         if let Some(record) = &record {
             self.restore(&mut topic, record).await?;
+            self.check_compaction(caller, &topic, None).await?;
         }
 
         let _held = shard.hold_retention(topic.id);

@@ -90,13 +90,16 @@ impl Topics {
         Box::pin(async move {
             super::table::check_keys(table)?;
             let NewTopic { name, settings, schema, parent } = new;
+            let table = table.applied_to(&Arc::default())?;
+            let settings = super::compaction::keep_table(settings, &table);
             let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
             let route = self.lock_routes().await?;
             self.check_may_own_another(caller).await?;
             let above = parent.as_ref().map(|of| &*of.parent.name);
             self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
             let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
-            topic.table = table.applied_to(&topic.table)?;
+            topic.table = table;
+            self.check_compaction(caller, &topic, None).await?;
             self.shards.place(&mut topic, spread).await?;
             self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
             if let Some(parent) = parent {

@@ -4,6 +4,7 @@
 //! touches a file.
 
 mod adoption;
+mod compaction;
 mod counters;
 mod deletes;
 mod groups;
@@ -19,6 +20,7 @@ mod tests;
 mod turns;
 
 pub(crate) use self::{
+    compaction::LATEST,
     counters::{Outcome, TopicLife},
     groups::check_group_name,
     state::{TopicEntry, Topics},

@@ -170,6 +170,8 @@ fn first_refused<'a>(
     payloads
         .into_iter()
         .enumerate()
+        // Only a tombstone has no payload.
+        .filter(|(_, payload)| !payload.is_empty())
         .find_map(|(index, payload)| checker.check(payload).err().map(|refusal| (index, refusal.to_string())))
 }
 

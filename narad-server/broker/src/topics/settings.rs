@@ -79,6 +79,13 @@ impl Topics {
                 format!("topic {} keeps the order of each key, so it keeps its partitions", topic.name);
             return Err(BrokerError::invalid("partitions", reason));
         }
+        if given.partitions.is_some() && topic.is_compacted() {
+            let reason = format!(
+                "topic {} is compacted, and a key in another partition would not replace its old value",
+                topic.name
+            );
+            return Err(BrokerError::invalid("partitions", reason));
+        }
         self.check_dead_letter(caller, &topic.name, &given, &topic.settings, None).await?;
         if let Some(partitions) = given.partitions.map(u32::from) {
             self.check_partitions(partitions)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_meta::{TableChange, Topic, TopicChange};
+use narad_meta::{TableChange, Topic, TopicChange, internal::COMPACTION};
 use narad_security::Caller;
 
 use super::{TopicEdit, Topics};
@@ -11,9 +11,9 @@ use crate::BrokerError;
 /// The keys of a table that belong to the broker begin with this.
 const OWN: &str = "narad.";
 
-/// Refuses a change of the broker's own keys.
+/// Refuses a change of the broker's own keys, except for that of the compaction policy.
 pub(super) fn check_keys(table: &TableChange) -> Result<(), BrokerError> {
-    match table.keys().find(|key| key.starts_with(OWN)) {
+    match table.keys().find(|key| key.starts_with(OWN) && *key != COMPACTION) {
         Some(key) => Err(BrokerError::invalid(
             "table",
             format!("{key}: keys that begin with {OWN} belong to the broker"),
@@ -32,8 +32,15 @@ impl Topics {
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
         check_keys(&table)?;
+        let has_policy = table.keys().any(|key| key == COMPACTION);
         if edit.settings.durability.is_some() {
-            return Err(BrokerError::invalid("durability", "change it apart from the table"));
+            let other = if has_policy { "compaction" } else { "the table" };
+            return Err(BrokerError::invalid("durability", format!("change it apart from {other}")));
+        }
+        if has_policy {
+            let mut changed = topic.clone();
+            changed.table = table.applied_to(&topic.table)?;
+            self.check_compaction(caller, &changed, Some(topic)).await?;
         }
         if edit == TopicEdit::default() {
             return self.apply(self.same(topic).await?, table, TopicChange::default()).await;

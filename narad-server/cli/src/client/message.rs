@@ -70,6 +70,8 @@ struct WireBatch<'a> {
     #[serde(borrow)]
     messages: Vec<Wire<'a>>,
     next_offset: Option<u64>,
+    #[serde(default)]
+    compacted: bool,
 }
 
 /// Consecutive messages of a partition, without those that were deleted or cannot be read.
@@ -79,6 +81,8 @@ pub(crate) struct Run {
     pub(crate) messages: Vec<Message>,
     /// Where the next read begins.
     pub(crate) next_offset: u64,
+    /// True if compaction has removed all offsets that are missing.
+    pub(crate) is_compacted: bool,
 }
 
 /// Parses the answer to a replay request. The error says what is wrong with the answer.
@@ -98,7 +102,7 @@ pub(crate) fn parse_run(body: &str) -> Result<Run, String> {
     let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
     let next_offset = batch.next_offset.ok_or("it has no next_offset")?;
     let messages = batch.messages.into_iter().map(|wire| decode(body, wire)).collect::<Result<_, _>>()?;
-    Ok(Run { messages, next_offset })
+    Ok(Run { messages, next_offset, is_compacted: batch.compacted })
 }
 
 fn decode(body: &str, wire: Wire<'_>) -> Result<Message, String> {

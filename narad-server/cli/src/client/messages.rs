@@ -22,6 +22,8 @@ pub(crate) struct Target {
     pub(crate) topic: String,
     /// The key. It determines the partition if none is given.
     pub(crate) key: Option<String>,
+    /// True for a message with a null payload.
+    pub(crate) is_tombstone: bool,
     /// The partition.
     pub(crate) partition: Option<u32>,
     /// The headers of the message: name and value.
@@ -119,6 +121,7 @@ impl Client {
         if let Some(key) = &target.key {
             request = request.query(&[("key", key)]);
         }
+        request = request.query(&present(("tombstone", target.is_tombstone.then_some(true))));
         request = request.query(&present(("partition", target.partition)));
         if let Some(pause) = target.deliver_after {
             request = request.query(&[("deliver_after", format!("{}ms", pause.as_millis()))]);

@@ -5,6 +5,7 @@
 mod answer;
 mod api;
 pub(super) mod cluster;
+mod compaction;
 mod error;
 mod http;
 mod message;
@@ -19,8 +20,9 @@ mod users;
 pub(crate) use self::api::{Client, Credentials, DEFAULT_SERVER};
 use self::api::{Result, present};
 pub(super) use self::{
+    compaction::Compacted,
     error::ClientError,
-    message::{Message, Run},
+    message::{Message, PayloadType, Run},
     messages::{Group, Leased, Poll, Replayed, Settle, Target},
     repeat::{Prepared, Repeater},
     tls::TlsFiles,

@@ -84,6 +84,8 @@ struct MessageBody<'a> {
     deliver_after_ms: Option<Millis>,
     /// Consumers get the message at this time, in Unix milliseconds. Not with `deliver_after_ms`.
     deliver_at_ms: Option<Millis>,
+    /// True for a tombstone, which needs a key and the payload `null`.
+    tombstone: Option<bool>,
 }
 
 pub(crate) async fn produce(
@@ -159,18 +161,25 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
     } else {
         within.slice_ref(body.payload.as_bytes())
     };
-    let key = body.key.unwrap_or_default();
-    let key = if is_base64("key_encoding", body.key_encoding.as_deref())? {
-        decode("key", &key)?
-    } else {
-        Bytes::from(key)
-    };
+    let key = key_of(body.key.unwrap_or_default(), body.key_encoding.as_deref())?;
     let partition = body.partition.map(|partition| PartitionId(partition.into()));
     let headers = body.headers.map(|headers| headers.read()).transpose()?.unwrap_or_default();
     let after = body.deliver_after_ms.map(|ms| Duration::from_millis(ms.into()));
     let at = body.deliver_at_ms.and_then(|ms| i64::try_from(u64::from(ms)).ok());
     let deliver = deliver(after, at).ok_or("deliver_at_ms: not together with deliver_after_ms")?;
-    Ok(Message { key, payload, partition, deliver, headers, ..Message::default() })
+    let message = Message { key, payload, partition, deliver, headers, ..Message::default() };
+    match body.tombstone {
+        Some(true) if body.payload == "null" => {
+            Ok(Message { payload: Bytes::new(), ..message }.into_tombstone())
+        }
+        Some(true) => Err("payload: that of a tombstone is null".to_owned()),
+        Some(false) | None => Ok(message),
+    }
+}
+
+/// Decodes the fields `key` and `key_encoding`.
+pub(super) fn key_of(key: String, encoding: Option<&str>) -> Result<Bytes, String> {
+    if is_base64("key_encoding", encoding)? { decode("key", &key) } else { Ok(Bytes::from(key)) }
 }
 
 fn raw_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&'de str, D::Error> {

@@ -161,6 +161,10 @@ pub(crate) fn delivered(answers: &mut SchemaGenerator) -> Schema {
                 "minimum": 0,
                 "description": "With `offset`: where the next read begins",
             },
+            "compacted": {
+                "type": "boolean",
+                "description": "With `offset`: present if offsets are missing, and compaction has removed all of them",
+            },
         },
         "required": ["messages"],
     });

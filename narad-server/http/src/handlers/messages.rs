@@ -75,7 +75,8 @@ pub(crate) fn message(
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
-    Ok(Message { key, payload, partition, deliver, headers, trace })
+    let message = Message { key, payload, partition, deliver, headers, trace };
+    Ok(if query.is_true("tombstone")? { message.into_tombstone() } else { message })
 }
 
 /// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.

@@ -6,6 +6,7 @@ pub(crate) mod backups;
 pub(crate) mod batch;
 pub(crate) mod children;
 pub(crate) mod cluster;
+pub(crate) mod compaction;
 pub(crate) mod console;
 pub(crate) mod directories;
 pub(crate) mod groups;

@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use narad_broker::{Consumer, OffsetAt, PartitionId, ReadRun, Replayed, Session};
+use narad_broker::{Consumer, OffsetAt, PartitionId, ReadRun, Replayed, Session, internal};
 use narad_core::format::Offset;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -60,16 +60,19 @@ async fn read_run(
     topic: &str,
     request: ReadRun,
 ) -> Result<Response, ApiError> {
-    let run = tokio::select! {
-        run = consumer.read_run(request) => run?,
+    let (run, is_compacted) = tokio::select! {
+        run = internal::read_run(consumer, request) => run?,
         // The client has closed its side, but may still wait for the response. Return what is available now.
-        () = link.left() => consumer.read_run(ReadRun { wait: Duration::ZERO, ..request }).await?,
+        () = link.left() => internal::read_run(consumer, ReadRun { wait: Duration::ZERO, ..request }).await?,
     };
     let objects =
         run.records.iter().map(|record| Object { topic, partition: request.partition, record, lease: None });
     let List { mut body, taken } = message_json::list(session, objects)?;
     // The next read begins with the first message that did not fit.
     let next = run.records.get(taken).map_or(run.next, |record| record.offset);
+    if is_compacted {
+        body.extend_from_slice(b",\"compacted\":true");
+    }
     body.extend_from_slice(format!(",\"next_offset\":{next}}}").as_bytes());
     Ok(message_json::response(session, body))
 }

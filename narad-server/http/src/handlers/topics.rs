@@ -15,7 +15,7 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
 
-use super::schemas;
+use super::{compaction, schemas};
 use crate::{
     ApiError, App, PATTERN_OF_NAMES,
     requests::params::{self, NamePath, Ordinal, Query, json_body},
@@ -33,6 +33,10 @@ pub(crate) struct TopicObject<'a> {
     id: String,
     #[serde(flatten)]
     settings: &'a TopicSettings,
+    /// Its compaction policy, if it has one.
+    #[schemars(schema_with = "compaction::policy_schema")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    compaction: Option<Value>,
     /// Unix seconds.
     created_at: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -75,6 +79,7 @@ impl<'a> TopicObject<'a> {
             name: &topic.name,
             id: topic.id.to_string(),
             settings: &topic.settings,
+            compaction: topic.compaction(),
             created_at: topic.created_at_ms.div_euclid(1000),
             owner: topic.owner.as_deref(),
             role: match (&topic.parent, topic.children.as_slice()) {
@@ -97,6 +102,10 @@ pub(crate) struct CreateBody {
     name: String,
     #[serde(flatten, deserialize_with = "params::flattened")]
     settings: GivenSettings,
+    /// The compaction policy: `latest`, `tombstones`, an object with `name` and the policy's own keys, or `none`.
+    #[schemars(schema_with = "compaction::policy_schema")]
+    #[serde(default)]
+    compaction: Option<Value>,
     /// A JSON Schema that every message must be valid against.
     #[schemars(with = "Value", extend("type" = ["object", "boolean", "null"]))]
     #[serde(default)]
@@ -125,11 +134,8 @@ pub(crate) async fn create(
         None => None,
     };
     let new = NewTopic { name: body.name, settings: body.settings, schema: body.schema.map(text_of), parent };
-    let topic = match body.spread {
-        Some(false) => session.create_topic_in_one_shard(new).await?,
-        Some(true) => session.create_spread_topic(new).await?,
-        None => session.create_topic(new).await?,
-    };
+    let table = compaction::change_of(body.compaction.as_ref());
+    let topic = narad_broker::internal::create_topic(&session, new, body.spread, table).await?;
     Ok((StatusCode::CREATED, Json(TopicObject::new(&topic))).into_response())
 }
 
@@ -275,6 +281,10 @@ pub(crate) async fn describe(
 pub(crate) struct UpdateBody {
     #[serde(flatten, deserialize_with = "params::flattened")]
     settings: GivenSettings,
+    /// The compaction policy: `latest`, `tombstones`, an object with `name` and the policy's own keys, or `none`.
+    #[schemars(schema_with = "compaction::policy_schema")]
+    #[serde(default)]
+    compaction: Option<Value>,
     /// A JSON Schema that accepts every document that the current one accepts.
     #[schemars(with = "Value", extend("type" = ["object", "boolean", "null"]))]
     #[serde(default)]
@@ -306,7 +316,10 @@ pub(crate) async fn update(
         schema: body.schema.map(text_of),
         schema_base_version: body.schema_base_version.map(u32::from),
     };
-    let topic = session.update_topic(&topic, edit).await?;
+    let topic = match &body.compaction {
+        Some(policy) => session.update_table(&topic, compaction::change_of(Some(policy)), edit).await?,
+        None => session.update_topic(&topic, edit).await?,
+    };
     let unserved = session.why_unserved(&topic).await;
     Ok(Json(TopicObject { unserved, ..TopicObject::new(&topic) }).into_response())
 }

@@ -12,7 +12,9 @@ use super::{
 };
 use crate::{
     ACK, App, CONSUME, METRICS, PRODUCE, PRODUCE_BATCH, error,
-    handlers::{batch, children, groups, message_json, messages, redrive, replay, schemas, settle, topics},
+    handlers::{
+        batch, children, compaction, groups, message_json, messages, redrive, replay, schemas, settle, topics,
+    },
 };
 
 /// A route: a path and the methods that it supports.
@@ -254,6 +256,33 @@ static ROUTES: &[Route] = &[
         ],
     },
     Route {
+        path: "/v1/topics/{topic}/compact",
+        handlers: || post(compaction::compact),
+        operations: &[Operation {
+            id: "compactTopic",
+            summary: "Compact all messages that were accepted before",
+            answers: &[Answer::json(200, "It is done", |answers| {
+                answers.subschema_for::<compaction::Done>()
+            })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+    Route {
+        path: "/v1/topics/{topic}/erase",
+        handlers: || post(compaction::erase),
+        operations: &[Operation {
+            id: "eraseKey",
+            summary: "Remove all messages of a key from a compacted topic",
+            body: Body::Json(|requests| requests.subschema_for::<compaction::EraseBody>()),
+            answers: &[Answer::json(200, "No read finds them any more", |answers| {
+                answers.subschema_for::<compaction::Erased>()
+            })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+    Route {
         path: "/v1/topics/{topic}/redrive",
         handlers: || post(redrive::redrive),
         operations: &[Operation {
@@ -275,6 +304,11 @@ static ROUTES: &[Route] = &[
             summary: "Produce one message: the body, byte for byte",
             query: &[
                 Parameter::new("key", Kind::Text, "Picks the partition if `partition` is not given"),
+                Parameter::new(
+                    "tombstone",
+                    Kind::OneOf(&["true", "false"]),
+                    "`true` sends a null payload, which deletes `key` in a compacted topic; the body is empty",
+                ),
                 PARTITION,
                 Parameter::new("deliver_after", Kind::Duration, "Consumers get the message after this time"),
                 Parameter::new(

@@ -3,6 +3,8 @@
 //!
 //! If the commit of a lone message or a large request fails, the produce log takes the messages, and the lane deals
 //! with the partition. A failed append returns its error.
+//!
+//! In a compacted topic, only an append skips the produce log: see `repeats.rs`.
 
 use std::{
     ops::Range,
@@ -28,6 +30,7 @@ use tracing::{Instrument, Span};
 use super::Lanes;
 use crate::{
     ProduceLogError, Staged, ThreadLender,
+    checkpoint_task::CheckpointTask,
     log::{commit_notes::NotedCommit, destination::Route, heal::refuse},
     pace::{self, BULK_TIMEOUT, Lone, Rest, WaitBudget, Way},
     partitions::{Lookup, on_log},
@@ -44,6 +47,7 @@ type Commit = Pin<Box<dyn Future<Output = Result<Offset, Error>> + Send>>;
 #[derive(Debug)]
 pub(crate) struct Direct {
     lanes: Arc<Lanes>,
+    checkpoints: Arc<CheckpointTask>,
     rest: Mutex<Rest>,
     /// True if the next lone commit may run in the serving thread.
     may_borrow: AtomicBool,
@@ -72,10 +76,11 @@ pub(crate) struct SlowCommit {
 }
 
 impl Direct {
-    pub(crate) fn new(lanes: Arc<Lanes>) -> Self {
+    pub(crate) fn new(lanes: Arc<Lanes>, checkpoints: Arc<CheckpointTask>) -> Self {
         let bulk_slots = Arc::new(Semaphore::new((lanes.options.parallel_commits / BULK_SHARE).max(1)));
         Self {
             lanes,
+            checkpoints,
             rest: Mutex::default(),
             may_borrow: AtomicBool::new(true),
             copy_waits: Mutex::default(),
@@ -106,7 +111,7 @@ impl Direct {
     /// fsync.
     pub(crate) async fn commit_lone(&self, message: &Staged) -> Tried {
         let (route, options) = (Route::of(message), &self.lanes.options);
-        let Some((log, turn)) = self.free_turn(&route) else { return Tried::No };
+        let Some((log, turn)) = self.turn_to_skip(&route) else { return Tried::No };
         if log.committing_for().is_some() {
             return Tried::No;
         }
@@ -166,7 +171,7 @@ impl Direct {
     pub(crate) async fn commit_bulk(&self, messages: &[Staged], bytes: usize) -> bool {
         let none_is_late = || Arc::strong_count(&self.late) == 1;
         let route = messages.first().map(Route::of).filter(|_| none_is_late());
-        let Some((log, turn)) = route.and_then(|route| self.free_turn(&route)) else { return false };
+        let Some((log, turn)) = route.and_then(|route| self.turn_to_skip(&route)) else { return false };
         let Ok(Ok(slot)) = timeout(BULK_TIMEOUT, Arc::clone(&self.bulk_slots).acquire_owned()).await else {
             return false;
         };
@@ -192,6 +197,7 @@ impl Direct {
         let route = route.ok_or_else(|| invalid("messages", "they must be for one partition"))?;
         let bytes = messages.iter().map(Staged::size).sum();
         if let Some((log, _turn)) = self.free_turn(&route) {
+            self.prevent_repeats(&route).await?;
             match commit(&log, messages, bytes).await {
                 // The log was closed for being idle.
                 Err(Error::Closed) => {}
@@ -219,6 +225,7 @@ impl Direct {
         });
         let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
+        self.prevent_repeats(&route).await?;
         let Route { topic, id, partition } = &route;
         match on_log(&*lanes.partitions, topic, *id, *partition, |log| commit(&log, messages, bytes)).await {
             Lookup::Here(first) => Ok(first),
@@ -226,6 +233,23 @@ impl Direct {
             Lookup::Unavailable(Error::Closed) => Err(ProduceLogError::Failed(Error::Closed)),
             Lookup::Unavailable(error) => Err(refuse(error)),
         }
+    }
+
+    /// In a compacted topic, waits until no start can repeat a message that the partition has. The caller has its turn.
+    async fn prevent_repeats(&self, route: &Route) -> Result<(), ProduceLogError> {
+        let lanes = &self.lanes;
+        if !lanes.partitions.is_compacted(&route.topic, route.id) {
+            return Ok(());
+        }
+        let released = lanes.parked.has_releases().then_some(Offset::ZERO);
+        let Some(end) = lanes.checkpoint_needed_by(route).or(released) else { return Ok(()) };
+        let passed = Box::pin(timeout(lanes.options.produce_wait, self.checkpoints.pass(end))).await;
+        passed.map_err(|_| ProduceLogError::Full)?.map_err(refuse)
+    }
+
+    /// Like [`free_turn`](Self::free_turn), for a request that can use the produce log instead.
+    fn turn_to_skip(&self, route: &Route) -> Option<(Log, OwnedRwLockReadGuard<()>)> {
+        self.free_turn(route).filter(|_| !self.lanes.partitions.is_compacted(&route.topic, route.id))
     }
 
     /// Returns a partition's log and its turn, if the log is open, its lane is empty, and no partition fails.

@@ -17,6 +17,7 @@ mod gather;
 mod lane;
 mod parking;
 mod reload;
+mod repeats;
 mod slots;
 mod table;
 mod waiting;

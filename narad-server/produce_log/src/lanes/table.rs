@@ -17,7 +17,9 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{FailingPartition, Waiting, entry::Requests, failing::Failing, lane::Lane, slots::Slots};
+use super::{
+    FailingPartition, Waiting, entry::Requests, failing::Failing, lane::Lane, repeats::Repeats, slots::Slots,
+};
 use crate::{
     ProduceLogOptions,
     log::{
@@ -75,6 +77,7 @@ pub(super) struct State {
     pub(super) held: Held,
     pub(super) failing: Failing,
     pub(super) arrivals: Arrivals,
+    pub(super) repeats: Repeats,
     /// The bundles of the produce log's running commit that have entered, each with its first offset.
     pub(super) answers: Vec<(Requests, Offset)>,
     /// `None` once the lanes have stopped.
@@ -106,6 +109,11 @@ impl State {
         outcome
     }
 
+    /// See [`Lanes::checkpoint`].
+    pub(super) fn checkpoint(&self) -> Offset {
+        self.lanes.values().filter_map(Lane::oldest_unparked).min().unwrap_or(self.entered)
+    }
+
     /// Returns true if the partition has all its messages that lie below `end` in the produce log.
     pub(super) fn has_passed(&self, route: &Route, end: Offset) -> bool {
         self.entered >= end && !self.lanes.get(route).is_some_and(|lane| lane.has_below(end))
@@ -126,6 +134,7 @@ impl Lanes {
         let state = State {
             logged: checkpoint,
             entered: checkpoint,
+            repeats: Repeats::after(produce_log.high_watermark()),
             tasks: Some(JoinSet::new()),
             ..State::default()
         };
@@ -173,7 +182,7 @@ impl Lanes {
         let mut state = self.state.lock();
         state.arrivals.forget_paused();
         state.lanes.retain(|_, lane| !lane.is_unused());
-        state.lanes.values().filter_map(Lane::oldest_unparked).min().unwrap_or(state.entered)
+        state.checkpoint()
     }
 
     /// Returns true if no message of the topic waits.

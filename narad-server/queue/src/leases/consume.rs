@@ -240,6 +240,8 @@ impl Reader<'_> {
                 }
                 // The batch read finds out how far the damage reaches.
                 Err(error) if error.is_unreadable_record() => {}
+                // It also finds the record behind a gap, so that a gap of any length takes one read.
+                Err(Error::Removed { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -257,8 +259,12 @@ impl Reader<'_> {
         if batch.next <= run.start {
             return Err(Error::NotYet { offset: run.start, high_watermark: batch.next });
         }
+        let gaps = super::removed::gaps(run.start, &batch);
         for range in batch.unreadable {
             self.pass_over(partition, range);
+        }
+        if !gaps.is_empty() {
+            self.pass_removed(partition, &gaps);
         }
         self.read.reserve(batch.records.len());
         for record in batch.records {
@@ -285,6 +291,18 @@ impl Reader<'_> {
         if self.queue.with(|state| state.skip(partition, range, &lost, store, now)) > 0 {
             self.shared.runtime.metrics().error("queue", "damage");
         }
+    }
+
+    /// Settles the offsets in `gaps`, which ascend.
+    fn pass_removed(&mut self, partition: PartitionId, gaps: &[Range<Offset>]) {
+        let inside = |grant: &Receipt| {
+            let gap = gaps.get(gaps.partition_point(|gap| gap.end <= grant.offset));
+            grant.partition == partition && gap.is_some_and(|gap| gap.contains(&grant.offset))
+        };
+        let (removed, held): (Grants, _) = self.waiter.held.iter().copied().partition(inside);
+        self.waiter.held = held;
+        let now = self.shared.now();
+        self.queue.with(|state| state.skip_removed(partition, gaps, &removed, &self.shared.store, now));
     }
 
     /// Starts the leases of the records that were read, and gives the others back.

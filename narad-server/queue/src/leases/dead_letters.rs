@@ -223,6 +223,8 @@ impl Shared {
                 tracing::error!(topic = %queue.id.topic, %partition, %offset, %error, "a dead message cannot be read and is passed over");
                 Read::Lost
             }
+            // A later message has replaced it.
+            Ok(Err(Error::Removed { .. })) => Read::Lost,
             Ok(Err(Error::Expired { oldest, .. })) => {
                 // Retention came first, so the message counts as lost.
                 queue.with(|state| state.jump(partition, oldest, &self.store));

@@ -32,6 +32,7 @@ mod pick;
 mod pump;
 mod queues;
 mod receipt;
+mod removed;
 mod requests;
 mod runs;
 mod shared;

@@ -84,8 +84,8 @@ pub(super) struct PartitionQueue {
     next: Offset,
     /// The offsets above `base` that are settled or set aside.
     passed: OffsetSet,
-    /// Offsets in `passed` that do not count against `max_acked_ahead`: set aside, or skipped as unreadable. Otherwise
-    /// one large damaged frame would stop the queue.
+    /// Offsets in `passed` that do not count against `max_acked_ahead`: set aside, removed, or skipped as unreadable.
+    /// Otherwise one large damaged frame would stop the queue.
     uncounted: OffsetSet,
     /// The acks above the frontier in the last [`position`](Self::position).
     acked_in_position: Vec<Offset>,
@@ -108,6 +108,8 @@ pub(super) struct PartitionQueue {
     max_deliveries: u32,
     /// True once the queue has delivery counts, delivery times, key order or dead letters to store.
     has_details: bool,
+    /// True if `uncounted` may have offsets that compaction has removed.
+    has_gaps: bool,
     /// True if the details have changed since [`take_change`](Self::take_change).
     has_changed: bool,
 }
@@ -131,6 +133,7 @@ impl PartitionQueue {
             has_dead_letter: false,
             max_deliveries: 0,
             has_details: false,
+            has_gaps: false,
             has_changed: false,
         }
     }
@@ -409,6 +412,15 @@ impl PartitionQueue {
         let skipped = self.passed.len().saturating_sub(before).saturating_add(aside);
         self.advance();
         skipped
+    }
+
+    /// Like [`skip`](Self::skip), for offsets that compaction has removed.
+    pub(super) fn skip_removed(&mut self, range: Range<Offset>, now: Duration) {
+        self.skip(range, now);
+        // In the position alone, they would count as acked out of order after a restart.
+        self.has_gaps = self.uncounted.len() > 0;
+        self.has_details |= self.has_gaps;
+        self.has_changed |= self.has_details;
     }
 
     /// Marks the unsettled offsets of a range as settled and skipped. Acked offsets stay acked.

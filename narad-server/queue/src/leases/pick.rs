@@ -127,6 +127,14 @@ impl Queues {
                         });
                         continue;
                     }
+                    Err(Error::Removed { offset, next }) => {
+                        let gap = offset..next;
+                        let now = self.shared.now();
+                        queue.with(|state| {
+                            state.skip_removed(lease.partition, &[gap], &[lease], &self.shared.store, now);
+                        });
+                        continue;
+                    }
                     Err(error) if !error.is_unreadable_record() => outcome = Err(error),
                     Ok(_) | Err(_) => {}
                 }

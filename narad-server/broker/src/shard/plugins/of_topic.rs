@@ -12,8 +12,8 @@ use narad_core::{
     format::CodecNumber,
     identity::{Incarnation, LogIdentity, PartitionId},
     plugin::{
-        Codec, CodecSet, PluginContext, PluginKind, PluginPlace, Registry, RegistryError, RetentionPolicy,
-        SilentWake, SyncPolicy, Visit, WakeNotifier,
+        Codec, CodecSet, CompactionPolicy, PluginContext, PluginKind, PluginPlace, Registry, RegistryError,
+        RetentionPolicy, SilentWake, SyncPolicy, Visit, WakeNotifier,
     },
     store::{Store, TopicSpec},
 };
@@ -156,6 +156,11 @@ impl Plugins {
             Some((_, spec)) => Arc::clone(&spec.retention),
             None => self.retention(topic, &context)?,
         };
+        // A new instance would end a running pass.
+        spec.compaction = match before.filter(|(earlier, _)| earlier.compaction() == topic.compaction()) {
+            Some((_, spec)) => spec.compaction.clone(),
+            None => topic.compaction().map(|own| self.registry.build(&own, &context)).transpose()?,
+        };
         // Retention deletes whole segments. If one segment could fill the quota, it would have to delete everything.
         let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));
         let for_quota = (topic.settings.max_bytes > 0 && ![AGE, "forever"].contains(&spec.retention.name()))
@@ -275,6 +280,16 @@ impl Plugins {
         check_size("codec", spec)?;
         let built = self.registry.build_codec(spec, &probe(by_admin));
         built.map(drop).map_err(|error| BrokerError::invalid("codec", error.to_string()))
+    }
+
+    /// Checks a compaction policy as [`check_codec`](Self::check_codec) checks a codec.
+    ///
+    /// # Errors
+    /// `Invalid` says what is wrong.
+    pub(crate) fn check_compaction(&self, spec: &Value, by_admin: bool) -> Result<(), BrokerError> {
+        check_size("compaction", spec)?;
+        let built = self.registry.build::<dyn CompactionPolicy>(spec, &probe(by_admin));
+        built.map(drop).map_err(|error| BrokerError::invalid("compaction", error.to_string()))
     }
 
     /// Checks the retention in `given` as [`check_codec`](Self::check_codec) checks a codec, and converts it to the

@@ -53,6 +53,7 @@ impl Shard {
         for ((topic, partition), reason) in self.queues.failed_reads() {
             degraded.push(format!("{topic}/{partition}: consumers cannot read it: {reason}"));
         }
+        degraded.extend(self.failed_passes());
         degraded.extend(self.queues.crowded().into_iter().map(crowded));
         degraded.extend(self.queues.blocked().iter().map(blocked));
         Readiness::Ready { degraded }

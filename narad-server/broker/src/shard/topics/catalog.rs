@@ -324,13 +324,14 @@ impl Catalog {
         .await
     }
 
-    /// Gives the open logs a new retention and codec if they have changed. Never waits for a file.
+    /// Gives the open logs new policies and a new codec if they have changed. Never waits for a file.
     fn change_open_logs(&self, spec: &TopicSpec, before: &Hosted) {
         let old = before.spec().ok();
         self.store.set_segment_bytes(&spec.name, spec.segment_bytes);
         if old.is_none_or(|old| !Arc::ptr_eq(&old.retention, &spec.retention)) {
             self.store.set_retention(&spec.name, Arc::clone(&spec.retention));
         }
+        self.store.set_compaction(&spec.name, spec.compaction.clone());
         if old.is_none_or(|old| !Arc::ptr_eq(&old.codec, &spec.codec))
             && let Err(error) = self.store.set_codec(&spec.name, &spec.codec, spec.readable.clone())
         {
@@ -481,6 +482,10 @@ impl Partitions for Catalog {
 
     fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
         self.common.thread_lender.get()
+    }
+
+    fn is_compacted(&self, topic: &str, id: Incarnation) -> bool {
+        self.entries.get(topic).is_some_and(|cached| cached.topic.id == id && cached.topic.is_compacted())
     }
 
     fn may_park(&self) -> bool {

@@ -67,6 +67,8 @@ pub(in crate::shard) struct TopicState {
     /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
     /// the other produce log.
     pub(in crate::shard) turns: Arc<tokio::sync::RwLock<()>>,
+    /// Held by a pass that a caller has asked for. So a topic takes one thread and one map of keys at a time.
+    pub(in crate::shard) compacting: Arc<tokio::sync::Mutex<()>>,
     pub(super) wish: Mutex<Option<Wish>>,
     /// Set once the logs were compared with the notes of idempotent requests.
     pub(in crate::shard) reach_checked: tokio::sync::OnceCell<()>,
@@ -121,6 +123,7 @@ impl Hosted {
                 writes: RunningCalls::default(),
                 demand: Demand::default(),
                 turns: Arc::default(),
+                compacting: Arc::default(),
                 wish: Mutex::default(),
                 reach_checked: tokio::sync::OnceCell::new(),
                 uses: Uses::default(),
@@ -183,7 +186,8 @@ impl Hosted {
         Err(BrokerError::invalid("partition", format!("{partition} lies in shard {shard}")))
     }
 
-    /// Prepares a message for a partition of this topic. On an ordered topic, it goes to no other partition.
+    /// Prepares a message for a partition of this topic. On an ordered topic, and with a key on a compacted one, it goes
+    /// to no other partition.
     #[inline]
     pub(crate) fn staged(
         &self,
@@ -200,12 +204,13 @@ impl Hosted {
         &self,
     ) -> Result<impl Fn(PartitionId, Bytes, Bytes, Headers) -> Staged, BrokerError> {
         let encrypt_for = Some(self.spec()?).filter(|spec| spec.codec.encrypts());
-        Ok(move |partition, key, payload, headers| Staged {
+        let is_compacted = self.spec()?.compaction.is_some();
+        Ok(move |partition, key: Bytes, payload, headers| Staged {
             topic: Arc::clone(&self.topic.name),
             id: self.topic.id,
             partition,
-            // Another partition would break the order.
-            pinned: self.topic.settings.ordered,
+            // Another partition would break the order, or keep a value that nothing replaces.
+            pinned: self.topic.settings.ordered || is_compacted && !key.is_empty(),
             encrypt_for: encrypt_for.cloned(),
             key,
             payload,

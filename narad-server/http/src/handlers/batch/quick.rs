@@ -66,6 +66,7 @@ fn other_fields<'a>(json: &mut Unread<'a>, mut payload: Option<&'a str>) -> Opti
         headers: optional(headers).ok()?,
         deliver_after_ms: optional(deliver_after_ms).ok()?,
         deliver_at_ms: optional(deliver_at_ms).ok()?,
+        tombstone: None,
     })
 }
 

@@ -22,6 +22,9 @@ pub(in crate::leases) struct SavedQueue {
     /// Runs of offsets from `base` on that are settled or in `aside`: the first offset, and the one after the last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     settled: Vec<(u64, u64)>,
+    /// The parts of these runs that are no acks, if compaction has removed some of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    uncounted: Vec<(u64, u64)>,
     /// Unsettled messages that do not hold back those behind them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     aside: Vec<Part>,
@@ -52,8 +55,10 @@ impl SavedQueue {
     pub(in crate::leases) fn cut(&mut self, end: Offset) -> bool {
         let (end, before) = (end.get(), self.clone());
         self.base = self.base.min(end);
-        self.settled.retain(|run| run.0 < end);
-        self.settled.iter_mut().for_each(|run| run.1 = run.1.min(end));
+        for runs in [&mut self.settled, &mut self.uncounted] {
+            runs.retain(|run| run.0 < end);
+            runs.iter_mut().for_each(|run| run.1 = run.1.min(end));
+        }
         let cut = |part: &Part| match part.runs(end) {
             runs if runs == part.runs(u64::MAX) => vec![part.clone()],
             runs => runs.into_iter().map(|run| Part::Run(run.start, run.end)).collect(),
@@ -106,6 +111,10 @@ impl PartitionQueue {
         }
         let mut saved = SavedQueue::from_start(self.base);
         saved.settled = self.passed.ranges().map(|range| (range.start.get(), range.end.get())).collect();
+        if self.has_gaps {
+            saved.uncounted =
+                self.uncounted.ranges().map(|range| (range.start.get(), range.end.get())).collect();
+        }
         let leased = |offset| self.leases.get(&offset).filter(|lease| lease.expires.is_some());
         let mut aside = self.parked.all();
         for (offset, message) in self.unsettled.iter() {
@@ -147,6 +156,10 @@ impl PartitionQueue {
         for &(start, to) in saved.settled.iter().filter(|(start, to)| start < to) {
             queue.passed.insert(offset(start)..offset(to));
         }
+        for &(start, to) in &saved.uncounted {
+            queue.uncounted.insert(offset(start)..offset(to));
+        }
+        queue.has_gaps = !saved.uncounted.is_empty();
         let mut aside = Bits::default();
         for run in saved.aside.iter().flat_map(|part| part.runs(end.get())) {
             let ahead = offset(run.start).max(queue.base)..offset(run.end);
@@ -209,6 +222,7 @@ impl PartitionQueue {
         queue.has_changed =
             saved.base > end.get() || saved.settled.last().is_some_and(|run| run.1 > end.get());
         queue.has_details = queue.has_changed
+            || queue.has_gaps
             || !queue.unsettled.is_empty()
             || !queue.parked.is_empty()
             || queue.has_many_acks();

@@ -1,0 +1,95 @@
+//! The session's calls for compacted topics. A topic gets its policy through [`TableChange::set_compaction`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use narad_core::log::Compacted;
+use narad_meta::{TableChange, Topic, internal::COMPACTION, plugin_name};
+use narad_security::audit::Change;
+
+use super::{Consumer, Session, requests::Request};
+use crate::{
+    BrokerError,
+    routing::TopicRef,
+    shard::{ReadRun, Run},
+    topics::{NewTopic, TopicEntry},
+};
+
+impl Session {
+    /// Compacts all messages of `topic` that were accepted before, even those that its policy would spare for now. When
+    /// this returns, no read finds a message that one of them replaces, also after a crash. It reads the whole topic.
+    ///
+    /// # Errors
+    /// `NoTopic`, `Forbidden`, `NotCompacted`; `Waiting` while messages cannot reach a partition; a failure of the disk.
+    /// Some partitions may be compacted then, and the call can be repeated.
+    pub async fn compact(&self, topic: &Topic) -> Result<Compacted, BrokerError> {
+        self.compact_or_erase(Change::new("topic.compact", &topic.name), topic, None).await
+    }
+
+    /// Appends a tombstone for `key` to each partition, and [compacts](Self::compact) the topic. When this returns, no
+    /// read of the topic finds an earlier message of the key. Copies in other topics and in backups stay.
+    ///
+    /// # Errors
+    /// As `compact` and an [append](crate::Producer::append). `Invalid` for a key that is empty or above 64 KiB, or for
+    /// which the policy has no tombstone.
+    pub async fn erase(&self, topic: &Topic, key: Bytes) -> Result<Compacted, BrokerError> {
+        // The audit log must not keep the key.
+        self.compact_or_erase(Change::new("topic.erase", &topic.name), topic, Some(key)).await
+    }
+
+    fn compact_or_erase(
+        &self,
+        audit: Change,
+        topic: &Topic,
+        key: Option<Bytes>,
+    ) -> BoxFuture<'_, Result<Compacted, BrokerError>> {
+        let topic = TopicRef::of(topic);
+        Box::pin(self.audited(audit, |session| async move {
+            let entry = session.compacted_and_owned(topic).await?;
+            match key {
+                Some(key) => session.parts.messages.erase(&entry, key).await,
+                None => session.parts.shards.compact(&entry.hosted).await,
+            }
+        }))
+    }
+
+    /// Asks the leader, because this node's copy of the rights and of the policy may be old.
+    async fn compacted_and_owned(&self, topic: TopicRef) -> Result<Arc<TopicEntry>, BrokerError> {
+        self.submit::<()>(Request::CheckOwner(topic.clone())).await?;
+        let entry = self.still_owned(&topic).await?;
+        entry.hosted.compaction()?;
+        Ok(entry)
+    }
+}
+
+/// Returns the name of the policy that `table` sets for the audit log, or `none` if it removes the policy.
+pub(super) fn policy_name(table: &TableChange) -> Option<String> {
+    table.keys().find(|key| *key == COMPACTION)?;
+    let changed = table.applied_to(&Arc::default()).ok()?;
+    let policy = changed.get(COMPACTION).and_then(|text| serde_json::from_str(text).ok());
+    Some(policy.as_ref().and_then(plugin_name).unwrap_or("none").to_owned())
+}
+
+/// Like [`Session::create_topic_with_table`]. `spread` says whether a cluster spreads the topic over its shards.
+///
+/// # Errors
+/// As that call.
+pub async fn create_topic(
+    session: &Session,
+    new: NewTopic,
+    spread: Option<bool>,
+    table: TableChange,
+) -> Result<Topic, BrokerError> {
+    session.create(new, spread, table).await
+}
+
+/// Like [`Consumer::read_run`]. Also returns true if offsets are missing, and compaction has removed all of them.
+///
+/// # Errors
+/// As that call.
+pub async fn read_run(consumer: &Consumer<'_>, request: ReadRun) -> Result<(Run, bool), BrokerError> {
+    let read = consumer.read_sparse_run(request).await?;
+    let is_compacted = read.has_no_loss && read.next.since(request.from) > read.records.len() as u64;
+    Ok((Run { records: read.records, next: read.next }, is_compacted))
+}

@@ -1,0 +1,103 @@
+//! Compacts a partition when a caller asks for it, and reports passes that fail. The store runs all other passes.
+
+use std::sync::Arc;
+
+use narad_core::{
+    Error,
+    format::{Batch, RecordParts, records},
+    identity::PartitionId,
+    log::Compacted,
+    plugin::{CompactionPolicy, Role},
+};
+use serde_json::Value;
+
+use super::{Hosted, Shard, reads::failed};
+use crate::{BrokerError, tasks::blocking};
+
+impl Hosted {
+    /// # Errors
+    /// `NotCompacted`, `Unserved`.
+    pub(crate) fn compaction(&self) -> Result<&Arc<dyn CompactionPolicy>, BrokerError> {
+        self.spec()?
+            .compaction
+            .as_ref()
+            .ok_or_else(|| BrokerError::NotCompacted(Arc::clone(&self.topic.name)))
+    }
+
+    /// Returns true if the topic's policy is called `name`.
+    pub(crate) fn is_compacted_by(&self, name: &str) -> bool {
+        self.spec().is_ok_and(|spec| spec.compaction.as_ref().is_some_and(|policy| policy.name() == name))
+    }
+
+    /// Fails unless the policy takes a null payload with this key for a tombstone.
+    pub(crate) fn check_erases(&self, key: &[u8]) -> Result<(), BrokerError> {
+        let policy = self.compaction()?;
+        let mut tombstone = RecordParts::new(key, b"");
+        tombstone.payload = None;
+        let mut batch = Batch::new();
+        batch.push_parts(tombstone);
+        if records(batch.as_bytes())
+            .flatten()
+            .any(|record| matches!(policy.role(record), Role::Tombstone(..)))
+        {
+            return Ok(());
+        }
+        Err(BrokerError::invalid("key", format!("the policy {} has no tombstone for it", policy.name())))
+    }
+}
+
+impl Shard {
+    /// Checks that this program can build a policy. It may access files or addresses only if an admin asks.
+    pub(crate) async fn check_compaction(&self, policy: Value, by_admin: bool) -> Result<(), BrokerError> {
+        let plugins = Arc::clone(self.catalog.plugins());
+        blocking(move || plugins.check_compaction(&policy, by_admin)).await?
+    }
+
+    /// Compacts all messages of a partition that were accepted before. No crash and no takeover undoes that.
+    pub(crate) async fn compact(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<Compacted, BrokerError> {
+        hosted.check_here(partition)?;
+        hosted.compaction()?;
+        self.produce_logs.finish_topic(hosted.topic.id).await?;
+        let turn = Arc::clone(&hosted.state.compacting).lock_owned().await;
+        let store = self.store.clone();
+        let spec = Arc::clone(hosted.spec()?);
+        // Not on a worker of the runtime, which commits need.
+        let outcome = blocking(move || {
+            let _turn = turn;
+            store.compact(&spec, partition)
+        });
+        let done = match outcome.await? {
+            Ok(done) => done,
+            Err(Error::InvalidArgument { reason, .. }) => return Err(BrokerError::Waiting(reason)),
+            Err(error) => {
+                return Err(match failed(self, hosted, error).await {
+                    BrokerError::Storage(Error::Closed) => BrokerError::ShuttingDown,
+                    other => other,
+                });
+            }
+        };
+        if !hosted.topic.is_beside_bucket() {
+            self.bucket.settled().await?;
+        }
+        Ok(done)
+    }
+
+    /// Describes the partitions whose last pass has failed.
+    pub(super) fn failed_passes(&self) -> Vec<String> {
+        let logs = self.runtime.metrics().logs();
+        let described = logs.iter().filter_map(|log| {
+            let failure = log.compaction()?.failure?;
+            let identity = log.identity();
+            let hosted = self.catalog.cached(&identity.name, identity.incarnation?)?;
+            let is_current =
+                hosted.topic.is_compacted() && self.catalog.is_here(&hosted.topic, identity.partition);
+            is_current
+                .then(|| format!("{}/{}: compaction fails: {failure}", identity.name, identity.partition))
+        });
+        described.collect()
+    }
+}

@@ -1,0 +1,32 @@
+//! The compaction policy of a topic.
+//!
+//! It lies in the topic's table, because programs name each field of `TopicSettings` and `TopicChange`. After a removal,
+//! the key stays with an empty value: the topic's files may still have gaps, which older programs cannot read.
+
+use serde_json::Value;
+
+use crate::{TableChange, Topic};
+
+/// The key of the policy in a topic's table. Its value is JSON.
+pub const COMPACTION: &str = "narad.compaction";
+
+impl Topic {
+    /// Returns its compaction policy: a name, or an object with `name` and the policy's own keys.
+    pub fn compaction(&self) -> Option<Value> {
+        let text = self.table.get(COMPACTION).filter(|text| !text.is_empty())?;
+        // No registry knows such a name, so the topic is not served.
+        Some(serde_json::from_str(text).unwrap_or_else(|_| Value::from(&**text)))
+    }
+
+    /// Returns true if it has a compaction policy.
+    pub fn is_compacted(&self) -> bool {
+        self.table.get(COMPACTION).is_some_and(|text| !text.is_empty())
+    }
+}
+
+impl TableChange {
+    /// Gives the topic a compaction policy, such as `"latest"`. `None` removes it, and what was compacted stays so.
+    pub fn set_compaction(&mut self, policy: Option<&Value>) -> &mut Self {
+        self.set(COMPACTION, policy.map(Value::to_string))
+    }
+}

@@ -1,0 +1,36 @@
+//! Settles the offsets that compaction has removed. A queue finds them when it reads them, and they are no loss.
+
+use std::{ops::Range, time::Duration};
+
+use narad_core::{format::Offset, identity::PartitionId, log::ReadBatch, store::Store};
+
+use super::{Receipt, topic::State};
+
+/// Returns the runs of offsets that a read from `from` has passed without a record.
+pub(super) fn gaps(from: Offset, batch: &ReadBatch) -> Vec<Range<Offset>> {
+    if batch.next.since(from) == batch.records.len() as u64 {
+        return Vec::new();
+    }
+    let offsets = || batch.records.iter().map(|record| record.offset);
+    let starts = [from].into_iter().chain(offsets().map(|offset| offset.saturating_add(1)));
+    let between = starts.zip(offsets().chain([batch.next])).map(|(start, end)| start..end);
+    between.filter(|gap| !gap.is_empty()).collect()
+}
+
+impl State {
+    /// Settles removed offsets, after releasing the caller's leases on them in `held`. Other leases stay, and can be acked.
+    pub(super) fn skip_removed(
+        &mut self,
+        partition: PartitionId,
+        gaps: &[Range<Offset>],
+        held: &[Receipt],
+        store: &Store,
+        now: Duration,
+    ) {
+        self.undeliver(held, store, now);
+        self.change(partition, store, |queue| {
+            gaps.iter().for_each(|gap| queue.skip_removed(gap.clone(), now))
+        });
+        self.record(partition, store);
+    }
+}
