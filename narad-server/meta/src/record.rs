@@ -244,6 +244,25 @@ mod tests {
     use super::{super::TopicName, *};
 
     #[test]
+    fn cp_47_a_topic_has_the_newest_layout_once_it_has_had_a_policy() {
+        let name = crate::TopicName::new("t").unwrap();
+        let mut topic = Topic::new(name, Incarnation::new(7), TopicSettings::default(), 0);
+        let mut after = |policy: Option<Value>| {
+            topic.table = crate::TableChange::default()
+                .set_compaction(policy.as_ref())
+                .applied_to(&topic.table)
+                .unwrap();
+            let bytes = encode(&topic).unwrap();
+            assert_eq!(decode("t", &bytes).unwrap().compaction(), policy);
+            read::<Layout>(&bytes, WITHOUT_COMPACTION).is_ok()
+        };
+
+        assert!(after(None));
+        assert!(!after(Some("latest".into())));
+        assert!(!after(None));
+    }
+
+    #[test]
     fn a_record_reads_back_and_a_later_layout_is_refused() {
         let mut topic =
             Topic::new(TopicName::new("t").unwrap(), Incarnation::new(7), TopicSettings::default(), 5);
@@ -281,7 +300,7 @@ mod tests {
         let stored = encode(&spread).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":7");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":8");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

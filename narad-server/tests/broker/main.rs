@@ -19,6 +19,8 @@ mod clean_stop;
 mod clock_steps;
 #[cfg(feature = "codec-aead")]
 mod codec_plugins;
+mod compaction;
+mod compaction_queues;
 mod counts;
 mod durations;
 mod embedded;

@@ -6,6 +6,7 @@
 //! `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`, `retention.rs`).
 //! `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks that retention
 //! deletes what it must.
+//! `compacted.rs` has histories of compacted topics, with a model of their own.
 //! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session`.
 //!
 //! `NARAD_HISTORIES=1000` runs more seeds, and `NARAD_SEED` names the first one. Odd seeds have a bucket. A seed fixes
@@ -15,6 +16,7 @@
 
 mod broken;
 mod clients;
+mod compacted;
 mod counts;
 mod dead_letters;
 mod figures;
@@ -82,15 +84,19 @@ fn run(seed: u64, steps: impl AsyncFnOnce(&mut History)) {
 }
 
 fn run_on(shape: Shape, seed: u64, steps: impl AsyncFnOnce(&mut History)) {
+    block_on(async {
+        let mut history = History::begin(seed, shape).await;
+        steps(&mut history).await;
+        history.end().await;
+    });
+}
+
+fn block_on(history: impl Future<Output = ()>) {
     // The broker's tasks sleep on tokio's clock. It is paused so that it can jump with the manual clock.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.spawn(follow_real_time());
-    runtime.block_on(Box::pin(async {
-        let mut history = History::begin(seed, shape).await;
-        steps(&mut history).await;
-        history.end().await;
-    }));
+    runtime.block_on(Box::pin(history));
     runtime.shutdown_background();
 }
 

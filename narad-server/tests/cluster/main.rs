@@ -11,6 +11,7 @@ mod changes;
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
 mod clients;
+mod compaction;
 mod coordinators;
 mod copies;
 mod cuts;

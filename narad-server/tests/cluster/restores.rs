@@ -311,3 +311,25 @@ fn an_encrypted_topic_comes_back_but_not_as_a_copy() {
         assert_is_filled(&cluster.session("c"), "t").await;
     });
 }
+
+#[test]
+fn cp_46_a_restored_topic_and_its_copy_keep_their_policy() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("b");
+        let topic = fill(&cluster, json!({})).await;
+        crate::compaction::set_policy(&session, &topic, "tombstones").await.unwrap();
+        stored(&cluster).await;
+        back_up(&cluster).await;
+        session.delete_topic(&topic).await.unwrap();
+
+        for new_name in [None, Some("copy")] {
+            outcome(&cluster, &begin(&cluster, new_name).await.unwrap()).await.unwrap();
+
+            let restored = session.topic(new_name.unwrap_or("t")).await.unwrap();
+            assert_eq!(restored.compaction(), Some("tombstones".into()));
+            assert_eq!(session.compact(&restored).await.unwrap().removed_records, 0);
+            assert_is_filled(&session, &restored.name).await;
+        }
+    });
+}

@@ -17,6 +17,7 @@ mod audit;
 mod auth;
 mod children;
 mod children_users;
+mod compaction;
 mod console;
 mod dead_letters;
 mod directories;

@@ -5,6 +5,7 @@
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
 mod cluster;
+mod compaction;
 mod dead_letters;
 mod endpoints;
 mod fifo;

@@ -6,6 +6,7 @@ mod bulk;
 mod bundles;
 mod checkpoint;
 mod commit_notes;
+mod compacted;
 mod crash;
 mod direct;
 mod encryption;

@@ -58,6 +58,8 @@ pub(crate) struct Fake {
     pub(crate) next_leisure: Mutex<Duration>,
     /// True while an older program may open the produce log next.
     pub(crate) forbids_parking: Mutex<bool>,
+    /// True if all topics are compacted.
+    pub(crate) is_compacted: AtomicBool,
     thread_lender: OnceLock<Arc<ThreadLender>>,
     pub(crate) in_tasks: Arc<InTasks>,
 }
@@ -99,6 +101,7 @@ impl Fake {
             topic: Mutex::default(),
             next_leisure: Mutex::default(),
             forbids_parking: Mutex::default(),
+            is_compacted: AtomicBool::new(false),
             thread_lender: OnceLock::new(),
             in_tasks: Arc::default(),
         })
@@ -223,6 +226,10 @@ impl Fake {
 
 #[async_trait]
 impl Partitions for Fake {
+    fn is_compacted(&self, _: &str, _: Incarnation) -> bool {
+        self.is_compacted.load(Ordering::SeqCst)
+    }
+
     fn may_park(&self) -> bool {
         !*self.forbids_parking.lock()
     }

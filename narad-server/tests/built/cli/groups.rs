@@ -6,7 +6,7 @@ use super::stub::{self, Ran};
 use crate::http_support::Narad;
 
 /// Runs `narad` with these words. It must succeed.
-async fn narad(broker: &Narad, words: &str) -> Ran {
+pub(super) async fn narad(broker: &Narad, words: &str) -> Ran {
     let words: Vec<&str> = words.split(' ').collect();
     let ran = stub::narad(&broker.url(""), &words, b"").await;
     assert_eq!(ran.status, 0, "narad {words:?}: {}", ran.stderr);

@@ -3,6 +3,7 @@
 mod backup;
 mod batches;
 mod bench;
+mod compaction;
 mod config;
 mod groups;
 mod input;

@@ -24,6 +24,8 @@ fn plugins_are_listed_with_number_crate_and_keys() {
         "consumed",
         "any",
         "all",
+        "latest",
+        "tombstones",
         "every-write",
         "adaptive",
         "budget",

@@ -1,0 +1,109 @@
+//! CP-41: in a compacted topic, no power loss puts an old value behind a newer one.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed};
+use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
+
+use crate::support::{CHECKPOINT, Fake, ID, message, open, quick, until};
+
+fn pinned(partition: u32, payload: &str) -> Staged {
+    Staged { pinned: true, ..message(partition, payload) }
+}
+
+/// Opens a produce log that syncs its checkpoint only when it must.
+async fn start(disk: &SimDisk, is_compacted: bool) -> (ProduceLog, Arc<Fake>) {
+    let mut options = quick();
+    options.checkpoint_sync = Duration::from_secs(3600);
+    options.direct_patience = Duration::from_secs(3600);
+    options.park_after = Duration::from_millis(10);
+    let (log, fake) = open(disk, options).await;
+    fake.is_compacted.store(is_compacted, Ordering::SeqCst);
+    fake.answers_at_once();
+    (log, fake)
+}
+
+async fn produce_old_values(log: &ProduceLog) {
+    log.produce(vec![pinned(0, "oldest"), pinned(0, "old")]).await.unwrap();
+    log.clear_of(ID).await;
+}
+
+async fn last_after_power_loss(disk: &SimDisk, log: ProduceLog) -> String {
+    disk.power_loss_keeping(Survival::Nothing);
+    drop(log);
+    let (log, fake) = start(disk, true).await;
+    log.clear_of(ID).await;
+    fake.payloads("orders", ID, 0).pop().unwrap()
+}
+
+#[tokio::test]
+async fn cp_41_a_lone_message_and_a_large_one_stay_the_newest() {
+    for newest in ["new".to_owned(), "n".repeat(100 << 10)] {
+        let disk = SimDisk::new(seed());
+        let (log, _) = start(&disk, true).await;
+        produce_old_values(&log).await;
+
+        log.produce(vec![pinned(0, &newest)]).await.unwrap();
+
+        assert!(last_after_power_loss(&disk, log).await == newest);
+    }
+}
+
+#[tokio::test]
+async fn cp_41_an_append_stays_the_newest_only_in_a_compacted_topic() {
+    for (is_compacted, last) in [(true, "new"), (false, "old")] {
+        let disk = SimDisk::new(seed());
+        let (log, _) = start(&disk, is_compacted).await;
+        produce_old_values(&log).await;
+
+        log.append(vec![pinned(0, "new")]).await.unwrap();
+
+        assert_eq!(last_after_power_loss(&disk, log).await, last);
+    }
+}
+
+#[tokio::test]
+async fn cp_41_an_append_waits_for_the_messages_of_an_earlier_process() {
+    let disk = SimDisk::new(seed());
+    let (log, _) = start(&disk, true).await;
+    produce_old_values(&log).await;
+    disk.power_loss_keeping(Survival::Nothing);
+    drop(log);
+    let (log, _) = start(&disk, true).await;
+
+    log.append(vec![pinned(0, "new")]).await.unwrap();
+
+    assert_eq!(last_after_power_loss(&disk, log).await, "new");
+}
+
+#[tokio::test]
+async fn cp_41_a_stuck_partition_holds_an_append_up_only_until_it_is_parked() {
+    let disk = SimDisk::new(seed());
+    let (log, fake) = start(&disk, true).await;
+    fake.set_unavailable(1, true);
+    log.produce(vec![pinned(1, "stuck"), pinned(0, "old")]).await.unwrap();
+
+    log.append(vec![pinned(0, "new")]).await.unwrap();
+
+    assert_eq!(last_after_power_loss(&disk, log).await, "new");
+}
+
+#[tokio::test]
+async fn cp_41_an_append_needs_the_checkpoint_only_after_a_produce_to_its_partition() {
+    let disk = SimDisk::new(seed());
+    let (log, fake) = start(&disk, true).await;
+    produce_old_values(&log).await;
+    log.append(vec![pinned(0, "new")]).await.unwrap();
+    disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named(CHECKPOINT).onwards());
+    log.produce(vec![pinned(1, "other")]).await.unwrap();
+    until("the other partition has its message", || log.backlog() == 0).await;
+
+    log.append(vec![pinned(0, "newer")]).await.unwrap();
+    let refused = log.append(vec![pinned(1, "refused")]).await;
+
+    assert!(matches!(refused, Err(ProduceLogError::Failed(_))), "{refused:?}");
+    assert_eq!(fake.payloads("orders", ID, 1), ["other"]);
+}
