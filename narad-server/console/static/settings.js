@@ -14,10 +14,13 @@ const json = (text) => {
   }
 }
 
+const policyText = (policy = "") => (typeof policy === "string" ? policy : JSON.stringify(policy))
+const policy = (text) => (text.startsWith("{") ? json(text) : text || "none")
+
 /** How each field of the form becomes a field of the request. */
 const READ = {
   name: String, partitions: Number, ordered: Boolean, dead_letter: String, max_deliveries: Number, parent: String, schema: json,
-  max_in_flight_per_partition: Number, max_acked_ahead_per_partition: Number, codec: json,
+  max_in_flight_per_partition: Number, max_acked_ahead_per_partition: Number, codec: json, compaction: policy,
   max_bytes_per_second: Number, max_messages_per_second: Number, max_bytes: Number,
 }
 
@@ -55,6 +58,8 @@ function fields(topic = {}) {
     durationField("Keep messages for", "retention_ms", topic.retention ? undefined : topic.retention_ms, "86400000", "At least an hour. 0 keeps them for ever."),
     isNew && durationField("Lease", "visibility_timeout_ms", undefined, "1000", "How long a consumer has to ack a message until others get it."),
     isNew && field("Keep the order of each key", h("input", { name: "ordered", type: "checkbox" }), "Consumers get one message of a key at a time. The number of partitions is then fixed."),
+    field("Compaction", h("input", { name: "compaction", autocomplete: "off", placeholder: "none", value: policyText(topic.compaction) }),
+      "latest keeps the last message of each key. tombstones keeps all until a tombstone deletes their key."),
     field("Dead-letter topic", other("dead_letter"), "It gets the messages that consumers reject or never ack. Create it first."),
     field("Deliveries until then", number("max_deliveries", { min: 0, placeholder: "0" }), "0 moves only messages that consumers reject."),
     h("details", {}, h("summary", {}, "More settings"),
