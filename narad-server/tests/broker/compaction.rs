@@ -45,7 +45,7 @@ impl Simulated {
         self.session.update_table(topic, table, TopicEdit::default()).await
     }
 
-    pub(crate) async fn put_all(&self, topic: &str, messages: impl IntoIterator<Item = Message>) {
+    pub(crate) async fn put_each(&self, topic: &str, messages: impl IntoIterator<Item = Message>) {
         for message in messages {
             self.put(topic, message).await;
         }
@@ -96,7 +96,7 @@ fn hourly() -> Value {
 async fn cp_01_passes_run_in_the_background_also_after_a_restart() {
     let bed = Simulated::start().await;
     bed.create_compacted("t", hourly(), json!({})).await;
-    bed.put_all("t", [keyed("a", "1"), keyed("b", "1"), keyed("a", "2")]).await;
+    bed.put_each("t", [keyed("a", "1"), keyed("b", "1"), keyed("a", "2")]).await;
 
     bed.clock.advance(2 * HOUR);
     until(async || bed.replayed("t").await == ["b=1", "a=2"]).await;
@@ -108,11 +108,22 @@ async fn cp_01_passes_run_in_the_background_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cp_03_a_pass_comes_before_a_small_quota_is_used_up() {
+    let bed = Simulated::start().await;
+    bed.create_compacted("t", json!("latest"), json!({"retention_ms": 0, "max_bytes": 2 << 20})).await;
+    bed.put_each("t", vec![keyed("a", &"x".repeat(100 << 10)); 8]).await;
+
+    bed.clock.advance(SECOND);
+
+    until(async || bed.replayed("t").await.len() < 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cp_32_a_pass_that_hangs_holds_up_no_commit_no_read_and_no_retention() {
     let bed = Simulated::start().await;
     bed.create_compacted("t", hourly(), json!({})).await;
     bed.create("brief", json!({"retention_ms": 4 * 3_600_000})).await;
-    bed.put_all("t", [keyed("a", "1"), keyed("a", "2")]).await;
+    bed.put_each("t", [keyed("a", "1"), keyed("a", "2")]).await;
     bed.put("brief", message("expires")).await;
     let gate = Gate::new();
     bed.disk.inject(Fault::hold(CallKind::Write, &gate).named("*.tmp.log").onwards());
@@ -132,7 +143,7 @@ async fn cp_32_a_pass_that_hangs_holds_up_no_commit_no_read_and_no_retention() {
 async fn cp_33_a_failing_pass_shows_in_readiness_and_metrics_until_its_retry_works() {
     let bed = Simulated::start().await;
     bed.create_compacted("t", hourly(), json!({})).await;
-    bed.put_all("t", [keyed("a", "1"), keyed("a", "2")]).await;
+    bed.put_each("t", [keyed("a", "1"), keyed("a", "2")]).await;
     bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("*.tmp.log").onwards());
     let value = async |name: &str| {
         let start = format!("narad_compaction_{name}{{topic=\"t\",partition=\"0\"}} ");
@@ -205,14 +216,14 @@ async fn cp_47_a_topic_without_its_policy_is_no_longer_compacted() {
     let bed = Simulated::start().await;
     let topic = bed.create_compacted("t", hourly(), json!({})).await;
     bed.create_compacted("witness", hourly(), json!({})).await;
-    bed.put_all("t", [keyed("a", "1"), keyed("a", "2")]).await;
+    bed.put_each("t", [keyed("a", "1"), keyed("a", "2")]).await;
     bed.session.compact(&topic).await.unwrap();
 
     bed.set_policy(&topic, None).await.unwrap();
-    bed.put_all("t", [keyed("a", "3"), message("no key")]).await;
+    bed.put_each("t", [keyed("a", "3"), message("no key")]).await;
     // The second pass over the other topic shows that a whole round has ended.
     for payload in ["1", "2"] {
-        bed.put_all("witness", [keyed("a", "0"), keyed("a", payload)]).await;
+        bed.put_each("witness", [keyed("a", "0"), keyed("a", payload)]).await;
         bed.clock.advance(2 * HOUR);
         until(async || bed.replayed("witness").await.len() == 1).await;
     }

@@ -164,7 +164,7 @@ async fn cp_43_a_tombstone_stays_until_each_group_has_settled_it() {
         for group in groups {
             assert_eq!(bed.drained("t", group).await, ["a=1"]);
         }
-        bed.put_all("t", [tombstone("a"), keyed("b", "1")]).await;
+        bed.put_each("t", [tombstone("a"), keyed("b", "1")]).await;
 
         for group in groups {
             bed.expire_tombstones(&topic).await;
@@ -194,7 +194,7 @@ async fn cp_43_a_child_gets_each_tombstone_and_has_its_own_policy() {
         until(async || copied(1).await).await;
         bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("child/p*/*.log").onwards());
         bed.overwrite("t", "b", 5000).await;
-        bed.put_all("t", [tombstone("a"), keyed("c", "1")]).await;
+        bed.put_each("t", [tombstone("a"), keyed("c", "1")]).await;
 
         bed.expire_tombstones(&parent).await;
         let (disk, clock) = bed.stop().await;

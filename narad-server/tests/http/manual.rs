@@ -19,8 +19,11 @@ const PAGES: [&str; 4] = [
 ];
 
 /// The guides, in the same order. They need a broker of their own.
-const GUIDES: [&str; 3] =
-    [include_str!("../../../docs/use/producing.md"), include_str!("../../../docs/use/consuming.md"), include_str!("../../../docs/use/compaction.md")];
+const GUIDES: [&str; 3] = [
+    include_str!("../../../docs/use/producing.md"),
+    include_str!("../../../docs/use/consuming.md"),
+    include_str!("../../../docs/use/compaction.md"),
+];
 
 const NO_CLUSTER: &str = "HTTP/1.1 404 Not Found\n\n{\"error\":\"this broker is no node of a cluster\"}";
 

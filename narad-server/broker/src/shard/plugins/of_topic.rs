@@ -163,8 +163,9 @@ impl Plugins {
         };
         // Retention deletes whole segments. If one segment could fill the quota, it would have to delete everything.
         let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));
-        let for_quota = (topic.settings.max_bytes > 0 && ![AGE, "forever"].contains(&spec.retention.name()))
-            .then_some(share / SEGMENTS_PER_QUOTA);
+        // Compaction, too, begins with a full segment.
+        let makes_room = spec.compaction.is_some() || ![AGE, "forever"].contains(&spec.retention.name());
+        let for_quota = (topic.settings.max_bytes > 0 && makes_room).then_some(share / SEGMENTS_PER_QUOTA);
         for bytes in for_quota.into_iter().chain(spec.retention.roll_bytes(spec.partitions)) {
             spec.segment_bytes = bytes.max(SMALLEST_SEGMENT).min(spec.segment_bytes);
         }
