@@ -262,7 +262,9 @@ async fn cp_48_compact_covers_messages_that_are_still_in_the_produce_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_49_no_read_finds_an_erased_key() {
     let bed = Simulated::start().await;
-    let topic = bed.create("t", json!({"partitions": 3, "schema": {"type": "string"}})).await;
+    let topic = bed.create("t", json!({"partitions": 3})).await;
+    let schema = Some(json!({"type": "string"}).to_string());
+    bed.session.update_topic(&topic, TopicEdit { schema, ..TopicEdit::default() }).await.unwrap();
     for partition in (0..3).map(|number| Some(PartitionId(number))) {
         let batch = [keyed("ann", "\"secret\""), keyed("bob", "\"1\""), keyed("bob", "\"2\"")];
         let batch = batch.map(|message| Message { partition, ..message }).into();
