@@ -65,7 +65,8 @@ pub trait Partitions: Send + Sync + 'static {
     }
 
     /// Returns true if later messages of the topic replace earlier ones. No power loss then repeats a pinned message
-    /// behind a later one without repeating that too. Never waits.
+    /// behind a later one without repeating that too. Never waits. Not promised.
+    #[doc(hidden)]
     fn is_compacted(&self, topic: &str, id: Incarnation) -> bool {
         _ = (topic, id);
         false

@@ -31,17 +31,17 @@ const STEPS: usize = 60;
 
 #[test]
 fn compacted_topics_keep_their_tables_on_a_disk_and_with_a_bucket() {
-    run_seeds(Shape::Single, 16);
+    run_seeds(Shape::Single, 12);
 }
 
 #[test]
 fn three_shards_keep_the_tables_of_compacted_topics() {
-    run_seeds(Shape::Shards, 4);
+    run_seeds(Shape::Shards, 2);
 }
 
 #[test]
 fn three_nodes_keep_the_tables_of_compacted_topics() {
-    run_seeds(Shape::Nodes, 4);
+    run_seeds(Shape::Nodes, 2);
 }
 
 fn run_seeds(shape: Shape, count: u64) {

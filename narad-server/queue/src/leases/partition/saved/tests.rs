@@ -18,16 +18,17 @@ fn saved() -> impl Strategy<Value = SavedQueue> {
     let reason = vec((offset(), Just(Arc::from("why"))), 0..3);
     (
         offset(),
-        runs(),
+        (runs(), runs()),
         runs(),
         vec((offset(), 0..5u32), 0..4),
         vec((offset(), 0..9i64), 0..4),
         vec((offset(), 0..2u64), 0..6),
         reason,
     )
-        .prop_map(|(base, settled, aside, deliveries, until, keys, dead)| SavedQueue {
+        .prop_map(|(base, (settled, uncounted), aside, deliveries, until, keys, dead)| SavedQueue {
             base,
             settled,
+            uncounted,
             aside: aside.into_iter().map(|(start, end)| Part::Run(start, end)).collect(),
             deliveries,
             until,
@@ -50,6 +51,21 @@ fn a_follower_that_is_not_aside_is_leased_once() {
     queue.ack(first, 0, NOW).unwrap();
 
     assert_eq!([1, 2].map(|nonce| queue.take(NOW, 2u32.into(), CAPS, nonce)), [Some(1u32.into()), None]);
+}
+
+#[test]
+fn cp_42_a_gap_of_any_length_is_one_step_and_no_ack_after_a_restart() {
+    let behind = Offset::new(5_000_000_000).unwrap();
+    let end = behind.saturating_add(1);
+    let mut queue = PartitionQueue::from_start(Offset::ZERO);
+    queue.take(NOW, end, CAPS, 0).unwrap();
+
+    queue.skip_removed(1u32.into()..behind, NOW);
+    let saved = queue.save(false, Now::at(0)).unwrap();
+    let (mut again, _) = PartitionQueue::restore(&saved, &queue.position(), Offset::ZERO, end);
+
+    assert_eq!(again.acked_ahead(), 0);
+    assert_eq!([1, 2].map(|nonce| again.take(NOW, end, CAPS, nonce)), [Some(Offset::ZERO), Some(behind)]);
 }
 
 #[test]
