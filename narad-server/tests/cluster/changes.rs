@@ -125,6 +125,8 @@ fn cl_30_each_change_needs_the_grants_that_the_leader_knows() {
             ann.attach(&topic, &other, 0).await.map(drop),
             ann.detach("t", "u").await,
             ann.delete_topic(&topic).await,
+            ann.compact(&topic).await.map(drop),
+            ann.erase(&topic, "key".into()).await.map(drop),
             consumer.create_group("g", GroupStart::Latest).await.map(drop),
             consumer.delete_group("g").await,
             consumer.purge().await,

@@ -8,7 +8,7 @@ use std::{
 use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed};
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 
-use crate::support::{CHECKPOINT, Fake, ID, message, open, quick, until};
+use crate::support::{Fake, ID, message, open, quick, until};
 
 fn pinned(partition: u32, payload: &str) -> Staged {
     Staged { pinned: true, ..message(partition, payload) }
@@ -97,7 +97,7 @@ async fn cp_41_an_append_needs_the_checkpoint_only_after_a_produce_to_its_partit
     let (log, fake) = start(&disk, true).await;
     produce_old_values(&log).await;
     log.append(vec![pinned(0, "new")]).await.unwrap();
-    disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named(CHECKPOINT).onwards());
+    disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named("checkpoint").onwards());
     log.produce(vec![pinned(1, "other")]).await.unwrap();
     until("the other partition has its message", || log.backlog() == 0).await;
 

@@ -120,6 +120,8 @@ impl Fake {
                 let identity = LogIdentity::partition(topic, id, PartitionId(partition));
                 let mut options = LogOptions::for_log(identity, Arc::new(narad_codecs::None));
                 options.wake = Arc::<InTasks>::clone(&self.in_tasks);
+                // As in a store. Some tests open a second `Fake` while the first one still exists.
+                options.lock_dir = false;
                 Log::open(&self.runtime, &dir, options).unwrap()
             })
             .clone()
